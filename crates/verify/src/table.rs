@@ -37,6 +37,7 @@ impl Verifier {
     pub(crate) async fn compare(&mut self, plan: TablePlan, findings: &mut Findings) -> Result<()> {
         let table = &mut findings.table;
         let is_copying = self.pipeline.begin(table);
+        self.job.set_activity(format!("{}: opening its copy", table.name));
 
         table.ignored_columns.clone_from(&plan.ignored_columns);
         table.reason.clone_from(&plan.source.shape().omission);

@@ -140,8 +140,8 @@ impl Source for SourceDatabase {
         }))
     }
 
-    /// An asynchronous commit is visible before it is flushed, and only flushed WAL is sent. WAL that stays unflushed has
-    /// no commit, but can leave the flushed WAL ending within a record, which the sender does not pass.
+    /// An asynchronous commit is visible before it is flushed, and only flushed WAL is sent. WAL that stays unflushed
+    /// has no commit, but can leave the flushed WAL ending within a record, which the sender does not pass.
     async fn position(&self) -> Result<u64> {
         let first = self.wal_positions().await?;
         let deadline = Instant::now() + first.flush_delay;

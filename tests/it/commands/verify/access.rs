@@ -1,6 +1,7 @@
 //! Tests roles, cancellation and the rate limit, through both workers of a cluster.
 
 use super::{Database, delete_connectors, run, verify};
+use crate::support::broker::Broker;
 use crate::support::node::{Setup, until};
 use crate::support::postgres::postgres;
 
@@ -12,7 +13,8 @@ const ROLES: &str =
 #[ignore = "slow: runs in .ci/full"]
 async fn any_worker_checks_the_roles_on_both_connectors() {
     let directory = tempfile::tempdir().unwrap();
-    let mut setup = Setup::kafka().await.with("exactly.once.source.support", "enabled");
+    let broker = Broker::start().await;
+    let mut setup = Setup::on(broker.bootstrap()).with("exactly.once.source.support", "enabled");
     for (setting, content) in [("access.users.file", USERS), ("access.file", ROLES)] {
         let file = directory.path().join(setting);
         std::fs::write(&file, content).unwrap();

@@ -11,7 +11,7 @@ use tokio::process::Command;
 
 use super::{Database, differences};
 use crate::commands::command;
-use crate::support::node::Setup;
+use crate::support::broker::Broker;
 use crate::support::postgres::dedicated_postgres;
 use crate::support::process::{Worker, holds_within, sleep_for};
 
@@ -74,8 +74,8 @@ async fn exactly_the_planted_rows_are_found_under_load() {
     assert!(server.pgbench(&source.name, &["-iq", "-s", &scale.to_string()]).output().unwrap().status.success());
     source.run(PREPARATION);
 
-    let mut worker =
-        Worker::new(Setup::kafka().await.get("bootstrap.servers"), &[("offset.flush.interval.ms", "60000")]);
+    let broker = Broker::start().await;
+    let mut worker = Worker::new(broker.bootstrap(), &[("offset.flush.interval.ms", "60000")]);
     worker.start();
     worker.ready().await;
 
@@ -102,7 +102,11 @@ async fn exactly_the_planted_rows_are_found_under_load() {
     }
 
     target.run(DAMAGE);
-    let expected = json!({"public.pgbench_accounts": [3, 5, 7], "public.pgbench_history": [1, 1, 0], "public.pgbench_tellers": [0, 0, 1]});
+    let expected = json!({
+        "public.pgbench_accounts": [3, 5, 7],
+        "public.pgbench_history": [1, 1, 0],
+        "public.pgbench_tellers": [0, 0, 1],
+    });
     assert_eq!(differences(&measure(&worker, "planted", &[]).await.0), expected);
     assert_eq!(measure(&worker, "repair", &["--repair"]).await.0["equal"], true);
 

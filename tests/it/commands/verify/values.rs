@@ -11,14 +11,16 @@ const TYPES: &str = r#"
     CREATE TYPE mood AS ENUM ('ok'); CREATE TYPE pair AS (a int, b text); CREATE EXTENSION hstore;
     CREATE TABLE "Wide ""é" AS SELECT 1 AS id, true a, 0.1::real b, 1e-300::float8 c, 12345678901234567890.1230 d,
         1.5::numeric(9,3) e, 1234.5::money f, 'a'::char(3) g, E'\t\\N\n é' h, '\x00ff'::bytea i, date '2024-02-29' j,
-        time '01:02:03.45' k, timetz '01:02:03+00' l, timestamp '2024-02-29' m, timestamptz '2024-02-29 1:2:3.000004+2' n,
-        interval '1 year -2 days 03:00:00.5' o, '{"b": 1.50,  "a": []}'::json p, '{"b": 1}'::jsonb q, B'0101'::bit(4) r,
-        ARRAY['a,"', NULL, 'NULL'] s, ARRAY[1.50] t, ARRAY[now()] u, gen_random_uuid() v, inet '10.0.0.1' w, 'ok'::mood x,
-        (1, 'a b')::pair y, point(1.5, 2) z, 'a=>1'::hstore aa, int4range(1, 5) ab, date 'infinity' ac, 'NaN'::float8 ad;
+        time '01:02:03.45' k, timetz '01:02:03+00' l, timestamp '2024-02-29' m,
+        timestamptz '2024-02-29 1:2:3.000004+2' n, interval '1 year -2 days 03:00:00.5' o,
+        '{"b": 1.50,  "a": []}'::json p, '{"b": 1}'::jsonb q, B'0101'::bit(4) r, ARRAY['a,"', NULL, 'NULL'] s,
+        ARRAY[1.50] t, ARRAY[now()] u, gen_random_uuid() v, inet '10.0.0.1' w, 'ok'::mood x, (1, 'a b')::pair y,
+        point(1.5, 2) z, 'a=>1'::hstore aa, int4range(1, 5) ab, date 'infinity' ac, 'NaN'::float8 ad;
     ALTER TABLE "Wide ""é" ADD PRIMARY KEY (id); INSERT INTO "Wide ""é" VALUES (2);
     CREATE TABLE keys AS SELECT now() a, 1.50 b, 'a'::char(3) c, '\x01'::bytea d, n FROM generate_series(1, 2) n;
     ALTER TABLE keys ADD PRIMARY KEY (n, a, b, c, d);
-    CREATE TABLE keyless AS SELECT n % 2 AS n FROM generate_series(1, 4500) n; ALTER TABLE keyless REPLICA IDENTITY FULL;
+    CREATE TABLE keyless AS SELECT n % 2 AS n FROM generate_series(1, 4500) n;
+    ALTER TABLE keyless REPLICA IDENTITY FULL;
     CREATE TABLE vacant (id int PRIMARY KEY)"#;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -93,6 +95,10 @@ async fn create_classic(node: &TestNode, source: &Database<'_>, target: &str) {
         ("transforms.rename.renames", "amount:total"),
         ("transforms.mask.type", "org.apache.kafka.connect.transforms.MaskField$Value"),
         ("transforms.mask.fields", "name"),
+        ("transforms.mask.predicate", "tombstone"),
+        ("transforms.mask.negate", "true"),
+        ("predicates", "tombstone"),
+        ("predicates.tombstone.type", "org.apache.kafka.connect.transforms.predicates.RecordIsTombstone"),
     ];
 
     node.create("shop-source", &[&source[..], &schemas].concat()).await;
