@@ -40,7 +40,7 @@ final class SourceRunner {
     private static final long POLL_END_MILLIS = 1_000;
     /** Calls of `commit` and `commitRecord` that are due have this long before `stop`. */
     private static final long CALLBACKS_END_MILLIS = 5_000;
-    /** In a shared JVM, a `poll` that has not returned this long after `stop` is interrupted. */
+    /** In a shared JVM, a `poll` that has not returned this long after `stop` became due is interrupted. */
     private static final long INTERRUPT_MILLIS = 2_000;
 
     private final Thread taskThread = Thread.currentThread();
@@ -285,8 +285,11 @@ final class SourceRunner {
     private void stopIfPollWaits(long patienceMillis) {
         try {
             if (!polled.await(patienceMillis, TimeUnit.MILLISECONDS) && polling) {
+                if (Host.IS_SHARED) {
+                    // This needs its own thread, because `stop` may wait for a lock that `poll` holds.
+                    Threads.start("interrupt", this::interruptIfPollWaits);
+                }
                 stopTask();
-                interruptIfPollWaits();
             }
         } catch (InterruptedException error) {
             // Only a plug-in can have done it. Its task is stopped on its own thread, or given up.
@@ -294,9 +297,11 @@ final class SourceRunner {
     }
 
     /** The only other way to end the call is to kill the JVM, with all its connectors. */
-    private void interruptIfPollWaits() throws InterruptedException {
-        if (!Host.IS_SHARED || polled.await(INTERRUPT_MILLIS, TimeUnit.MILLISECONDS)) {
-            return;
+    private void interruptIfPollWaits() {
+        try {
+            polled.await(INTERRUPT_MILLIS, TimeUnit.MILLISECONDS);
+        } catch (InterruptedException error) {
+            // Only a plugin can have done it, which just ends the wait early.
         }
 
         synchronized (interruptLock) {
