@@ -27,6 +27,8 @@ pub struct Repair {
 
 pub(crate) struct Findings {
     pub table: VerifiedTable,
+    /// False if the sink would duplicate the rows that are sent again.
+    pub is_repairable: bool,
     /// Not every sink removes extra rows in a new copy, so they are repaired by key even if there is one.
     extra_keys: Vec<Key>,
     other_keys: Vec<Key>,
@@ -34,7 +36,7 @@ pub(crate) struct Findings {
 
 impl Findings {
     pub fn new(table: VerifiedTable) -> Findings {
-        Findings { table, extra_keys: vec![], other_keys: vec![] }
+        Findings { table, is_repairable: false, extra_keys: vec![], other_keys: vec![] }
     }
 
     pub fn add(&mut self, reader: &TableReader, key: &[u8], verdict: &Verdict) {
@@ -68,7 +70,7 @@ impl Findings {
 
     /// Sets the outcome, and returns the repair if the table needs one.
     pub fn conclude(self) -> (VerifiedTable, Option<Repair>) {
-        let Findings { mut table, extra_keys: mut keys, other_keys } = self;
+        let Findings { mut table, is_repairable, extra_keys: mut keys, other_keys } = self;
 
         if table.differences() == 0 {
             table.outcome = if table.reason.is_some() { VerifiedTable::SKIPPED } else { VerifiedTable::EQUAL }.into();
@@ -86,7 +88,7 @@ impl Findings {
         }
 
         let repair = Repair { table: table.name.clone(), keys, needs_copy };
-        (table, Some(repair))
+        (table, is_repairable.then_some(repair))
     }
 }
 
@@ -96,4 +98,20 @@ fn example(reader: &TableReader, difference: &str, key: &[u8]) -> DifferingRow {
 
     let key = cells.map(|(column, cell)| (reader.plan.column_name(column).to_owned(), cell.map(shorten))).collect();
     DifferingRow { difference: difference.to_owned(), key }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn table_is_not_copied_if_that_would_duplicate_its_rows() {
+        for is_repairable in [false, true] {
+            let table = VerifiedTable { missing: 1, ..VerifiedTable::default() };
+            let (table, repair) = Findings { is_repairable, ..Findings::new(table) }.conclude();
+
+            assert_eq!(table.outcome, VerifiedTable::DIFFERS);
+            assert_eq!(repair.is_some(), is_repairable);
+        }
+    }
 }

@@ -43,6 +43,8 @@ pub struct SourceShape {
     /// Why the copy cannot be equal, even if the compared values are.
     pub omission: Option<String>,
     pub estimated_rows: Option<u64>,
+    /// Whether a repeated copy tells the sink where it begins and ends.
+    pub has_copy_markers: bool,
 }
 
 #[derive(Debug)]
@@ -74,6 +76,9 @@ pub trait SourceTable: Send + Sync {
 /// The database of a sink connector.
 #[async_trait]
 pub trait Target: Send {
+    /// Returns whether the sink replaces a table's rows with those between the markers of a repeated copy.
+    fn applies_copy_markers(&self) -> bool;
+
     /// Returns where the sink writes a record.
     fn layout(&mut self, record: &SinkRecord) -> Result<TargetLayout>;
 

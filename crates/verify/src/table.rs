@@ -35,6 +35,9 @@ struct Comparison<'a> {
 
 impl Verifier {
     pub(crate) async fn compare(&mut self, plan: TablePlan, findings: &mut Findings) -> Result<()> {
+        let replaces_rows = plan.source.shape().has_copy_markers && self.target.applies_copy_markers();
+        findings.is_repairable = plan.layout.key_count > 0 || replaces_rows;
+
         let table = &mut findings.table;
         let is_copying = self.pipeline.begin(table);
         self.job.set_activity(format!("{}: opening its copy", table.name));

@@ -281,7 +281,11 @@ async fn has_records(reader: &mut dyn RecordReader, ranges: &[OffsetRange]) -> R
 }
 
 async fn shared_tables(context: &RequestContext, sink: &str) -> HerderResult<BTreeSet<String>> {
-    let url = |name: &str| context.sink_config(name).ok()?.remove("connection.url");
+    let url = |name: &str| {
+        let url = context.sink_config(name).ok()?.remove("connection.url")?;
+
+        url.split('?').next().map(|address| address.replace("localhost", "127.0.0.1"))
+    };
     let own_url = url(sink);
     let mut others: Vec<&str> = context.state.connectors().map(|(name, _)| name).collect();
     others.retain(|name| *name != sink && url(name) == own_url);

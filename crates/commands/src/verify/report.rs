@@ -76,7 +76,7 @@ pub(super) fn conclusion(result: &Verification, was_repaired: bool) -> String {
         (0, skipped) => format!("{} could not be compared.", plural(skipped, "table")),
         (differing, _) if was_repaired => format!(
             "The copy of {} still differs. Check the types of the columns, the target's triggers, and the connectors' \
-             settings for deletes and conversions.",
+             settings for deletes and conversions. A table without a key also needs provide.table.definitions=true.",
             plural(differing, "table")
         ),
         (differing, _) => format!(

@@ -38,14 +38,19 @@ pub fn verification_target(props: &Props) -> Result<Box<dyn Target>> {
         return Err(ConnectError::config(message).with_setting(DELETE_STALE_ROWS));
     }
 
-    let scanner = Arc::new(Scanner::new(&settings.database));
-    Ok(Box::new(SinkDatabase { targets: TargetCache::new(&settings), scanner, replicates: settings.replicates() }))
+    Ok(Box::new(SinkDatabase {
+        targets: TargetCache::new(&settings),
+        scanner: Arc::new(Scanner::new(&settings.database)),
+        replicates: settings.replicates(),
+        deletes_stale_rows: settings.deletes_stale_rows,
+    }))
 }
 
 struct SinkDatabase {
     targets: TargetCache,
     scanner: Arc<Scanner>,
     replicates: bool,
+    deletes_stale_rows: bool,
 }
 
 impl SinkDatabase {
@@ -72,6 +77,10 @@ impl SinkDatabase {
 
 #[async_trait]
 impl Target for SinkDatabase {
+    fn applies_copy_markers(&self) -> bool {
+        self.replicates && self.deletes_stale_rows
+    }
+
     fn layout(&mut self, record: &SinkRecord) -> Result<TargetLayout> {
         let target = self.target_of(record)?;
         let fields = target.layout.fields.iter().map(|field| (field.name.clone(), field.schema.clone())).collect();

@@ -25,6 +25,7 @@ use tokio::time::Instant;
 
 use self::changes::Change;
 use self::plan::CopyPlan;
+pub(super) use self::plan::SentChanges;
 use self::queue::{CopyQueue, Work};
 use self::streamed::StreamedTransactions;
 use self::table_copy::TableCopy;

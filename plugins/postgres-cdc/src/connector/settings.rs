@@ -145,8 +145,8 @@ impl ConnectorSettings {
         let flushes_lsn = text(LSN_FLUSH_MODE).map(|mode| !mode.eq_ignore_ascii_case("manual"));
         let skipped = SkippedOperations::new(config.list(SKIPPED_OPERATIONS));
         let stream_options = stream_options(config)?;
-        let skips_errors = props.get("errors.tolerance").is_some_and(|mode| mode.trim().eq_ignore_ascii_case("all"));
-        let has_copy_markers = config.bool(PROVIDE_TABLE_DEFINITIONS) && !skips_errors && !skipped.has_delete();
+        let has_copy_markers =
+            config.bool(PROVIDE_TABLE_DEFINITIONS) && !may_drop_records(props) && !skipped.has_delete();
         let skips_updates = skipped.has("c")
             || skipped.has("u")
             || config.bool("skip.messages.without.change")
@@ -289,6 +289,21 @@ fn queries(config: &ParsedConfig, props: &Props) -> std::result::Result<HashMap<
     config.list(SNAPSHOT_SELECT_STATEMENT_OVERRIDES).iter().map(query).collect()
 }
 
+/// Returns whether the worker may drop a record, or send it to another topic than the table's other records.
+fn may_drop_records(props: &Props) -> bool {
+    let setting = |name: &str| props.get(name).map_or("", |value| value.trim());
+
+    let keeps_records = |alias: &str| {
+        let class = setting(&format!("transforms.{alias}.type"));
+        let kafka_class = class.strip_prefix("org.apache.kafka.connect.transforms.");
+
+        kafka_class.is_some_and(|name| !matches!(name, "Filter" | "TimestampRouter"))
+    };
+    let mut aliases = setting("transforms").split(',').map(str::trim).filter(|alias| !alias.is_empty());
+
+    setting("errors.tolerance").eq_ignore_ascii_case("all") || !aliases.all(keeps_records)
+}
+
 #[cfg(test)]
 mod tests {
     use connect_api::config_def::HIDDEN;
@@ -325,6 +340,18 @@ mod tests {
             (settings.heartbeat, settings.flushes_lsn, settings.stream_options.max_queued_bytes),
             (None, true, 16 << 20)
         );
+    }
+
+    #[test]
+    fn copy_has_no_markers_if_a_transformation_may_drop_rows() {
+        let has_markers = |class: &str| {
+            let settings = [(PROVIDE_TABLE_DEFINITIONS, "true"), ("transforms", "t"), ("transforms.t.type", class)];
+            parsed(&settings).has_copy_markers
+        };
+
+        assert!(has_markers("org.apache.kafka.connect.transforms.RegexRouter"));
+        assert!(!has_markers("org.apache.kafka.connect.transforms.Filter"));
+        assert!(!has_markers("io.debezium.transforms.Filter"));
     }
 
     #[test]

@@ -12,6 +12,7 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 use tokio_postgres::types::Type;
 
+use super::backfill::SentChanges;
 use super::catalog::{self, CatalogTable};
 use super::offset::Offset;
 use super::scan::relation;
@@ -108,6 +109,7 @@ impl Source for SourceDatabase {
         let table = self.tables.get(name).ok_or_else(|| ConnectError::data("the source does not capture it"))?;
         let session = self.session().await?;
 
+        let sent = SentChanges::load(&session, &self.settings).await?;
         let all_columns = catalog::columns(&session, table.oid).await?;
         let (relation, types) = catalog::describe(&session, &relation(table, &all_columns), &self.records).await?;
         let records = self.records.table(&relation, &types)?;
@@ -127,6 +129,7 @@ impl Source for SourceDatabase {
                 format!("the source omits {omitted}; set include.unknown.datatypes=true, or column.exclude.list")
             }),
             estimated_rows: None,
+            has_copy_markers: sent.has_markers,
         };
         shape.estimated_rows = catalog::estimated_rows(&session, &[table.oid]).await?.remove(&table.oid);
 

@@ -21,6 +21,27 @@ const BEGIN_TRANSACTION: &str = "BEGIN READ ONLY; SET LOCAL lock_timeout = '50ms
 const PUBLISHED_OPERATIONS: &str =
     "SELECT p.pubinsert AND p.pubupdate, p.pubdelete FROM pg_catalog.pg_publication p WHERE p.pubname = $1";
 
+/// The changes that both the publication and the settings let through.
+pub(in crate::connector) struct SentChanges {
+    has_all_updates: bool,
+    has_deletes: bool,
+    pub has_markers: bool,
+}
+
+impl SentChanges {
+    pub async fn load(session: &SqlSession, settings: &ConnectorSettings) -> Result<SentChanges> {
+        let operations = session.query(PUBLISHED_OPERATIONS, &[(&settings.publication.name, Type::TEXT)]).await?;
+        let publishes_rows = operations.first().map_or(Ok(false), |row| get(row, 0))?;
+        let publishes_deletes = operations.first().map_or(Ok(false), |row| get(row, 1))?;
+
+        Ok(SentChanges {
+            has_all_updates: publishes_rows && settings.sends_all_updates,
+            has_deletes: publishes_deletes && !settings.events.skipped.has_delete(),
+            has_markers: publishes_deletes && settings.has_copy_markers,
+        })
+    }
+}
+
 pub(super) struct CopyPlan {
     pub scan: TableScan,
     /// The positions of the columns that identify a row, in ascending order. Empty if there are none.
@@ -30,6 +51,8 @@ pub(super) struct CopyPlan {
     pub has_custom_query: bool,
     /// Whether a sink may delete the rows that the copy does not have.
     pub allows_markers: bool,
+    /// Whether a repair may delete rows. If the stream has no deletes, consumers keep those rows on purpose.
+    pub allows_deletes: bool,
     pub estimated_rows: Option<u64>,
     /// See [`initial_values`].
     pub initial_values: HashMap<String, String>,
@@ -79,12 +102,10 @@ impl CopyPlan {
         let custom_query = settings.snapshot.queries.get(name).map(String::as_str);
         let mut scan = TableScan::plan(session, factory, &table, &relation, custom_query).await?;
 
-        let operations = session.query(PUBLISHED_OPERATIONS, &[(publication, Type::TEXT)]).await?;
-        let publishes_rows = operations.first().map_or(Ok(false), |row| get(row, 0))?;
-        let publishes_deletes = operations.first().map_or(Ok(false), |row| get(row, 1))?;
+        let sent = SentChanges::load(session, settings).await?;
 
         // An update can move a row to a page that has been read. Only its event then delivers the row.
-        if key.is_empty() || !settings.sends_all_updates || !publishes_rows {
+        if key.is_empty() || !sent.has_all_updates {
             scan.read_in_one_pass();
         }
 
@@ -97,7 +118,8 @@ impl CopyPlan {
                 literal(&version)
             ),
             has_custom_query: custom_query.is_some(),
-            allows_markers: settings.has_copy_markers && publishes_deletes && custom_query.is_none(),
+            allows_markers: sent.has_markers && custom_query.is_none(),
+            allows_deletes: sent.has_deletes,
             initial_values: initial_values(session, oid).await?,
             estimated_rows: catalog::estimated_rows(session, &[oid]).await?.remove(&oid),
         })

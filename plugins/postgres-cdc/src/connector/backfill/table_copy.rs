@@ -328,7 +328,7 @@ impl TableCopy {
             let Some(line) = range.rows.next_line() else { break };
             let mut row = scan.parse(&line, usize::from(is_repair))?;
             let is_absent = is_repair && row.pop() == Some(Datum::Null);
-            if range.changes.supersede(&row) {
+            if range.changes.supersede(&row) || (is_absent && !self.plan.allows_deletes) {
                 continue;
             }
 

@@ -149,7 +149,7 @@ impl TableEntry {
         } else if !can_copy && is_keyless {
             format!("Empty the copy, run `{command}`, and then dismiss this mark")
         } else if !can_copy {
-            "Run `connect-node verify SINK --repair`, and then dismiss this mark".to_owned()
+            "Run `connect-node verify SINK --repair`, which removes this mark once the copy is equal".to_owned()
         } else if self.options.is_automatic && !is_lasting {
             format!("If the automatic copy does not remove this mark, run `{command}`")
         } else {
