@@ -214,3 +214,46 @@ async fn built_in_connector_and_debezium_share_offsets() {
         );
     }
 }
+
+/// Debezium cannot resume a snapshot, so the offset has to make it start over.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: runs in .ci/full"]
+async fn debezium_takes_over_an_unfinished_snapshot() {
+    let (postgres, plugin_path) = prerequisites().await;
+    let mut table = Table::new(postgres);
+    for _ in 0..20 {
+        table.insert();
+    }
+
+    let mut worker = super::worker(&[&plugin_path], &[]).await;
+    worker.environment.push(("FAILPOINTS", "backfill.small_ranges=return".to_owned()));
+    worker.start();
+    worker.ready().await;
+
+    let java_config = table.config();
+    let java_config: Vec<_> = java_config.iter().map(|(name, value)| (*name, value.as_str())).collect();
+    let mut native_config: Vec<_> = java_config.iter().copied().filter(|(name, _)| *name != "java.process").collect();
+    native_config.push(("rate.limit.records.per.second", "50"));
+    worker.put_config("orders", &native_config).await;
+
+    // The first round interrupts the consistent snapshot, and the second one its backfill.
+    let path = format!("/topics/{}/records?limit=1", table.topic());
+    for records in [250, 500] {
+        worker.call_ok("PUT", "/connectors/orders/resume").await;
+        let has_records = async || worker.get(&path).await.body.json()["ends"][0].as_u64() > Some(records);
+        worker.eventually("a part of the table is copied", has_records).await;
+
+        stop(&worker).await;
+        table.insert();
+    }
+
+    let offsets = worker.get("/connectors/orders/offsets").await;
+    assert_eq!(offsets.body.json()["offsets"][0]["offset"]["snapshot_completed"], false, "{offsets:?}");
+
+    worker.put_config("orders", &java_config).await;
+    worker.call_ok("PUT", "/connectors/orders/resume").await;
+    table.wait_until_copied(&worker).await;
+
+    table.insert();
+    table.wait_until_copied(&worker).await;
+}

@@ -1,189 +1,260 @@
-//! Applies random writes and schema changes while the worker is killed, and checks that each table's copy is equal or
-//! that the health names the table. Each seed has its own table, and the seeds of one run share a pipeline.
+//! Applies random writes and schema changes while tables are copied, the worker is killed and the slot is lost. Every
+//! table must end equal. Only the lost slot may need an action, which is the one that the health proposes.
+//!
+//! Each seed has its own table, and the seeds of one run share a pipeline. The tables are compared after each stage,
+//! because the next copy would hide a fault.
 
+mod checks;
+mod pipeline;
+mod traffic;
 mod workload;
 
-use std::collections::BTreeSet;
 use std::ops::Range;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use tokio::process::Command;
+use connect_test_size::{is_full, rounds};
+use fastrand::Rng;
+use serde_json::json;
 
+use self::checks::{Verdict, check_order, compare_traffic, compare_workloads};
+use self::pipeline::{Pipeline, SOURCE};
+use self::traffic::{HOT, LARGE, NEW_VERSION, PERMANENT, QUIET, TABLES, Traffic, create_tables, for_each_table};
 use self::workload::Workload;
-use crate::support::postgres::postgres;
-use crate::support::process::{Worker, binary, holds_within, sleep_for};
+use crate::support::process::{holds_within, sleep_for};
 use crate::support::registry::FakeRegistry;
-use crate::support::unique;
 
 const SEEDS_PER_RUN: u64 = 50;
-const ROUNDS: usize = 6;
 const STEPS_PER_ROUND: usize = 3;
-const TIMEOUT: Duration = Duration::from_secs(90);
+const RATE_LIMIT: &str = "rate.limit.records.per.second";
 
-/// Returns a line for each row of these tables. It has the source's columns that are not NULL, so a copy may keep a
-/// dropped column.
-fn rows(database: &str, workloads: &[Workload]) -> BTreeSet<String> {
-    let existing = postgres().run_in(database, "SELECT tablename FROM pg_tables WHERE schemaname = 'public'");
-    let workloads = workloads.iter().filter(|it| existing.lines().any(|table| table == it.table));
+/// How long a copy gets to emit rows while it should be waiting.
+const PREMATURE_ROWS_WAIT: Duration = Duration::from_secs(3);
 
-    let selects = workloads.map(|workload| {
-        let columns: Vec<&str> = workload.columns.iter().map(|(name, _)| name.as_str()).collect();
+/// Makes every row of a copy wrong, removes some and adds one.
+const DAMAGE: &str = "\
+    UPDATE @ SET version = 0, body = 'stale'; DELETE FROM @ WHERE id % 10 = 3; \
+    INSERT INTO @ (id, version) VALUES (0, 0);";
 
-        format!(
-            "SELECT '{}', (SELECT jsonb_object_agg(key, CASE WHEN length(value::text) > 99 THEN md5(value::text) \
-             WHEN jsonb_typeof(value) = 'number' THEN trim_scale(value::numeric)::text ELSE value::text END) \
-             FROM jsonb_each(to_jsonb(t)) WHERE value <> 'null' AND key = ANY('{{id,{}}}')) FROM {} t;",
-            workload.table,
-            columns.join(","),
-            workload.quoted()
-        )
-    });
-
-    postgres().run_in(database, &selects.collect::<String>()).lines().map(str::to_owned).collect()
+/// What follows the first snapshot.
+#[derive(Debug, Clone, Copy)]
+enum Stage {
+    SchemaChanges,
+    RepeatedCopy,
+    InvisibleCommit { restarts: bool },
+    LostSlot,
 }
 
 struct Run {
-    worker: Worker,
-    source: String,
-    target: String,
+    pipeline: Pipeline,
     workloads: Vec<Workload>,
-}
-
-/// The state of all tables at one time.
-#[derive(Debug, Default)]
-struct Outcome {
-    equal: usize,
-    equal_but_named: usize,
-    only_named: usize,
-    violations: Vec<String>,
+    rng: Rng,
 }
 
 impl Run {
-    async fn replicate(&self, settings: &[String]) {
-        let url = |database| format!("postgres://postgres@127.0.0.1:{}/{database}", postgres().port);
-        let settings = settings.iter().flat_map(|it| ["--source-setting", it, "--sink-setting", it]);
+    async fn new(seeds: Range<u64>, failpoint: Option<&str>) -> Run {
+        let pipeline = Pipeline::new(failpoint).await;
 
-        let mut command = Command::new(binary());
-        command.args(["replicate", &url(&self.source), &url(&self.target), "--yes", "--wait=2m"]);
-        command.args(["--name", &self.source, "--url", self.worker.url()]).args(settings);
+        Run { pipeline, rng: Rng::with_seed(seeds.start), workloads: seeds.map(Workload::new).collect() }
+    }
 
-        let output = command.output().await.unwrap();
-        assert!(output.status.success(), "{output:?}");
+    async fn check(mut self, options: &[String], stages: &[Stage]) -> Verdict {
+        let start = Instant::now();
+        self.interrupt_first_snapshot(options).await?;
+
+        for stage in stages {
+            println!("{stage:?} begins after {:.1?}", start.elapsed());
+
+            match *stage {
+                Stage::SchemaChanges => self.change_schemas().await?,
+                Stage::RepeatedCopy => self.repeat_copy().await?,
+                Stage::InvisibleCommit { restarts } => self.copy_during_invisible_commit(restarts).await?,
+                Stage::LostSlot => self.lose_slot().await?,
+            }
+        }
+        Ok(())
+    }
+
+    async fn interrupt_first_snapshot(&mut self, options: &[String]) -> Verdict {
+        self.apply(Workload::create);
+        self.pipeline.write(&create_tables());
+
+        let own_options = [
+            format!("--source-setting={RATE_LIMIT}=100"),
+            format!("--source-setting=post.processors.reselect.reselect.columns.exclude.list=public.{LARGE}:body"),
+            "--source-setting=slot.retry.delay.ms=200".to_owned(),
+            "--sink-setting=consumer.override.metadata.max.age.ms=200".to_owned(),
+        ];
+        self.pipeline.replicate(&[options, &own_options[..]].concat()).await;
+
+        let traffic = self.start_traffic();
+        assert!(self.pipeline.reaches(async || self.pipeline.topic_end(LARGE).await > 40).await);
+        self.pipeline.worker.kill().await;
+
+        self.pipeline.write(&for_each_table("DELETE FROM @ WHERE id % 20 = 10;"));
+        self.apply(Workload::step);
+        self.pipeline.start_worker().await;
+
+        // This interrupts the snapshot once more.
+        self.pipeline.send("PATCH", &format!("{SOURCE}/config"), json!({ RATE_LIMIT: null })).await;
+        self.finish_copy(traffic).await
+    }
+
+    async fn change_schemas(&mut self) -> Verdict {
+        for round in 0..rounds((3, 6)) {
+            let is_down = round % 3 == 1;
+            if is_down {
+                self.pipeline.worker.kill().await;
+            }
+
+            for _ in 0..STEPS_PER_ROUND {
+                self.apply(Workload::step);
+            }
+
+            if is_down {
+                self.pipeline.start_worker().await;
+            }
+
+            // Varies how far the connectors get before the next round.
+            sleep_for(Duration::from_millis(self.rng.u64(..40) * self.workloads.len() as u64)).await;
+        }
+
+        compare_workloads(&self.pipeline, &self.workloads).await
+    }
+
+    async fn repeat_copy(&mut self) -> Verdict {
+        // An update moves its row only if the page is full.
+        self.pipeline.write(&format!("VACUUM FULL {LARGE}; VACUUM FULL {HOT}"));
+        self.pipeline.target.run(&[&for_each_table(DAMAGE)]).await;
+        let first_event = self.pipeline.topic_end(HOT).await;
+
+        self.pipeline.request_copy(&TABLES).await;
+        let traffic = self.start_traffic();
+
+        self.await_partial_copy().await;
+        self.move_unread_rows();
+
+        self.finish_copy(traffic).await?;
+        check_order(&self.pipeline, HOT, first_event).await
+    }
+
+    /// Copies a table after a transaction has been streamed, but before other sessions can see it. While the copy waits
+    /// for that, other transactions become visible before they are streamed.
+    async fn copy_during_invisible_commit(&mut self, restarts: bool) -> Verdict {
+        let id = self.pipeline.source.query_string(&format!("SELECT max(id) + 1 FROM {QUIET}")).await;
+        let transaction = format!(
+            "SET LOCAL synchronous_commit = on; UPDATE {QUIET} SET {NEW_VERSION} WHERE {PERMANENT}; \
+             INSERT INTO {QUIET} VALUES ({id})"
+        );
+
+        let session = self.pipeline.source.new_session();
+        let commit = tokio::spawn(async move { session.run(&[&transaction]).await });
+        self.pipeline.await_rows(1, &format!("{QUIET} WHERE id = {id}")).await;
+
+        if restarts {
+            self.pipeline.worker.terminate().await;
+            self.pipeline.start_worker().await;
+        }
+
+        let pipeline = &self.pipeline;
+        let first_event = pipeline.topic_end(QUIET).await;
+        let has_rows = async || pipeline.topic_end(QUIET).await > first_event + 30;
+
+        pipeline.request_copy(&[QUIET]).await;
+        assert!(pipeline.reaches(async || pipeline.is_copying(QUIET).await || has_rows().await).await);
+        holds_within(PREMATURE_ROWS_WAIT, &has_rows).await;
+        assert!(!commit.is_finished());
+
+        pipeline.signal_wal_sender("STOP").await;
+        pipeline.write(&format!("UPDATE {QUIET} SET {NEW_VERSION} WHERE id % 10 = 1;").repeat(2));
+        pipeline.write("SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'");
+        holds_within(PREMATURE_ROWS_WAIT, &has_rows).await;
+
+        pipeline.signal_wal_sender("CONT").await;
+        commit.await.unwrap();
+
+        let traffic = self.start_traffic();
+        self.finish_copy(traffic).await?;
+        check_order(&self.pipeline, QUIET, first_event).await
+    }
+
+    async fn lose_slot(&mut self) -> Verdict {
+        self.pipeline.worker.kill().await;
+        self.pipeline.source.drop_slot().await;
+
+        self.pipeline.target.run(&[&for_each_table(DAMAGE)]).await;
+        self.pipeline.write(&for_each_table("DELETE FROM @ WHERE id % 20 = 0;"));
+        for _ in 0..STEPS_PER_ROUND {
+            self.apply(Workload::step);
+        }
+
+        self.pipeline.start_worker().await;
+        assert!(self.pipeline.reaches(async || self.pipeline.take_proposed_action().await).await);
+
+        let traffic = self.start_traffic();
+        self.await_partial_copy().await;
+        self.pipeline.worker.kill().await;
+
+        self.move_unread_rows();
+        self.apply(Workload::step);
+        self.pipeline.start_worker().await;
+
+        self.finish_copy(traffic).await
+    }
+
+    async fn await_partial_copy(&self) {
+        let start = self.pipeline.topic_end(QUIET).await;
+        let has_begun =
+            async || self.pipeline.topic_end(QUIET).await > start + 30 || self.pipeline.is_only_streaming().await;
+
+        assert!(self.pipeline.reaches(has_begun).await, "the copy did not begin");
+    }
+
+    /// Rewrites a table so that rows move to pages that have been read.
+    fn move_unread_rows(&self) {
+        self.pipeline
+            .write(&format!("DELETE FROM {QUIET} WHERE ctid < '(2,0)' AND NOT {PERMANENT}; VACUUM FULL {QUIET}"));
+    }
+
+    async fn finish_copy(&self, traffic: Traffic) -> Verdict {
+        assert!(self.pipeline.reaches(async || self.pipeline.is_only_streaming().await).await, "the copy did not end");
+        traffic.stop().await?;
+
+        compare_traffic(&self.pipeline).await?;
+        compare_workloads(&self.pipeline, &self.workloads).await
+    }
+
+    fn start_traffic(&mut self) -> Traffic {
+        Traffic::start(&self.pipeline.source, &self.pipeline.target, &mut self.rng)
     }
 
     fn apply(&mut self, statement: fn(&mut Workload) -> String) {
-        postgres().run_in(&self.source, &self.workloads.iter_mut().map(statement).collect::<String>());
-    }
-
-    /// Returns the conditions of the connectors that are not healthy.
-    async fn problems(&self) -> Vec<String> {
-        let mut problems = Vec::new();
-
-        for connector in ["source", "sink"] {
-            let reply = self.worker.get(&format!("/connectors/{}-{connector}/health", self.source)).await;
-            let summary = &reply.body.json()["summary"];
-
-            if summary["health"] != "healthy" {
-                let conditions = summary["conditions"].as_array().into_iter().flatten();
-                problems.extend(conditions.filter_map(|it| it["message"].as_str()).map(str::to_owned));
-            }
-        }
-
-        problems
-    }
-
-    async fn outcome(&self) -> Outcome {
-        let [source, target] = [&self.source, &self.target].map(|database| rows(database, &self.workloads));
-        let problems = self.problems().await;
-        let mut outcome = Outcome::default();
-
-        for Workload { table, may_differ, history, .. } in &self.workloads {
-            let missing = source.difference(&target).find(|row| row.starts_with(table));
-            let extra = target.difference(&source).find(|row| row.starts_with(table));
-            let problem = problems.iter().find(|problem| problem.contains(table));
-
-            match (missing.or(extra), problem) {
-                (None, None) => outcome.equal += 1,
-                (None, Some(_)) => outcome.equal_but_named += 1,
-                (Some(_), Some(_)) if *may_differ => outcome.only_named += 1,
-                _ => outcome.violations.push(format!(
-                    "{table}\n  missing: {missing:?}\n  extra: {extra:?}\n  problem: {problem:?}\n  {}",
-                    history.join("; ")
-                )),
-            }
-        }
-
-        outcome
+        self.pipeline.write(&self.workloads.iter_mut().map(statement).collect::<String>());
     }
 }
 
-async fn check(seeds: Range<u64>, settings: &[String]) -> Outcome {
-    let [source, target] = ["source", "target"].map(|name| unique(name).replace('-', "_"));
-    postgres().run(&format!("CREATE DATABASE {source}; CREATE DATABASE {target}"));
-
-    let store = tempfile::tempdir().unwrap();
-    let mut worker =
-        Worker::new(&format!("embedded:{}", store.path().display()), &[("offset.flush.interval.ms", "1000")]);
-    worker.start();
-    worker.ready().await;
-
-    let mut rng = fastrand::Rng::with_seed(seeds.start);
-    let mut run = Run { worker, source, target, workloads: seeds.clone().map(Workload::new).collect() };
-    run.apply(Workload::create);
-    run.replicate(settings).await;
-
-    for round in 0..ROUNDS {
-        let is_down = round % 3 == 1;
-        if is_down {
-            run.worker.kill().await;
-        }
-
-        for _ in 0..STEPS_PER_ROUND {
-            run.apply(Workload::step);
-        }
-
-        if is_down {
-            run.worker.start();
-            run.worker.ready().await;
-        }
-
-        // Varies how far the connectors get before the next round.
-        sleep_for(Duration::from_millis(rng.u64(..40) * (seeds.end - seeds.start))).await;
+async fn check_all_seeds(options: &[String]) {
+    let mut stages = vec![Stage::SchemaChanges, Stage::RepeatedCopy, Stage::LostSlot];
+    if is_full() {
+        stages.extend([false, true].map(|restarts| Stage::InvisibleCommit { restarts }));
     }
 
-    let mut outcome = Outcome::default();
-    let rule_holds = async || {
-        sleep_for(Duration::from_millis(500)).await;
-        outcome = run.outcome().await;
-        outcome.violations.is_empty()
-    };
-    if !holds_within(TIMEOUT, rule_holds).await {
-        println!("{}", run.worker.log_tail());
-    }
+    let end = rounds((4, 200)) as u64;
+    for first in (0..end).step_by(SEEDS_PER_RUN as usize) {
+        let seeds = first..end.min(first + SEEDS_PER_RUN);
+        println!("seeds {seeds:?}");
 
-    run.worker.call_ok("DELETE", &format!("/connectors/{}-source?dropResources=true", run.source)).await;
-
-    let Outcome { equal, equal_but_named, only_named, .. } = outcome;
-    println!("seeds {seeds:?}: {equal} equal, {equal_but_named} equal but named, {only_named} only named");
-    outcome
-}
-
-async fn check_all(seeds: Range<u64>, settings: &[String]) {
-    for first in seeds.clone().step_by(SEEDS_PER_RUN as usize) {
-        let outcome = check(first..seeds.end.min(first + SEEDS_PER_RUN), settings).await;
-
-        assert!(outcome.violations.is_empty(), "{}", outcome.violations.join("\n"));
+        Run::new(seeds, None).await.check(options, &stages).await.unwrap();
     }
 }
 
-#[tokio::test]
-async fn copy_is_equal_or_named_with_json() {
-    check_all(0..connect_test_size::rounds((6, 200)) as u64, &[]).await;
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn copy_ends_equal_with_json() {
+    check_all_seeds(&[]).await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: repeats the test with another format"]
-async fn copy_is_equal_or_named_with_avro() {
+async fn copy_ends_equal_with_avro() {
     let registry = FakeRegistry::start();
 
     let settings = ["key", "value"].map(|part| {
@@ -195,5 +266,48 @@ async fn copy_is_equal_or_named_with_avro() {
         ]
     });
 
-    check_all(0..connect_test_size::rounds((6, 200)) as u64, &settings.concat()).await;
+    let for_both_connectors = |it| [format!("--source-setting={it}"), format!("--sink-setting={it}")];
+    let options: Vec<String> = settings.concat().into_iter().flat_map(for_both_connectors).collect();
+
+    check_all_seeds(&options).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: repeats the test with the queries for servers before version 14"]
+async fn copy_ends_equal_without_range_scans() {
+    let stages = [Stage::InvisibleCommit { restarts: true }, Stage::LostSlot];
+
+    Run::new(0..0, Some("backfill.tid_list")).await.check(&[], &stages).await.unwrap();
+}
+
+/// Defines a test for each rule of the backfill, which expects wrong data from these stages without the rule.
+macro_rules! removed_rules {
+    ($($test:ident $failpoint:literal $stages:expr;)*) => {$(
+        #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+        #[ignore = "slow: repeats the test without a rule"]
+        async fn $test() {
+            expect_wrong_data($failpoint, &$stages).await;
+        }
+    )*};
+}
+
+removed_rules! {
+    fails_without_the_original_position "backfill.keep_position" [];
+    fails_without_the_true_page_count "backfill.relation_size" [Stage::RepeatedCopy];
+    fails_without_rereading "backfill.reread" [Stage::InvisibleCommit { restarts: false }];
+    fails_without_dropping_changed_rows "backfill.drop_changed" [Stage::RepeatedCopy];
+    fails_without_awaiting_the_stream "backfill.await_stream" [Stage::InvisibleCommit { restarts: false }];
+    fails_without_reselecting "backfill.reselect" [Stage::RepeatedCopy];
+    fails_without_checking_the_file_node "backfill.file_node" [Stage::RepeatedCopy];
+}
+
+async fn expect_wrong_data(failpoint: &str, stages: &[Stage]) {
+    // Most rules prevent a race, which one run can miss.
+    for seed in 0..5 {
+        if let Err(fault) = Run::new(seed..seed, Some(failpoint)).await.check(&[], stages).await {
+            return println!("seed {seed}: {fault}");
+        }
+    }
+
+    panic!("the copy is right despite {failpoint}");
 }

@@ -29,8 +29,6 @@ pub(super) struct Workload {
     pub(super) table: String,
     /// The names and types of the columns other than `id`.
     pub(super) columns: Vec<(String, &'static str)>,
-    /// Whether a statement has changed rows without events, so that the table may be named instead of equal.
-    pub(super) may_differ: bool,
     pub(super) history: Vec<String>,
     rng: Rng,
     last_id: u32,
@@ -42,7 +40,7 @@ impl Workload {
         let table = if seed.is_multiple_of(3) { format!("t{seed} \"Ü.x\"") } else { format!("t{seed}_") };
         let rng = Rng::with_seed(seed);
 
-        Workload { table, columns: Vec::new(), may_differ: false, history: Vec::new(), rng, last_id: 0, last_column: 0 }
+        Workload { table, columns: Vec::new(), history: Vec::new(), rng, last_id: 0, last_column: 0 }
     }
 
     pub(super) fn quoted(&self) -> String {
@@ -72,11 +70,7 @@ impl Workload {
             22..26 => format!("UPDATE @ SET id = {} WHERE id = {id}", self.new_id()),
             26 => "TRUNCATE @".to_owned(),
             27 => "VACUUM FULL @".to_owned(),
-            28..31 => {
-                let definition = self.new_column();
-                self.may_differ |= definition.contains("DEFAULT");
-                format!("ALTER TABLE @ ADD {definition}")
-            }
+            28..31 => format!("ALTER TABLE @ ADD {}", self.new_column()),
             31..33 if self.columns.len() > 1 => format!("ALTER TABLE @ DROP {}", self.columns.remove(index).0),
             31..38 => {
                 let wider = WIDER_TYPES.iter().find(|(narrow, _)| *narrow == kind).map_or(kind, |(_, wide)| wide);
@@ -91,7 +85,6 @@ impl Workload {
 
     fn change_without_events(&mut self, index: usize) -> String {
         let (column, kind) = self.columns[index].clone();
-        self.may_differ = true;
 
         match self.rng.u8(..4) {
             0 => {

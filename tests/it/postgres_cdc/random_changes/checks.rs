@@ -1,0 +1,102 @@
+//! Compares the target with the source.
+
+use std::collections::{BTreeSet, HashMap};
+
+use super::pipeline::Pipeline;
+use super::traffic::{NEW_VERSION, TABLES, for_each_table};
+use super::workload::Workload;
+use crate::support::postgres::Postgres;
+
+/// An error describes wrong data. Other failures panic, so that they do not count as the effect of a removed rule.
+pub(super) type Verdict = Result<(), String>;
+
+/// Compares the tables that have traffic, once all writes so far have arrived. The traffic must have stopped.
+pub(super) async fn compare_traffic(pipeline: &Pipeline) -> Verdict {
+    for table in TABLES {
+        pipeline.source.run(&[&format!("UPDATE {table} SET {NEW_VERSION}, body = DEFAULT WHERE id = 5")]).await;
+    }
+    for table in TABLES {
+        let version = pipeline.source.query_string(&format!("SELECT version FROM {table} WHERE id = 5")).await;
+        pipeline.await_rows(1, &format!("{table} WHERE version = {version}")).await;
+    }
+
+    let query = for_each_table("SELECT '@', id, version, length(padding), length(body), left(md5(body), 8) FROM @;");
+    let [source, target] = [&pipeline.source, &pipeline.target]
+        .map(|database| pipeline.postgres.run_in(&database.name, &query).lines().map(str::to_owned).collect());
+
+    TABLES.iter().try_for_each(|table| compare_table(table, &source, &target))
+}
+
+/// Waits until the tables of the workloads are equal and the source is healthy. The sink may keep a mark for a
+/// value that a replayed key change has omitted, although a later event has supplied it.
+pub(super) async fn compare_workloads(pipeline: &Pipeline, workloads: &[Workload]) -> Verdict {
+    let mut verdict = Ok(());
+
+    let is_settled = async || {
+        if !pipeline.is_only_streaming().await {
+            return false;
+        }
+
+        let [source, target] =
+            [&pipeline.source, &pipeline.target].map(|database| rows(&pipeline.postgres, &database.name, workloads));
+        verdict = workloads.iter().try_for_each(|Workload { table, history, .. }| {
+            compare_table(table, &source, &target).map_err(|error| format!("{error} after {}", history.join("; ")))
+        });
+
+        verdict.is_ok() && pipeline.problem().await.is_none()
+    };
+    let has_settled = pipeline.reaches(is_settled).await;
+
+    verdict?;
+    assert!(has_settled, "the source did not settle");
+    Ok(())
+}
+
+/// Checks that no event from `offset` on returns its row to an older version. Only a restart may cause that.
+pub(super) async fn check_order(pipeline: &Pipeline, table: &str, offset: u64) -> Verdict {
+    let mut versions = HashMap::new();
+
+    for event in pipeline.events(table, offset).await {
+        let row = &event["payload"]["after"];
+
+        if let Some((id, version)) = row["id"].as_i64().zip(row["version"].as_i64())
+            && let Some(previous) = versions.insert(id, version)
+            && version < previous
+        {
+            return Err(format!("row {id} of {table} returned from version {previous} to {version}"));
+        }
+    }
+    Ok(())
+}
+
+fn compare_table(table: &str, source: &BTreeSet<String>, target: &BTreeSet<String>) -> Verdict {
+    let missing: Vec<_> = source.difference(target).filter(|row| row.starts_with(table)).take(3).collect();
+    let extra: Vec<_> = target.difference(source).filter(|row| row.starts_with(table)).take(3).collect();
+
+    if missing.is_empty() && extra.is_empty() {
+        return Ok(());
+    }
+    Err(format!("the copy of {table} lacks {missing:?} and has the extra rows {extra:?}"))
+}
+
+/// Returns a line for each row of these tables. It has the source's columns that are not NULL, so a copy may keep a
+/// dropped column.
+fn rows(postgres: &Postgres, database: &str, workloads: &[Workload]) -> BTreeSet<String> {
+    let existing = postgres.run_in(database, "SELECT tablename FROM pg_tables WHERE schemaname = 'public'");
+    let workloads = workloads.iter().filter(|it| existing.lines().any(|table| table == it.table));
+
+    let selects = workloads.map(|workload| {
+        let columns: Vec<&str> = workload.columns.iter().map(|(name, _)| name.as_str()).collect();
+
+        format!(
+            "SELECT '{}', (SELECT jsonb_object_agg(key, CASE WHEN length(value::text) > 99 THEN md5(value::text) \
+             WHEN jsonb_typeof(value) = 'number' THEN trim_scale(value::numeric)::text ELSE value::text END) \
+             FROM jsonb_each(to_jsonb(t)) WHERE value <> 'null' AND key = ANY('{{id,{}}}')) FROM {} t;",
+            workload.table,
+            columns.join(","),
+            workload.quoted()
+        )
+    });
+
+    postgres.run_in(database, &selects.collect::<String>()).lines().map(str::to_owned).collect()
+}
