@@ -30,6 +30,8 @@ class Rule:
     cut: bool = False
     delay: float = 0.0
     loss: float = 0.0
+    # The bandwidth of each TCP connection, or 0 for no limit.
+    bytes_per_second: float = 0.0
 
 
 class Relay:
@@ -128,6 +130,8 @@ class Relay:
                 return
             if broken:
                 continue
+            if bandwidth := self.rule(sender, outbound).bytes_per_second:
+                await asyncio.sleep(len(data) / bandwidth)
             try:
                 writer.write(data)
                 await writer.drain()

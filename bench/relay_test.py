@@ -77,6 +77,13 @@ class RelayTest(unittest.TestCase):
             client.send(b"one")
             self.assertEqual(client.recv(10), b"one")
 
+    def test_bandwidth_is_limited(self):
+        self.relay.set(outbound=Rule(bytes_per_second=3))
+        client = self.client(socket.SOCK_STREAM)
+        client.send(b"one")
+        self.assert_silent(client)
+        self.assertEqual(client.recv(10), b"one")
+
     def test_datagrams_are_dropped_each_way(self):
         client = self.client(socket.SOCK_DGRAM)
         for rules in [{"inbound": Rule(cut=True)}, {"outbound": Rule(loss=1.0)}]:
