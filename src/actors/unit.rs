@@ -429,12 +429,12 @@ impl UnitActor {
     }
 
     /// Returns whether the unit has a JVM that may outlive the stop deadline. After a hard stop another worker may run
-    /// the unit, so a sink that has opened partitions must end at once. Other units cannot write without their channels.
+    /// the unit, so a task that has started must end at once.
     fn may_postpone_kill(&self, hard: bool) -> bool {
         let Some(active) = self.runner.as_ref().filter(|active| active.kill_handle.is_some()) else { return false };
         let is_starting = matches!(self.phase.current().0, Phase::Configure | Phase::Initialize | Phase::Start);
 
-        !hard || is_starting || !matches!(active.channels, UnitChannels::Sink(_))
+        !hard || is_starting || matches!(active.channels, UnitChannels::Connector(_))
     }
 
     /// Monitors the stop of a unit that has a JVM.

@@ -1,4 +1,4 @@
-//! Tests for unmodified Java plugins in their own JVMs: Kafka's plugins, Debezium, and the test plugins in
+//! Tests for unmodified Java plugins: Kafka's plugins, Debezium, and the test plugins in
 //! `tests/java/plugins`, which exercise the plugin API. [`calls::CALLS`] maps each API method to the test that covers
 //! it, and is the source of the table in docs/internals/test-matrices.md.
 //!

@@ -6,14 +6,23 @@
 mod placement;
 
 use std::collections::BTreeSet;
+use std::error::Error;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Instant;
 
+use connect_api::ConnectError;
 use parking_lot::Mutex;
 
 use self::placement::{Evidence, Placements, Verdict};
 use super::jvm_pool::JvmOwner;
 use super::process::{ExitCause, ProcessExit};
+
+/// What the JDK reports when a plugin claims something that exists only once in a JVM.
+const CONFLICTS: [&str; 3] = [
+    "javax.management.InstanceAlreadyExistsException",
+    "already loaded in another classloader",
+    "java.lang.Error: factory already defined",
+];
 
 /// The placement of this worker's connectors.
 #[derive(Default)]
@@ -75,6 +84,18 @@ impl Tenant {
         let reason = format!("the Java process {}", exit.describe());
         self.decide(&reason, |units| evidence(exit.cause(), units));
         self.with_verdict(reason)
+    }
+
+    /// Isolates the connector if its start failed because it shares the JVM, and returns the reason for restarting it.
+    pub fn on_start_failure(&self, error: &ConnectError) -> Option<String> {
+        let trace = error.source()?.to_string();
+        let conflict = CONFLICTS.iter().find(|conflict| trace.contains(**conflict))?;
+        let reason = format!("it conflicts with another plugin in the Java process ({conflict})");
+
+        self.isolation.0.lock().on_conflict(&self.connector, Instant::now());
+        tracing::warn!(parent: None, connector = self.connector, reason, "moving the connector to its own JVM");
+
+        Some(format!("{reason}; the connector was moved to its own JVM"))
     }
 
     /// Records that the worker is about to kill the JVM on account of this unit. If the unit is not at fault, as when
@@ -204,5 +225,21 @@ mod tests {
             let expected = if is_at_fault { JvmOwner::Connector("a".to_owned()) } else { MAIN };
             assert_eq!([isolation.owner("a"), isolation.owner("b")], [expected, MAIN]);
         }
+    }
+
+    #[test]
+    fn only_a_conflict_at_start_isolates_the_connector() {
+        let isolation = Arc::new(Isolation::default());
+        let tenant = isolation.admit(&JvmOwner::Shared(0), &Arc::default(), "a-0", "a").unwrap();
+        let failure = |cause: &str| {
+            let trace = format!("Failure\nCaused by: {cause}");
+            ConnectError::fatal("Failure").caused_by(connect_api::JavaException::new("Failure", "", trace))
+        };
+
+        assert!(tenant.on_start_failure(&failure("java.io.IOException")).is_none());
+        assert_eq!(isolation.owner("a"), JvmOwner::Shared(0));
+
+        assert!(tenant.on_start_failure(&failure(CONFLICTS[0])).is_some());
+        assert_eq!(isolation.owner("a"), JvmOwner::Connector("a".to_owned()));
     }
 }

@@ -257,7 +257,7 @@ impl JavaRuntime {
         spec.kill_handle.attach(&jvm.process)?;
         spec.kill_handle.set_thread_id(thread_id);
         let handlers = EventHandlers { tap: spec.tap.clone(), ..handlers };
-        let connection = UnitConnection::new(socket, handlers, spec.watch_exit(&jvm.process, tenant));
+        let connection = UnitConnection::new(socket, handlers, spec.watch_exit(&jvm.process, tenant.clone()));
         let mut connection = connection.with_worker_steps(worker_steps);
         let mut out = FrameBuilder::new(kind);
         let (mut props, rate) =
@@ -266,9 +266,15 @@ impl JavaRuntime {
         out.props(&props);
         connection.send_request(out.try_finish()?).await;
         let started = connection.expect_response(FromHost::Started).await;
-        if started.is_err() && !connection.is_closed() {
+        if let Err(error) = &started
+            && !connection.is_closed()
+        {
             // The host has stopped the unit that failed to start, and other units may still need the JVM.
             spec.kill_handle.detach();
+
+            if let Some(reason) = tenant.and_then(|tenant| tenant.on_start_failure(error)) {
+                spec.kill_handle.mark_jvm_lost(reason);
+            }
         }
         let started = started?;
         let tap_notifier = spec.tap.clone().zip(rate).map(|(tap, rate)| connection.spawn_tap_notifier(tap, rate));

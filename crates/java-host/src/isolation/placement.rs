@@ -125,6 +125,11 @@ impl Placements {
         verdict
     }
 
+    /// Isolates a connector that cannot start beside the others. No other connector moves.
+    pub fn on_conflict(&mut self, connector: &str, now: Instant) {
+        self.place(connector, Placement::Isolated, now);
+    }
+
     fn suspects(&self, now: Instant) -> usize {
         self.moved.keys().filter(|connector| self.placement(connector, now) == Placement::Suspected).count()
     }

@@ -46,6 +46,14 @@ impl MainTools {
             return start(Vec::new()).await;
         }
 
+        for tool in self.tools.iter().filter(|tool| is_unauthenticated(&tool.options)) {
+            tracing::warn!(
+                "the worker's environment enables {} without authentication, so anyone who can connect to it can run \
+                 code in the main JVM; restrict access to it, or remove it",
+                tool.name
+            );
+        }
+
         let previous = self.holder.lock().upgrade();
         if let Some(previous) = previous {
             _ = timeout(EXIT_WAIT, previous.wait_for_exit()).await;
@@ -99,6 +107,19 @@ impl MainTools {
     }
 }
 
+/// Returns whether these options open a debugger port, or a JMX port that needs no password or client certificate.
+fn is_unauthenticated(options: &[String]) -> bool {
+    let is_debugger = |option: &String| option.starts_with("-agentlib:jdwp") || option.starts_with("-Xrunjdwp");
+    let is_set = |name: &str, expected: &str| {
+        let prefix = format!("-Dcom.sun.management.jmxremote.{name}=");
+        let value = options.iter().rev().find_map(|option| option.strip_prefix(prefix.as_str()));
+
+        value.is_some_and(|value| value.eq_ignore_ascii_case(expected))
+    };
+
+    options.iter().any(is_debugger) || (is_set("authenticate", "false") && !is_set("ssl.need.client.auth", "true"))
+}
+
 /// Passes the options of tools through the environment, because an agent's arguments may contain passwords. They come
 /// first, so that `java.options` overrides them.
 pub(crate) fn add_tool_options(command: &mut Command, options: &[String]) {
@@ -138,6 +159,17 @@ mod tests {
         assert_eq!(attempts("a b").await, ["a b"]);
         assert_eq!(attempts("bad1 a bad2 b").await.last().unwrap(), "a b");
         assert_eq!(attempts("bad").await.last().unwrap(), "");
+    }
+
+    #[test]
+    fn unauthenticated_ports_are_detected() {
+        let jmx = |setting: &str| format!("-Dcom.sun.management.jmxremote.{setting}");
+
+        assert!(is_unauthenticated(&["-agentlib:jdwp=server=y,suspend=n".to_owned()]));
+        assert!(is_unauthenticated(&["port=1", "authenticate=false"].map(jmx)));
+        assert!(!is_unauthenticated(&["port=1"].map(jmx)));
+        assert!(!is_unauthenticated(&["authenticate=false", "authenticate=true"].map(jmx)));
+        assert!(!is_unauthenticated(&["authenticate=false", "ssl.need.client.auth=true"].map(jmx)));
     }
 
     #[test]
