@@ -233,7 +233,7 @@ async fn debezium_takes_over_an_unfinished_snapshot() {
     let java_config = table.config();
     let java_config: Vec<_> = java_config.iter().map(|(name, value)| (*name, value.as_str())).collect();
     let mut native_config: Vec<_> = java_config.iter().copied().filter(|(name, _)| *name != "java.process").collect();
-    native_config.push(("rate.limit.records.per.second", "50"));
+    native_config.extend([("rate.limit.records.per.second", "50"), ("max.batch.size", "10")]);
     worker.put_config("orders", &native_config).await;
 
     // The first round interrupts the consistent snapshot, and the second one its backfill.
