@@ -191,6 +191,8 @@ impl Fixture {
         let backend = connect_backend::open(&config.bootstrap_servers, &ClientSettings::new()).unwrap();
         let metrics = Metrics::new();
         let deps = Arc::new(Deps {
+            commit_requests: tokio::sync::broadcast::Sender::new(1),
+            verifications: Default::default(),
             taps: connect_tap::Taps::default(),
             lag_monitor: connect_pipeline::LagMonitor::new(&metrics),
             backend: backend.clone(),
