@@ -14,6 +14,7 @@ from typing import Any
 
 from common import ROOT, Broker, Process, expect, patience, request  # type: ignore[import-not-found]
 from confluent_kafka import Consumer, KafkaException, TopicPartition  # type: ignore[import-not-found]
+from confluent_kafka.admin import AdminClient, NewTopic  # type: ignore[import-not-found]
 from orders import COLUMNS, ROWS, converters  # type: ignore[import-not-found]
 from postgres import Postgres  # type: ignore[import-not-found]
 from relay import Relay, Rule  # type: ignore[import-not-found]
@@ -38,7 +39,8 @@ class BoundBroker(Broker):  # type: ignore[misc]
         self.java: list[str] = [*BOUND, *self.java]
 
     def create_topic(self, name: str) -> None:
-        """Does nothing, because the worker creates its topics."""
+        admin = AdminClient({"bootstrap.servers": self.address, "log_level": 0})
+        admin.create_topics([NewTopic(name, 1, 1)])[name].result()
 
 
 @dataclass
@@ -101,6 +103,7 @@ def await_streaming(worker: Any, connector: str) -> None:
 
 def resume(bench: Bench) -> Iterator[Result]:
     topic = "resume.public.large"
+    bench.broker.create_topic(topic)
     bench.fill("large", bench.rows)
 
     with Worker(bench, "node", "resume", {}) as worker:
@@ -163,6 +166,9 @@ def delay(bench: Bench) -> Iterator[Result]:
 
 def time_copy(bench: Bench, worker: Any, name: str, rows: int, settings: dict[str, Any]) -> float:
     """Returns the seconds from the first COPY statement to the last record."""
+    topic = f"{name}.public.small"
+    bench.broker.create_topic(topic)
+
     is_copying = bench.postgres.holds(
         "SELECT pg_stat_clear_snapshot() IS NOT NULL AND EXISTS (SELECT FROM pg_stat_activity "
         "WHERE pid <> pg_backend_pid() AND query LIKE '%COPY %small%' AND query_start > now())"
@@ -175,7 +181,7 @@ def time_copy(bench: Bench, worker: Any, name: str, rows: int, settings: dict[st
 
     worker.wait(TIMEOUT_SECONDS, "the first COPY", is_copying)
     start = time.monotonic()
-    bench.await_count(f"{name}.public.small", rows)
+    bench.await_count(topic, rows)
     seconds = time.monotonic() - start
 
     worker.delete(name)
