@@ -37,15 +37,16 @@ async fn slow_sink_does_not_block_source_or_other_sink(setup: Setup) {
     let total = RECORDS.to_string();
     let config = [("connector.class", SOURCE), ("topic", &*topic), ("source.batch", "500"), ("source.total", &total)];
     node.create(&source, &config).await;
-    let fault = [("fault.phase", "put"), ("fault.kind", "slow"), ("fault.slow.ms", "50")];
+    let fault = [("fault.phase", "put"), ("fault.kind", "slow"), ("fault.slow.ms", "2000")];
     let sink = [("connector.class", SINK), ("topics", &*topic)];
     let slow_sink = [&sink[..], &fault].concat();
     // Create both concurrently, so that the slow sink has no head start.
     tokio::join!(node.create(&slow, &slow_sink), node.create(&fast, &sink));
     node.until("the fast sink has received all records", async || faulty::received_records(&fast).len() == RECORDS)
         .await;
-    // The slow sink needs at least two seconds for all records, because each `put` gets at most 500.
+    // The slow sink would need 80 seconds for all records, because each `put` gets at most 500.
     let slow_count = faulty::received_records(&slow).len();
+    faulty::release(&slow);
     node.until("the slow sink has received all records", async || faulty::received_records(&slow).len() == RECORDS)
         .await;
     assert!(faulty::calls(&slow, "put") as usize >= RECORDS / 500, "the batch size should be limited");

@@ -46,7 +46,7 @@ pub fn returned(name: &str, phase: &str) -> u64 {
     counts(name, phase).returned
 }
 
-/// Releases a connector's blocked and spinning threads, including any that would block later.
+/// Releases a connector's blocked and spinning threads, including any that would block later, and ends its slowness.
 pub fn release(name: &str) {
     lock(&RELEASED).insert(name.to_owned());
 }
@@ -193,6 +193,7 @@ impl Fault {
     pub fn enter_sync(&self, phase: &str) -> Result<()> {
         match self.next_fault(phase) {
             None => return Ok(()),
+            Some((FaultKind::Slow, _)) if self.is_released() => {}
             Some((FaultKind::Slow, _)) => thread::sleep(self.slow_call_duration),
             Some((FaultKind::Block, _)) => {
                 while !self.is_released() {
@@ -213,6 +214,7 @@ impl Fault {
         }
         match self.next_fault(phase) {
             None => return Ok(()),
+            Some((FaultKind::Slow, _)) if self.is_released() => {}
             Some((FaultKind::Slow, _)) => Delay::new(self.slow_call_duration).await,
             Some((FaultKind::Block, _)) => std::future::pending().await,
             Some((FaultKind::Spin, _)) => self.spin(),
