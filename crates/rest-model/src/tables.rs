@@ -89,7 +89,7 @@ pub struct DismissMarksResponse {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct LastVerification {
-    /// `equal`, `differs`, `undecided` or `skipped`.
+    /// `equal`, `differs` or `skipped`.
     pub outcome: String,
     pub time_ms: i64,
     /// The number of rows that were compared.

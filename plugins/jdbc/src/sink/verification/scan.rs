@@ -1,6 +1,7 @@
 //! Reads the rows of a target table as text.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use connect_api::{Value, async_trait};
 use connect_verify::{RowBatch, RowStream};
@@ -14,6 +15,9 @@ const PAGE_ROWS: usize = 2000;
 
 /// How often a query waits for SQLite's busy timeout.
 const BUSY_ATTEMPTS: u32 = 12;
+
+/// How long a query waits for a locked table on a server.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Keeps MySQL from closing the connection of a scan that the rate limit holds up.
 const MYSQL_PATIENCE: &str = "SET net_write_timeout = 86400";
@@ -39,8 +43,12 @@ pub(super) struct Scanner {
 
 impl Scanner {
     pub fn new(settings: &Settings) -> Scanner {
-        let read_only =
-            Settings { create_if_missing: false, is_replica: false, lock_timeout: None, ..settings.clone() };
+        let read_only = Settings {
+            create_if_missing: false,
+            is_replica: false,
+            lock_timeout: Some(LOCK_TIMEOUT),
+            ..settings.clone()
+        };
 
         Scanner {
             database: Database::new(read_only),
