@@ -96,7 +96,7 @@ fn samples(text: &str) -> impl Iterator<Item = Sample<'_>> {
     text.lines().filter_map(parse_sample)
 }
 
-/// Returns whether an exporter's metric would collide with those of the worker's own process.
+/// Returns whether an exporter's metric would collide with the worker's process metrics.
 fn is_process_metric(name: &str) -> bool {
     let endings = ["cpu_seconds_total", "start_time_seconds", "_fds", "_memory_bytes"];
 

@@ -92,7 +92,7 @@ pub trait Target: Send {
 #[derive(Debug)]
 pub struct TargetLayout {
     pub table: String,
-    /// The name and schema of each field, starting with those of the key.
+    /// The name and schema of each field, starting with the key fields.
     pub fields: Vec<(String, SchemaRef)>,
     pub key_count: usize,
 }

@@ -30,7 +30,7 @@ pub(crate) struct PlannedColumn {
     pub field: usize,
     /// The source column from which it is made.
     pub origin: Option<usize>,
-    /// Whether its values mean the same as those of that column.
+    /// Whether its values mean the same as that column's values.
     pub keeps_type: bool,
 }
 

@@ -116,11 +116,7 @@ async fn interrupted_snapshot_repeats_its_open_range() {
     source.commit().await.unwrap();
     db.run(&["INSERT INTO orders VALUES (5, 'a')"]).await;
     let mut source = source.restart(PostgresConnectorTask::default()).await.unwrap();
-    assert_eq!(
-        next_events(&mut source, 1).await,
-        events("c", 5..=5),
-        "the finished snapshot must not be repeated"
-    );
+    assert_eq!(next_events(&mut source, 1).await, events("c", 5..=5), "the finished snapshot must not be repeated");
     db.tear_down(source).await;
 }
 

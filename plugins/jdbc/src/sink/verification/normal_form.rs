@@ -134,7 +134,7 @@ fn parse_interval(text: &str) -> Option<(i128, i128)> {
     Some((months / NANOS_PER_SECOND, nanos))
 }
 
-/// Returns billionths of units. The units of the date are in upper case, and those of the time in lower case.
+/// Returns billionths of units. Date units are in upper case, and time units in lower case.
 fn iso_parts(text: &str) -> Option<Vec<(i128, char)>> {
     let (date, time) = text.split_once('T').unwrap_or((text, ""));
     let text = format!("{date}{}", time.to_ascii_lowercase());
