@@ -106,7 +106,7 @@ impl Actor for OffsetCommitter {
     }
 }
 
-/// Worker to committer: somebody waits for the task's offsets.
+/// Worker to committer: a verification waits for the task's offsets.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct CommitNow;

@@ -86,7 +86,7 @@
 //! * `ReadOffsets`: i32 request ID, list of fields.
 //! * `Reconfigure`.
 //! * `ErrorRaised`, `RetriableError`: failure.
-//! * `Metrics`: i32 request ID, and three texts: the samples of plugins' beans, of the JVM, and of the JMX exporter.
+//! * `Metrics`: i32 request ID, and three strings: the samples of plugins' beans, of the JVM, and of the JMX exporter.
 //! * `ConfigData`: i32 request ID, then u8 0, i64 TTL in milliseconds (negative: none), props; or u8 1, failure.
 //! * `OffsetsAltered`: i32 request ID, u8 (0 not handled, 1 accepted, 2 rejected and followed by a failure).
 //! * `Done`: u8 1 to retry, text message, u8 commit, i64 timeout, list of (tp, i64 offset) to rewind, list of tp to

@@ -64,7 +64,7 @@ impl RowBatch {
         self.data.len()
     }
 
-    /// Creates an empty batch with room for about as much as this one has.
+    /// Creates an empty batch with capacity for about as much data as this one.
     pub(crate) fn with_same_capacity(&self, width: usize) -> RowBatch {
         let mut batch = RowBatch::new(width);
 

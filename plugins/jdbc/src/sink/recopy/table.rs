@@ -254,7 +254,7 @@ impl Recopy {
 
     /// Returns the work tables if they account for every row that has to stay.
     async fn complete_work(&self, sink: &Sink<'_>, offset: i64, destination: &str) -> Result<WorkTables> {
-        // Read the offset again, in case the target has failed over or somebody has emptied the tables.
+        // Read the offset again, in case the target has failed over or the tables were truncated.
         let work = WorkTables::open(&sink.writer.database, &self.attempt).await?;
         let Some(work) = work.filter(|work| work.next_offset > offset) else {
             return Err(SqlError::data("the sink's work tables are missing or incomplete"));
