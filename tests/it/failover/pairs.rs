@@ -58,12 +58,14 @@ impl PipelineGroup {
             let new_topic =
                 NewTopic { name: topic.clone(), partitions: 1, replication_factor: 1, config: Default::default() };
             admin.create_topic(&new_topic).await.unwrap();
-            group.create_source(pair, &source(pair)).await;
+
+            let via = pair % group.workers.len();
+            group.create_source(via, &source(pair)).await;
             let file = group.file(&sink(pair));
             fs::write(&file, "").unwrap();
             let file = file.display().to_string();
             let config = [("connector.class", "FileStreamSink"), ("file", &*file), ("topics", &*topic)];
-            group.workers[pair].put_config(&sink(pair), &config).await;
+            group.workers[via].put_config(&sink(pair), &config).await;
         }
         let lines = LineWriter::with_format((0..PAIRS).map(|pair| group.file(&source(pair))).collect(), line);
         let pairs = PipelineGroup { group, lines };
