@@ -11,32 +11,18 @@ services() {
     jq -r ".services | $1" "$WORK/compose.json"
 }
 
-start_postgres() {
-    local programs user options
-    programs=$(find /usr/lib/postgresql/*/bin -maxdepth 0 | sort -V | tail -n 1)
-    user=$(services .postgres.environment.POSTGRES_USER)
-    services .postgres.environment.POSTGRES_PASSWORD >"$WORK/password"
-    readarray -t options < <(services '.postgres.command[1:][]')
-    install -d -o postgres "$WORK/postgres"
-    local as_postgres=(setpriv --reuid postgres --regid postgres --clear-groups env --chdir "$WORK")
-    logged initdb "${as_postgres[@]}" "$programs/initdb" --no-sync --auth scram-sha-256 --username "$user" \
-        --pwfile "$WORK/password" "$WORK/postgres"
-    start postgres "${as_postgres[@]}" "$programs/postgres" -D "$WORK/postgres" -k "$WORK/postgres" "${options[@]}"
-    PGPASSWORD=$(<"$WORK/password") PGDATABASE=$(services .postgres.environment.POSTGRES_DB)
-    export PGHOST=127.0.0.1 PGPORT=5432 PGUSER=$user PGPASSWORD PGDATABASE
-    eventually postgres in_network createdb
-    logged psql in_network psql --set ON_ERROR_STOP=1 --file "$(services '.postgres.volumes[0].source')"
-}
-
 install_conda_packages docker-compose-5 docker-compose=5
-compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || install_packages postgresql
 expect "the file is valid" docker-compose --file "$EXAMPLE/compose.yaml" config --format json --output "$WORK/compose.json"
 expect "it builds the default image" \
     test "$(services '.connect.build | "\(.context)/\(.dockerfile) \(.target)"')" = "$PWD/packaging/Containerfile null"
 
 build_image worker
 create_network
-start_postgres
+
+readarray -t arguments < <(services '.postgres | (.environment | .POSTGRES_DB, .POSTGRES_USER, .POSTGRES_PASSWORD),
+    .command[1:][]')
+start_postgres "${arguments[@]}"
+logged psql in_network psql --set ON_ERROR_STOP=1 --file "$(services '.postgres.volumes[0].source')"
 
 # Compose starts the worker without waiting for the broker.
 readarray -t variables < <(services '.connect.environment | to_entries[] | "--setenv", .key, .value')

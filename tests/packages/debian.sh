@@ -14,6 +14,11 @@ unit_setting() {
     sed -n "s/^$1=//p" "$unit"
 }
 
+# copy_has ITEMS: checks the rows in the target database.
+copy_has() {
+    test "$(in_network psql reports -Atc "SELECT string_agg(item, ',' ORDER BY id) FROM orders")" = "$1"
+}
+
 package=$(DPKG_DEB_COMPRESSOR_TYPE=none packaging/debian/build "$DIST" 2>"$LOGS/build.log") || fail "the build failed"
 package=/dist/${package##*/}
 create_base_image
@@ -52,7 +57,19 @@ start_container worker localhost/debian-package "${sandbox[@]}" -- "${command[@]
 expect "the unit's command starts a worker" eventually worker http "$REST/health"
 expect "it serves the web UI" logged ui http --output /dev/null "$REST/ui/app.js"
 expect "it does not run as root" test "$(stat -c %u "/proc/$(container_pid worker)")" != 0
-expect "it stops gracefully" stop_container worker
+
+start_postgres shop app test-password -c wal_level=logical
+logged psql in_network createdb reports
+logged psql in_network psql --command "CREATE TABLE orders (id int PRIMARY KEY, item text);
+    INSERT INTO orders VALUES (1, 'pen'), (2, 'cup')"
+start_container replicate localhost/debian-package "${sandbox[@]}" --setenv PGPASSWORD "$PGPASSWORD" \
+    -- connect-node replicate --yes postgres://app@postgres/{shop,reports}
+expect "it copies a database" finish replicate
+expect "the copy has the existing rows" copy_has pen,cup
+
+logged psql in_network psql --command "DELETE FROM orders WHERE id = 1; INSERT INTO orders VALUES (3, 'ink')"
+expect "the copy follows changes" eventually worker copy_has cup,ink
+expect "the worker stops gracefully" stop_container worker
 
 expect "the package can be purged" logged apt as_root dpkg --purge connect-node
 expect "that removes the settings" test ! -e "$root/etc/connect-node"

@@ -117,6 +117,22 @@ start_kafka() {
     eventually kafka grep -q 'Kafka Server started' "$LOGS/kafka.log" || fail "the broker did not start"
 }
 
+# start_postgres DATABASE USER PASSWORD [OPTION...]: starts a server on port 5432, and makes it the default of psql.
+start_postgres() {
+    local programs as_postgres=(setpriv --reuid postgres --regid postgres --clear-groups env --chdir "$WORK")
+    compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || install_packages postgresql
+    programs=$(find /usr/lib/postgresql/*/bin -maxdepth 0 | sort -V | tail -n 1)
+    export PGHOST=127.0.0.1 PGPORT=5432 PGDATABASE=$1 PGUSER=$2 PGPASSWORD=$3
+
+    echo "$PGPASSWORD" >"$WORK/password"
+    install -d -o postgres "$WORK/postgres"
+    logged initdb "${as_postgres[@]}" "$programs/initdb" --no-sync --auth scram-sha-256 --username "$PGUSER" \
+        --pwfile "$WORK/password" "$WORK/postgres"
+
+    start postgres "${as_postgres[@]}" "$programs/postgres" -D "$WORK/postgres" -k "$WORK/postgres" "${@:4}"
+    eventually postgres in_network createdb
+}
+
 # Images and containers
 
 buildah() {
