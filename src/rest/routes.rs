@@ -2,7 +2,7 @@
 
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Instant;
 
 use bytes::Buf;
@@ -218,20 +218,24 @@ enum Handler {
 
 type Endpoint = fn(ApiCall) -> Pin<Box<dyn Future<Output = ApiResult> + Send>>;
 
+/// Each route with the segments of its path. `None` stands for a parameter.
+static PATTERNS: LazyLock<Vec<(&Route, Vec<Option<&str>>)>> =
+    LazyLock::new(|| ROUTES.iter().map(|route| (route, route.pattern())).collect());
+
+/// Returns the path parameters if `segments` match `pattern`.
+fn match_pattern(pattern: &[Option<&str>], segments: &[String]) -> Option<Vec<String>> {
+    let pairs = || pattern.iter().zip(segments);
+    let is_match =
+        pattern.len() == segments.len() && pairs().all(|(part, segment)| part.is_none_or(|part| part == segment));
+
+    is_match.then(|| pairs().filter(|(part, _)| part.is_none()).map(|(_, segment)| segment.clone()).collect())
+}
+
 impl Route {
-    /// Returns the path parameters if `segments` match this route.
-    fn params(&self, segments: &[String]) -> Option<Vec<String>> {
-        let mut params = Vec::new();
-        let mut given = segments.iter();
-        for part in self.path.split('/').filter(|part| !part.is_empty()) {
-            let segment = given.next()?;
-            if part.starts_with('{') {
-                params.push(segment.clone());
-            } else if part != segment {
-                return None;
-            }
-        }
-        given.next().is_none().then_some(params)
+    fn pattern(&self) -> Vec<Option<&'static str>> {
+        let parts = self.path.split('/').filter(|part| !part.is_empty());
+
+        parts.map(|part| (!part.starts_with('{')).then_some(part)).collect()
     }
 
     /// Returns the `Allow` header value: the route's methods, plus OPTIONS, plus HEAD if GET is supported.
@@ -338,10 +342,10 @@ fn find_route(
 ) -> Result<Dispatch<Matched>, ApiError> {
     origin::check_host(headers, &access.hosts)?;
     let segments = target::segments(path)?;
-    let (route, params) = ROUTES
+    let (route, params) = PATTERNS
         .iter()
-        .filter(|route| access.endpoints.includes(route.path))
-        .find_map(|route| route.params(&segments).map(|params| (route, params)))
+        .filter_map(|(route, pattern)| Some((*route, match_pattern(pattern, &segments)?)))
+        .find(|(route, _)| access.endpoints.includes(route.path))
         .ok_or_else(|| ApiError::not_found(format!("there is no resource {path}{}", proxy_hint(&segments))))?;
     if method == Method::OPTIONS {
         return Ok(Dispatch::Options(route.allow()));

@@ -154,6 +154,10 @@ impl Committer {
                         self.write_lock.release_early(&self.log).await;
                         continue;
                     }
+                    IdleAction::Withdraw => {
+                        self.write_lock.withdraw(&self.log).await;
+                        continue;
+                    }
                     // Commit a transaction that contains only delegated writes.
                     IdleAction::RunDelegatedWrites => {}
                 }

@@ -19,15 +19,16 @@ use super::cluster_state::ClusterState;
 use super::committer::{Committer, WriteQueue};
 use super::config_records::{ConfigRecord, TASK, affected_connector};
 use super::config_writes;
-use super::delegated_writes::{ConfigLog, DelegatedWrites, WriteResult, write_connector};
+use super::delegated_writes::{ConfigLog, DelegatedWrites, WriteResult, is_request_key, write_connector};
 use super::fold::fold;
 use super::lease_appender::LeaseAppender;
 use super::liveness::LivenessMessage;
-use super::notices::notice_in;
+use super::notices::{NewestNotices, notice_in};
 use super::topic_log::{
     AbortOnDrop, CheckedWriteError, Fold, LogError, LogSettings, NoTransactions, Subscribers, TopicLog, Transactions,
     send_to_all,
 };
+use super::unconfirmed_writes::UnconfirmedWrites;
 use super::write_lease::{WriteLeases, unsupported_member_reason};
 use connect_backend::{Backend, ClientSettings, ConsumerRecord, Isolation, ProducerRecord, ReadBatch};
 use connect_cluster::Incarnation;
@@ -83,6 +84,7 @@ pub struct ConfigStore {
     delegated_writes: Arc<DelegatedWrites>,
     /// This worker's id in the write lock queue.
     writer: Option<String>,
+    unconfirmed_task_sets: Mutex<UnconfirmedWrites>,
     repairer: AbortRepairer,
     leases: Arc<WriteLeases>,
     _tasks: [AbortOnDrop; 2],
@@ -106,7 +108,8 @@ pub struct ConfigStep {
 #[derive(Debug, Clone)]
 pub struct ConfigUpdate {
     /// The state after each record of the batch, in order, so that a subscriber that compares consecutive states misses
-    /// no change. Task records are omitted, because they have no effect until their `commit-NAME` record. May be empty.
+    /// no change. Task records are omitted, because they have no effect until their `commit-NAME` record. So are the
+    /// requests and closing records of delegated writes, which have none at all. May be empty.
     pub steps: Vec<ConfigStep>,
     /// The offset after the batch.
     pub position: i64,
@@ -117,6 +120,8 @@ struct FoldedState {
     state: ClusterState,
     position: i64,
     subscribers: Subscribers<ConfigUpdate>,
+    /// The notices that were read while there was no subscriber.
+    earlier_notices: NewestNotices,
 }
 
 struct ConfigFold {
@@ -142,10 +147,12 @@ impl ConfigFold {
         let has_subscribers = folded.subscribers.prune_closed();
         for record in &batch.records {
             let (state, issues) = fold(std::mem::take(&mut folded.state), record);
-            if has_subscribers && !is_task_record(record) {
+            if has_subscribers && is_step(record) {
                 let connector = record.key.as_deref().and_then(affected_connector);
                 let liveness = record.key.as_deref().and_then(LivenessMessage::from_key);
                 steps.push(ConfigStep { state: state.clone(), connector, liveness, notice: notice_in(record) });
+            } else if let Some(notice) = notice_in(record) {
+                folded.earlier_notices.add(notice);
             }
             folded.state = state;
             for issue in issues {
@@ -153,6 +160,7 @@ impl ConfigFold {
             }
         }
         folded.position = position;
+        self.delegated_writes.set_group_size(folded.state.members().len());
         self.delegated_writes.observe(&batch.records, Instant::now());
         for record in self.leases.observe(&batch.records, Instant::now()) {
             tracing::error!(
@@ -168,8 +176,9 @@ impl ConfigFold {
     }
 }
 
-fn is_task_record(record: &ConsumerRecord) -> bool {
-    record.key.as_ref().is_some_and(|key| key.starts_with(TASK.as_bytes()))
+/// Returns whether subscribers see the state after this record. See [`ConfigUpdate::steps`].
+fn is_step(record: &ConsumerRecord) -> bool {
+    !record.key.as_ref().is_some_and(|key| key.starts_with(TASK.as_bytes()) || is_request_key(key))
 }
 
 impl ConfigStore {
@@ -240,6 +249,7 @@ impl ConfigStore {
             writes,
             delegated_writes,
             writer,
+            unconfirmed_task_sets: Mutex::default(),
             repairer,
             leases,
             _tasks: tasks,
@@ -270,6 +280,11 @@ impl ConfigStore {
         let mut folded = self.folded.lock();
         let updates = folded.subscribers.add();
         (folded.state.clone(), folded.position, updates)
+    }
+
+    /// Returns each writer's newest notice from before the first [subscription](Self::subscribe).
+    pub fn earlier_notices(&self) -> Vec<connect_cluster::Notice> {
+        self.folded.lock().earlier_notices.to_vec()
     }
 
     /// Returns the offset after the last folded record or transaction marker.
@@ -311,8 +326,14 @@ impl ConfigStore {
     pub async fn put_task_set<E: Send + 'static>(
         &self,
         connector: &str,
-        check: impl FnMut(&ClusterState) -> Result<Vec<ConfigRecord>, E> + Send + 'static,
+        mut check: impl FnMut(&ClusterState) -> Result<Vec<ConfigRecord>, E> + Send + 'static,
     ) -> Result<Vec<i64>, CheckedWriteError<E>> {
+        // Usually nothing has changed, and the lock is not needed.
+        let is_settled = !self.unconfirmed_task_sets.lock().contains(connector);
+        if is_settled && check(&self.snapshot()).is_ok_and(|records| records.is_empty()) {
+            return Ok(Vec::new());
+        }
+
         let may_delegate = {
             let state = self.state.borrow();
 
@@ -320,7 +341,13 @@ impl ConfigStore {
             state.has_single_version() && !state.has_current_tasks(connector)
         };
 
-        if may_delegate { self.put_for_connector(connector, check).await } else { self.put(check).await }
+        let number = self.unconfirmed_task_sets.lock().begin(connector);
+        let result = if may_delegate { self.put_for_connector(connector, check).await } else { self.put(check).await };
+        if result.is_ok() || self.snapshot().connector(connector).is_none() {
+            self.unconfirmed_task_sets.lock().confirm(connector, number);
+        }
+
+        result
     }
 
     /// Like [`Self::put`], but writes `other_topic_records` to other topics in the same transaction. Nothing is written

@@ -65,9 +65,8 @@ const MAX_PENDING: usize = 1024;
 
 const MAX_PER_TRANSACTION: usize = 64;
 
-/// How long a request may be executed after it was read. After that the requester has written directly or died, and a
-/// client without a response will have retried elsewhere.
-const REQUEST_TTL: Duration = requester::MAX_HOLDER_TIMEOUT;
+/// The lower bound of [`TrackerState::request_ttl`].
+const MIN_REQUEST_TTL: Duration = Duration::from_secs(4);
 
 /// How long the log is guaranteed to show the outcome of a request. After that, compaction may have removed the
 /// request's records. The margin allows for the clock skew between workers and brokers.
@@ -150,12 +149,13 @@ struct TrackerState {
     pending: VecDeque<PendingWrite>,
     /// The progress of this worker's own requests, by request id.
     own_requests: BTreeMap<i64, WriteProgress>,
+    group_size: usize,
 }
 
 struct PendingWrite {
     request: DelegatedWrite,
     offset: i64,
-    read_at: Instant,
+    expires_at: Instant,
 }
 
 struct WriteProgress {
@@ -248,6 +248,11 @@ impl DelegatedWrite {
 }
 
 impl DelegatedWrites {
+    /// Sets the number of members, which determines when later requests expire.
+    pub(crate) fn set_group_size(&self, members: usize) {
+        self.0.lock().group_size = members;
+    }
+
     /// Processes records read from the topic. Must be called before the resulting state is published.
     pub fn observe(&self, records: &[ConsumerRecord], now: Instant) {
         let mut tracker = self.0.lock();
@@ -316,6 +321,13 @@ impl DelegatedWrites {
 }
 
 impl TrackerState {
+    /// Returns how long a request may be executed after it was read. It outlasts the requester's wait, so that the
+    /// first worker to fall back executes the requests of all others. After that the requester has written directly or
+    /// died, and a client without a response will have retried elsewhere.
+    fn request_ttl(&self) -> Duration {
+        (2 * requester::holder_timeout_for(self.group_size)).max(MIN_REQUEST_TTL)
+    }
+
     fn observe(&mut self, record: &ConsumerRecord, now: Instant) {
         if !self.pending.is_empty()
             && let Some(connector) = record.key.as_deref().and_then(affected_connector)
@@ -335,7 +347,8 @@ impl TrackerState {
         if let Some(request) = DelegatedWrite::decode(record) {
             self.pending.retain(|pending_write| pending_write.is_unexpired(now));
             if self.pending.len() < MAX_PENDING {
-                self.pending.push_back(PendingWrite { request, offset: record.offset, read_at: now });
+                let expires_at = now + self.request_ttl();
+                self.pending.push_back(PendingWrite { request, offset: record.offset, expires_at });
             }
         }
     }
@@ -343,7 +356,7 @@ impl TrackerState {
 
 impl PendingWrite {
     fn is_unexpired(&self, now: Instant) -> bool {
-        now.duration_since(self.read_at) < REQUEST_TTL
+        now < self.expires_at
     }
 
     /// Task configs come from a run of the connector, which ends with the requester's incarnation.
@@ -409,6 +422,11 @@ impl Drop for DelegationHandle {
     fn drop(&mut self) {
         self.delegated_writes.0.lock().own_requests.remove(&self.request.id);
     }
+}
+
+/// Returns whether this is the key of a request or a closing record.
+pub(crate) fn is_request_key(key: &[u8]) -> bool {
+    is_member_key(key) && key.ends_with(KEY_SUFFIX.as_bytes())
 }
 
 /// Returns the id of the request that a record was written for or closes.
@@ -604,7 +622,7 @@ mod tests {
         delegated_writes.observe(&[read(request(1, "a").closing_record(TOPIC), 2)], Instant::now());
         assert!(!delegated_writes.has_pending(Instant::now()));
         delegated_writes.observe(&[request_record(3, "a")], Instant::now());
-        tokio::time::advance(REQUEST_TTL).await;
+        tokio::time::advance(MIN_REQUEST_TTL).await;
         assert_eq!(count_executed(&delegated_writes, &read_up_to(4, ClusterState::default()), &[]), 0);
     }
 

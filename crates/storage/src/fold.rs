@@ -10,8 +10,10 @@ use std::sync::Arc;
 use super::change::Change;
 use super::cluster_state::{ClusterState, ConnectorEntry, Inner, MemberEntry, TaskSet, WithOffset};
 use super::config_records::{Commit, ConfigRecord, Fingerprint, MemberRecord, is_write_lock_key};
+use super::delegated_writes::header;
 use super::records::RecordError;
 use super::write_lease::is_lease_key;
+use super::write_lock_queue::WITHDRAWAL_HEADER;
 use super::{departures, isolation, offset_moves, replays};
 use connect_api::TimestampType;
 use connect_backend::{ConsumerRecord, ProducerRecord};
@@ -96,6 +98,9 @@ fn apply(state: &mut Inner, record: ConfigRecord, source: &ConsumerRecord) -> Op
             departures::apply(state, &id, previous.as_deref(), source);
         }
         ConfigRecord::WriteLock(worker, true) => state.write_lock_queue.enqueue(&worker),
+        ConfigRecord::WriteLock(worker, false) if header(source, WITHDRAWAL_HEADER).is_some() => {
+            state.write_lock_queue.withdraw(&worker);
+        }
         ConfigRecord::WriteLock(worker, false) => state.write_lock_queue.dequeue(&worker),
         ConfigRecord::Placement(placement) => state.placement = Arc::new(placement.unwrap_or_default()),
         ConfigRecord::WithHeader(record, ..) => return apply(state, *record, source),

@@ -42,6 +42,7 @@ pub mod table_notes;
 pub mod topic_classifier;
 pub mod topic_log;
 pub mod topics;
+mod unconfirmed_writes;
 pub mod warn_limit;
 pub mod write_lease;
 mod write_lock_queue;

@@ -4,6 +4,8 @@
 //! workers ignore. Its header `notice` lists the number, the duration, the config topic position and the status
 //! positions, separated by commas.
 
+use std::collections::BTreeMap;
+
 use super::config_records::{ConfigRecord, WORKER};
 use super::config_writes;
 use connect_backend::ConsumerRecord;
@@ -46,6 +48,22 @@ fn parse(key: &[u8], header: &[u8]) -> Option<Notice> {
     })
 }
 
+/// Each writer's notice with the highest number. A delayed notice can follow that one in the log.
+#[derive(Default)]
+pub(super) struct NewestNotices(BTreeMap<Incarnation, Notice>);
+
+impl NewestNotices {
+    pub(super) fn add(&mut self, notice: Notice) {
+        if self.0.get(&notice.from).is_none_or(|newest| newest.number < notice.number) {
+            self.0.insert(notice.from, notice);
+        }
+    }
+
+    pub(super) fn to_vec(&self) -> Vec<Notice> {
+        self.0.values().cloned().collect()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -58,6 +76,19 @@ mod tests {
         assert_eq!((&record.key()[..], record.value()), (&b"worker-17 notice"[..], None));
         assert_eq!(header_of(&notice), "3,12000,40,0,9");
         assert_eq!(parse(b"worker-17 notice", b"3,12000,40,0,9"), Some(notice));
+    }
+
+    #[test]
+    fn delayed_notice_does_not_replace_newer_one() {
+        let notice =
+            |from, number| Notice { from: Incarnation(from), number, duration_ms: 1, config: 0, status: vec![] };
+        let mut notices = NewestNotices::default();
+
+        for (from, number) in [(1, 1), (1, 3), (2, 1), (1, 2)] {
+            notices.add(notice(from, number));
+        }
+
+        assert_eq!(notices.to_vec(), [notice(1, 3), notice(2, 1)]);
     }
 
     #[test]

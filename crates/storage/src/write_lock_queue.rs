@@ -9,7 +9,8 @@
 //! queue by appending a `turn-<worker>` record. The log gives all workers the same first-come, first-served order. When
 //! its turn comes, the worker holds the lock. Its first transaction includes a tombstone for its record, which dequeues
 //! it and starts its [`HOLD_TIME`]. The next worker starts when that time has elapsed, or earlier if the holder
-//! releases the lock with a second tombstone.
+//! releases the lock with a second tombstone. A worker that no longer needs the lock *withdraws* from the queue, which
+//! leaves the lock with its holder.
 //!
 //! The lock is advisory. A worker that ignores it or misjudges the timing only costs another worker a retry. Most
 //! changes to a single connector do not need the lock; see [`super::delegated_writes`].
@@ -35,11 +36,20 @@ pub const HANDOVER_GRACE: Duration = Duration::from_millis(30);
 /// wait must be limited, because a later worker may need the lock in order to evict the dead worker.
 pub const SKIP_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The header of a tombstone that dequeues a worker without making it the holder.
+pub const WITHDRAWAL_HEADER: &str = "withdrawn";
+
+/// Stretches a timeout for a group of more than ten members, by a factor of up to three. A premature takeover delays
+/// every member, so it costs a large group more than the longer wait does.
+pub fn scale_for_group(timeout: Duration, members: usize) -> Duration {
+    timeout * members.clamp(10, 30) as u32 / 10
+}
+
 /// The workers that are waiting for the write lock, according to the config topic.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct WriteLockQueue {
     waiting: Vec<Arc<str>>,
-    /// The number of tombstones read so far. Each one marks an acquisition, a skipped worker or a release.
+    /// The number of tombstones that have advanced the queue or released the lock.
     tombstone_count: u64,
     last_holder: Option<Arc<str>>,
     /// Whether the last holder has finished writing before the end of its hold time.
@@ -68,7 +78,17 @@ impl WriteLockQueue {
         self.last_holder = Some(worker.into());
     }
 
-    /// Returns a counter that increases with every tombstone.
+    /// Removes a worker that no longer needs the lock.
+    pub fn withdraw(&mut self, worker: &str) {
+        // The count restarts the timers of the waiters. Later waiters must not delay skipping a dead first one.
+        if self.ahead_of(worker).is_some_and(<[_]>::is_empty) {
+            self.tombstone_count += 1;
+        }
+
+        self.waiting.retain(|waiting| **waiting != *worker);
+    }
+
+    /// Returns a counter that increases with every tombstone that advances the queue or releases the lock.
     pub fn tombstone_count(&self) -> u64 {
         self.tombstone_count
     }
@@ -112,10 +132,10 @@ pub fn available_at(tombstone_seen_at: Instant, released_early: bool) -> Instant
 
 /// Returns when a worker acquires the lock. `enqueued_at` is when it read its own queue record, and `available` is the
 /// result of [`available_at`] for the last tombstone that it saw.
-pub fn takeover_at(workers_ahead: usize, enqueued_at: Instant, available: Option<Instant>) -> Instant {
+pub fn takeover_at(workers_ahead: usize, members: usize, enqueued_at: Instant, available: Option<Instant>) -> Instant {
     let earliest =
         available.map_or(enqueued_at + HANDOVER_GRACE, |available| available.max(enqueued_at + HANDOVER_GRACE));
-    earliest + SKIP_TIMEOUT * u32::try_from(workers_ahead).unwrap_or(u32::MAX)
+    earliest + scale_for_group(SKIP_TIMEOUT, members) * u32::try_from(workers_ahead).unwrap_or(u32::MAX)
 }
 
 #[cfg(test)]
@@ -141,6 +161,18 @@ mod tests {
     }
 
     #[test]
+    fn withdrawal_keeps_the_holder_and_counts_only_at_the_head() {
+        let mut queue = WriteLockQueue::default();
+        ["a", "b", "c"].into_iter().for_each(|worker| queue.enqueue(worker));
+        queue.dequeue("a");
+
+        for (worker, count) in [("c", 1), ("b", 2), ("b", 2)] {
+            queue.withdraw(worker);
+            assert_eq!((queue.holder(), queue.ahead_of(worker), queue.tombstone_count()), (Some("a"), None, count));
+        }
+    }
+
+    #[test]
     fn only_last_holder_can_release_early() {
         let mut queue = WriteLockQueue::default();
         queue.enqueue("a");
@@ -160,9 +192,9 @@ mod tests {
     async fn next_worker_waits_for_hold_time() {
         let enqueued_at = Instant::now();
         let after_tombstone = |tombstone_seen_at, released_early| {
-            takeover_at(0, enqueued_at, Some(available_at(tombstone_seen_at, released_early)))
+            takeover_at(0, 3, enqueued_at, Some(available_at(tombstone_seen_at, released_early)))
         };
-        assert_eq!(takeover_at(0, enqueued_at, None), enqueued_at + HANDOVER_GRACE);
+        assert_eq!(takeover_at(0, 3, enqueued_at, None), enqueued_at + HANDOVER_GRACE);
         assert_eq!(after_tombstone(enqueued_at - HOLD_TIME, false), enqueued_at + HANDOVER_GRACE);
         assert_eq!(after_tombstone(enqueued_at + HOLD_TIME, false), enqueued_at + 2 * HOLD_TIME + HANDOVER_GRACE);
         assert_eq!(
@@ -171,6 +203,7 @@ mod tests {
             "an early release ends the hold time"
         );
         assert_eq!(after_tombstone(enqueued_at, true), enqueued_at + HANDOVER_GRACE, "the grace period still applies");
-        assert_eq!(takeover_at(2, enqueued_at, None), enqueued_at + HANDOVER_GRACE + 2 * SKIP_TIMEOUT);
+        assert_eq!(takeover_at(1, 50, enqueued_at, None), enqueued_at + HANDOVER_GRACE + 3 * SKIP_TIMEOUT);
+        assert_eq!(takeover_at(2, 3, enqueued_at, None), enqueued_at + HANDOVER_GRACE + 2 * SKIP_TIMEOUT);
     }
 }

@@ -1,6 +1,5 @@
 //! Writes the task configurations that a connector generates to the config topic.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use actix::prelude::*;
@@ -55,11 +54,6 @@ impl Herder {
     fn put_task_configs(&mut self, pending: PendingTaskConfigs, context: &mut Context<Self>) {
         let Some(store) = self.stores.as_ref().map(|stores| stores.config.clone()) else { return };
         let Some(check) = self.write_check(&pending) else { return };
-        // Usually nothing has changed, and no transaction is needed. If this worker's view of the topic lags, there may
-        // be one redundant write, which is harmless.
-        if matches!(check.clone()(&self.topic_state.state), Ok(records) if records.is_empty()) {
-            return;
-        }
 
         let connector = pending.run.unit.connector().to_owned();
         let write = async move { Box::pin(store.put_task_set(&connector, check)).await };
@@ -93,7 +87,7 @@ impl Herder {
     fn write_check(
         &self,
         pending: &PendingTaskConfigs,
-    ) -> Option<impl Fn(&ClusterState) -> Result<Vec<ConfigRecord>, TaskConfigsRejection> + Clone + Send + use<>> {
+    ) -> Option<impl Fn(&ClusterState) -> Result<Vec<ConfigRecord>, TaskConfigsRejection> + Send + use<>> {
         let incarnation = self.plane.incarnation()?;
         let running = self.units.running.get(&pending.run.unit)?;
         let generation = pending.generation;
@@ -112,10 +106,8 @@ impl Herder {
         let name = pending.run.unit.connector().to_owned();
         let entry = self.topic_state.state.connector(&name).filter(|entry| entry.offset == config_offset)?;
         let (worker_id, lease) = (self.shared.identity.worker_id.clone(), running.lease.clone());
-        // Use an `Arc`, because the check is cloned and there may be thousands of configurations.
-        let raw_configs: Arc<[_]> =
-            task_runner::task_configs(&self.deps.registry(), &non_null_settings(&entry.config), &pending.configs)
-                .into();
+        let raw_configs =
+            task_runner::task_configs(&self.deps.registry(), &non_null_settings(&entry.config), &pending.configs);
         Some(move |state: &ClusterState| {
             // A delegated write that falls back to a direct one must not replace newer configurations.
             if is_superseded() {
@@ -136,7 +128,7 @@ impl Herder {
                 return Err(TaskConfigsRejection::NoLease);
             }
             let changed = state.task_configs_changed(&name, &raw_configs);
-            Ok(if changed { config_writes::put_tasks(state, &name, raw_configs.to_vec()) } else { vec![] })
+            Ok(if changed { config_writes::put_tasks(state, &name, raw_configs.clone()) } else { vec![] })
         })
     }
 }

@@ -17,10 +17,10 @@ use connect_backend::{BackendError, ProducerRecord};
 
 /// The bounds of [`holder_timeout`].
 const MIN_HOLDER_TIMEOUT: Duration = Duration::from_millis(500);
-pub(super) const MAX_HOLDER_TIMEOUT: Duration = Duration::from_secs(4);
+const MAX_HOLDER_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Roughly the time for which a takeover of the write lock delays all writes.
-const TAKEOVER_TIME: Duration = Duration::from_millis(150);
+const TAKEOVER_TIME: Duration = Duration::from_millis(300);
 
 /// How much longer the requester waits if its fallback has seen the requested records but not the closing record. A
 /// writer without transactions sends the closing record only after the other records have been acknowledged.
@@ -102,12 +102,16 @@ pub async fn write_connector<E: Send + 'static>(
     }
 }
 
+fn holder_timeout(log: &impl ConfigLog) -> Duration {
+    holder_timeout_for(log.snapshot().members().len())
+}
+
 /// Returns how long the requester waits for the lock holder before it writes directly.
 ///
-/// If the holder is only slow, all requesters time out together, and each then takes the lock in turn. The wait covers
-/// such a round, because otherwise each round would cause the next one.
-fn holder_timeout(log: &impl ConfigLog) -> Duration {
-    let round = TAKEOVER_TIME * log.snapshot().members().len() as u32;
+/// The wait covers one takeover by each member other than these two, so that one round of takeovers does not cause the
+/// next. It ends early if the holder is evicted, because the evicting worker executes the request.
+pub(super) fn holder_timeout_for(members: usize) -> Duration {
+    let round = TAKEOVER_TIME * members.saturating_sub(2) as u32;
 
     round.clamp(MIN_HOLDER_TIMEOUT, MAX_HOLDER_TIMEOUT)
 }
@@ -118,19 +122,19 @@ async fn delegate<E: Send + 'static>(
     check: impl FnMut(&ClusterState) -> Result<Vec<ConfigRecord>, E> + Send + 'static,
 ) -> WriteResult<E> {
     let request = Arc::new(log.delegated_writes().track(request, log.now()));
-    let request_offset =
-        match log.append_unchecked(request.request_record(log.topic()), COMPARE_AND_APPEND_TIMEOUT).await {
-            Ok(offset) => offset,
-            // The request is larger than the records that it carries, so a direct write may still fit.
-            Err(LogError::Backend {
-                error: BackendError::Rejected(_) | BackendError::RecordTooLarge(_) | BackendError::BatchTooLarge(_),
-                ..
-            }) => return log.write_directly(check).await,
-            Err(error) => {
-                cancel(log, &request).await;
-                return Err(CheckedWriteError::Unknown(error));
-            }
-        };
+    let append_timeout = holder_timeout(log).max(COMPARE_AND_APPEND_TIMEOUT);
+    let request_offset = match log.append_unchecked(request.request_record(log.topic()), append_timeout).await {
+        Ok(offset) => offset,
+        // The request is larger than the records that it carries, so a direct write may still fit.
+        Err(LogError::Backend {
+            error: BackendError::Rejected(_) | BackendError::RecordTooLarge(_) | BackendError::BatchTooLarge(_),
+            ..
+        }) => return log.write_directly(check).await,
+        Err(error) => {
+            cancel(log, &request).await;
+            return Err(CheckedWriteError::Unknown(error));
+        }
+    };
     if !log
         .wait_for_state(|state| state.next_offset() > request_offset && request.is_resolved(state), holder_timeout(log))
         .await
@@ -177,6 +181,12 @@ async fn fall_back<E: Send + 'static>(
     request_offset: i64,
     mut check: impl FnMut(&ClusterState) -> Result<Vec<ConfigRecord>, E> + Send + 'static,
 ) -> WriteResult<E> {
+    let is_caught_up = log.read_to_end(holder_timeout(log)).await.is_ok();
+    if let Some(offsets) = request.written_offsets() {
+        // Only this worker's reader was slow.
+        return Ok(offsets);
+    }
+
     let request = request.clone();
     let mut check = move |state: &ClusterState| {
         if request.may_be_compacted() {
@@ -190,9 +200,7 @@ async fn fall_back<E: Send + 'static>(
         let has_read_request = state.next_offset() > request_offset;
         check(state).map_err(|error| if has_read_request { NoWrite::Rejected(error) } else { NoWrite::Undecided })
     };
-    if log.read_to_end(holder_timeout(log)).await.is_ok()
-        && let Err(NoWrite::Rejected(rejection)) = check(&log.snapshot())
-    {
+    if is_caught_up && let Err(NoWrite::Rejected(rejection)) = check(&log.snapshot()) {
         return Err(CheckedWriteError::Rejected(rejection));
     }
     log.write_directly(check).await.map_err(|error| match error {

@@ -8,12 +8,13 @@ use super::super::cluster_state::ClusterState;
 use super::super::config_records::{ConfigRecord, TargetState};
 use super::super::config_store::{ConfigStep, NotEvicted};
 use super::super::config_writes;
+use super::super::notices::notice_record;
 use super::super::topic_log::{COMPARE_AND_APPEND_TIMEOUT, CheckedWriteError};
 use super::faulty_backend::{CommitOutcome, FaultyBackend, InDoubtCommits};
 use super::*;
 use connect_backend::memory::Request;
 use connect_backend::{BackendError, ProducerRecord};
-use connect_cluster::Incarnation;
+use connect_cluster::{Incarnation, Notice};
 
 const NO_KEYS: [&str; 0] = [];
 
@@ -202,6 +203,17 @@ async fn mutual_eviction_leaves_one_member() {
     // An incarnation that has ended can neither evict nor be evicted.
     let again = first.evict(one, two, "silent").await.unwrap_err();
     assert!(matches!(again, CheckedWriteError::Rejected(NotEvicted::EvictorGone | NotEvicted::VictimGone)), "{again}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn notice_in_first_read_is_kept_for_subscriber() {
+    let cluster = TestCluster::new().await;
+    let notice = Notice { from: Incarnation(1), number: 1, duration_ms: 12_000, config: 2, status: vec![3] };
+    cluster.configs().await.append(&notice_record(&notice), COMPARE_AND_APPEND_TIMEOUT).await.unwrap();
+
+    let store = cluster.configs().await;
+
+    assert_eq!(store.earlier_notices(), [notice]);
 }
 
 #[tokio::test(start_paused = true)]

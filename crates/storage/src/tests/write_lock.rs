@@ -457,3 +457,72 @@ async fn unauthorized_worker_does_not_block_queue() {
     assert!(started_at.elapsed() < SKIP_TIMEOUT, "{:?}", started_at.elapsed());
     assert!(!other.snapshot().has_write_lock_waiters());
 }
+
+#[tokio::test(start_paused = true)]
+async fn lock_settles_after_all_requesters_of_a_large_group_fall_back() {
+    let cluster = TestCluster::new().await;
+    let takeovers = Arc::<AtomicUsize>::default();
+    let stores = open_members_with_latency(&cluster, &takeovers, &Arc::default()).await;
+    let silent = unresponsive_holder(&cluster, current_member()).await;
+    for number in WORKERS..30 {
+        silent.append(&config_writes::member_joined(&format!("w{number}"), current_member()), TIMEOUT).await.unwrap();
+    }
+
+    let mut clients = JoinSet::new();
+    for (client, store) in stores.iter().cloned().enumerate() {
+        clients.spawn(async move {
+            store.log().read_to_end(TIMEOUT).await.unwrap();
+
+            for number in 0..5 {
+                let name = format!("c-{client}-{number}");
+                store.put_for_connector(&name.clone(), move |state| create(state, &name)).await.unwrap();
+            }
+        });
+    }
+    clients.join_all().await;
+
+    silent.log().read_to_end(TIMEOUT).await.unwrap();
+    assert_eq!(silent.snapshot().connectors().len(), WORKERS * 5);
+    assert_eq!(takeovers.load(Ordering::Relaxed), 1);
+    assert!(!silent.snapshot().has_write_lock_waiters());
+}
+
+#[tokio::test(start_paused = true)]
+async fn rejected_write_and_late_queue_record_leave_the_lock_with_its_holder() {
+    let cluster = TestCluster::new().await;
+    let takeovers = Arc::<AtomicUsize>::default();
+    let stores = open_members_with_latency(&cluster, &takeovers, &Arc::default()).await;
+    stores[1].acquire_transactional_id().await.unwrap();
+    stores[2].acquire_transactional_id().await.unwrap();
+    takeovers.store(0, Ordering::Relaxed);
+
+    stores[3].put(|_| Err("rejected")).await.unwrap_err();
+    stores[1].append(&ConfigRecord::WriteLock("w1".into(), true), TIMEOUT).await.unwrap();
+    stores[3].put_for_connector("a", |state| create(state, "a")).await.unwrap();
+
+    assert_eq!(stores[3].snapshot().write_lock_queue().holder(), Some("w2"));
+    assert_eq!(takeovers.load(Ordering::Relaxed), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn stored_task_set_is_written_again_if_another_one_is_committing() {
+    let cluster = TestCluster::new().await;
+    let stores = open_members_with_latency(&cluster, &Arc::default(), &Arc::default()).await;
+    let store = &stores[1];
+    store.put(|state| create(state, "a")).await.unwrap();
+
+    let put_if_changed = async |after_ms, setting: &'static str| {
+        let check = move |state: &ClusterState| {
+            let configs = vec![config(setting)];
+            let is_changed = state.task_configs_changed("a", &configs);
+            Ok::<_, String>(if is_changed { config_writes::put_tasks(state, "a", configs) } else { Vec::new() })
+        };
+
+        tokio::time::sleep(Duration::from_millis(after_ms)).await;
+        store.put_task_set("a", check).await.unwrap().len()
+    };
+    put_if_changed(0, "stored").await;
+
+    assert_eq!(tokio::join!(put_if_changed(0, "other"), put_if_changed(5, "stored")), (2, 2));
+    assert_eq!(put_if_changed(0, "stored").await, 0);
+}

@@ -293,7 +293,9 @@ impl TopicLog {
             }
             let _open_connections = slot.is_none().then(|| transactions.preconnect());
             if slot.is_none() {
-                write_lock.acquire(self).await;
+                if !self.acquire_or_withdraw(write_lock, batch, in_doubt.is_some()).await {
+                    return Ok(Vec::new());
+                }
                 if extend_deadline {
                     deadline = (Instant::now() + COMPARE_AND_APPEND_TIMEOUT).min(started_at + CONTENDED_TIMEOUT);
                 }
@@ -342,6 +344,37 @@ impl TopicLog {
             tokio::time::sleep(backoff).await;
         }
         Err(CheckedWriteError::NotWritten(timeout_error(COMPARE_AND_APPEND_TIMEOUT)))
+    }
+
+    /// Waits for the write lock. Returns `false` if this worker has left the queue instead, because its own writes have
+    /// become unnecessary. The caller must not run the checks again in that case.
+    ///
+    /// Delegated writes do not count. A busy group always has some, so every waiter would take over the id.
+    async fn acquire_or_withdraw(
+        &self,
+        write_lock: &mut WriteLock,
+        batch: &mut impl TransactionBatch,
+        is_in_doubt: bool,
+    ) -> bool {
+        let waiting_since = Instant::now();
+        let is_needed = || {
+            if is_in_doubt {
+                return true;
+            }
+
+            batch.add_queued_writes();
+            batch.acquires_transactional_id() || !batch.records().is_empty()
+        };
+        if write_lock.acquire(self, waiting_since, is_needed).await {
+            return true;
+        }
+
+        if self.read_to_end(COMPARE_AND_APPEND_TIMEOUT).await.is_ok() && batch.records().is_empty() {
+            write_lock.withdraw(self).await;
+            return false;
+        }
+
+        write_lock.acquire(self, waiting_since, || true).await
     }
 
     /// Tries to resolve an in-doubt commit from the log, and returns the offsets if it was committed. A

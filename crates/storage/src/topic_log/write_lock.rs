@@ -9,7 +9,9 @@ use tokio::time::{Instant, timeout_at};
 
 use super::super::cluster_state::ClusterState;
 use super::super::config_records::ConfigRecord;
-use super::super::write_lock_queue::{HOLD_TIME, IDLE_TIMEOUT, available_at, takeover_at};
+use super::super::write_lock_queue::{
+    HOLD_TIME, IDLE_TIMEOUT, WITHDRAWAL_HEADER, available_at, scale_for_group, takeover_at,
+};
 use super::{LogError, TopicLog};
 
 /// How long a worker waits for the lock before it takes over the id regardless.
@@ -18,12 +20,20 @@ const MAX_WAIT: Duration = Duration::from_secs(20);
 /// Timeout for appending a write lock record. The write proceeds even if that append fails.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How much longer a worker waits to read its record back if no open transaction hides it.
+const SLOW_READER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// After this many failed withdrawals, the entry stays in the queue until another worker skips it.
+const WITHDRAWAL_ATTEMPTS: u8 = 3;
+
 /// Work that an idle worker can do for other workers.
 pub enum IdleAction {
     /// Other workers are waiting for the lock.
     ReleaseLock,
     /// Other workers have asked this worker to perform writes for them.
     RunDelegatedWrites,
+    /// A write has ended without dequeuing this worker, which keeps the holder from writing.
+    Withdraw,
 }
 
 /// One worker's handle to the write lock. See [`super::super::write_lock_queue`].
@@ -40,6 +50,8 @@ pub struct WriteLock {
     release_records: Vec<ConfigRecord>,
     /// The time until which this worker may keep writing while others wait.
     holds_until: Option<Instant>,
+    /// How many more times this worker tries to withdraw if it finds itself queued while idle.
+    withdrawals_left: u8,
 }
 
 impl WriteLock {
@@ -52,17 +64,20 @@ impl WriteLock {
             lock_available_at: None,
             release_records: Vec::new(),
             holds_until: None,
+            withdrawals_left: 0,
         }
     }
 
     /// Follows the topic and records when the lock becomes available. The future must be polled between writes. If it
     /// is not, a tombstone is noticed only when the next write starts, and that write waits longer than necessary.
     ///
-    /// Returns in two cases: this worker has been idle with the lock while others wait for it, or
-    /// `has_delegated_writes` returns true and this worker may write.
+    /// Returns as soon as an [`IdleAction`] is due.
     pub async fn next_idle_action(&mut self, has_delegated_writes: impl Fn() -> bool) -> IdleAction {
         let idle_deadline = Instant::now() + IDLE_TIMEOUT;
         loop {
+            if self.withdrawals_left > 0 && self.is_queued() {
+                return IdleAction::Withdraw;
+            }
             if has_delegated_writes() && self.may_reuse_writer() {
                 return IdleAction::RunDelegatedWrites;
             }
@@ -84,6 +99,24 @@ impl WriteLock {
         let Some(worker_id) = self.worker_id.clone().filter(|_| self.keeps_others_waiting()) else { return };
         self.holds_until = None;
         self.append(log, &[tombstone(worker_id)]).await;
+    }
+
+    /// Leaves the queue without becoming the holder. In a mixed group it does become the holder, so that all versions
+    /// agree on who that is.
+    pub async fn withdraw(&mut self, log: &TopicLog) {
+        let Some(worker_id) = self.worker_id.clone() else { return };
+
+        let mut record = tombstone(worker_id);
+        if self.state.borrow().has_single_version() {
+            record = record.with_header(WITHDRAWAL_HEADER, "true".into());
+        }
+
+        self.withdrawals_left = self.withdrawals_left.saturating_sub(1);
+        self.append(log, &[record]).await;
+    }
+
+    fn is_queued(&self) -> bool {
+        self.worker_id.as_ref().is_some_and(|id| self.state.borrow().write_lock_queue().ahead_of(id).is_some())
     }
 
     fn keeps_others_waiting(&self) -> bool {
@@ -128,14 +161,27 @@ impl WriteLock {
     }
 
     /// Waits until this worker may take over the id. Returns immediately if there is no other member.
-    pub async fn acquire(&mut self, log: &TopicLog) {
+    ///
+    /// Returns `false`, with this worker still queued, if the lock can stay with its holder because `is_needed` has
+    /// returned `false`. It is called whenever the queue advances.
+    pub async fn acquire(
+        &mut self,
+        log: &TopicLog,
+        waiting_since: Instant,
+        mut is_needed: impl FnMut() -> bool,
+    ) -> bool {
         self.release_records.clear();
         self.observe_tombstones();
         let Some(worker_id) = self.worker_id.clone().filter(|worker_id| self.has_other_writers(worker_id)) else {
-            return;
+            return true;
         };
-        let deadline = Instant::now() + MAX_WAIT;
-        let mut enqueued_at = None;
+
+        self.withdrawals_left = WITHDRAWAL_ATTEMPTS;
+        let deadline = waiting_since + MAX_WAIT;
+        let (mut enqueued_at, mut checked_tombstones) = (Instant::now(), None);
+        // Until this worker has read a new record of its own, an open transaction may hide records from the checks.
+        let mut has_read_own_record = false;
+
         loop {
             self.observe_tombstones();
             let state = self.state.borrow().clone();
@@ -143,20 +189,31 @@ impl WriteLock {
                 // Join the queue, or rejoin it after being skipped by a later worker.
                 let request = queue_record(worker_id.clone());
                 if Instant::now() >= deadline || !self.append(log, &[request]).await {
-                    return;
+                    return true;
                 }
-                enqueued_at = Some(Instant::now());
+                (enqueued_at, has_read_own_record) = (Instant::now(), true);
                 continue;
             };
+
             // Do not wait for workers that are no longer members.
             let members_ahead = workers_ahead.iter().filter(|worker| state.member(worker).is_some()).count();
-            let start_at =
-                takeover_at(members_ahead, *enqueued_at.get_or_insert_with(Instant::now), self.lock_available_at)
-                    .min(deadline);
-            if timeout_at(start_at, self.state.changed()).await.is_err() {
+            let members = state.members().len();
+            let start_at = takeover_at(members_ahead, members, enqueued_at, self.lock_available_at).min(deadline);
+
+            let is_due = Instant::now() >= start_at;
+            let has_advanced = checked_tombstones.replace(self.seen_tombstones) != Some(self.seen_tombstones);
+            if (is_due || has_advanced) && has_read_own_record && may_withdraw(&state, &worker_id) && !is_needed() {
+                return false;
+            }
+
+            if is_due {
                 let dequeued = workers_ahead.iter().map(|worker| worker.to_string()).chain([worker_id]);
                 self.release_records = dequeued.map(tombstone).collect();
-                return;
+                return true;
+            }
+
+            if let Ok(Err(_closed)) = timeout_at(start_at, self.state.changed()).await {
+                return true;
             }
         }
     }
@@ -179,10 +236,11 @@ impl WriteLock {
 
     /// Returns whether the records were written and read back.
     async fn append(&self, log: &TopicLog, records: &[ConfigRecord]) -> bool {
+        let timeout = scale_for_group(RECORD_TIMEOUT, self.state.borrow().members().len());
         let written = async {
             let records = records.iter().map(|record| record.encode(log.topic())).collect();
-            for (partition, offset) in log.append(records, RECORD_TIMEOUT).await? {
-                log.wait_until_folded(partition, offset, RECORD_TIMEOUT).await?;
+            for (partition, offset) in log.append(records, timeout).await? {
+                read_back(log, partition, offset, timeout).await?;
             }
             Ok::<_, LogError>(())
         };
@@ -192,6 +250,27 @@ impl WriteLock {
         }
         outcome.is_ok()
     }
+}
+
+/// Waits until a record is folded. An open transaction that hides the record calls for a takeover, but a slow reader
+/// does not, so it gets more time.
+async fn read_back(log: &TopicLog, partition: i32, offset: i64, timeout: Duration) -> Result<(), LogError> {
+    let Err(error) = log.wait_until_folded(partition, offset, RECORD_TIMEOUT).await else { return Ok(()) };
+
+    let stable_ends = log.end_offsets(timeout).await?.offsets;
+    if stable_ends.iter().all(|end| *end <= offset) {
+        return Err(error);
+    }
+
+    log.wait_until_folded(partition, offset, SLOW_READER_TIMEOUT).await
+}
+
+/// Returns whether another member holds the lock and would keep it. Version 0.3.0 takes a withdrawal for an
+/// acquisition.
+fn may_withdraw(state: &ClusterState, worker_id: &str) -> bool {
+    let is_other_member = |holder: &str| holder != worker_id && state.member(holder).is_some();
+
+    state.write_lock_queue().holder().is_some_and(is_other_member) && state.has_single_version()
 }
 
 /// Returns the record that adds `worker` to the queue.
