@@ -29,7 +29,7 @@ use super::error::JvmError;
 use super::frame_writer::FrameWriter;
 use super::tap;
 use super::wire::{Frame, FrameBuilder, FrameChunks, FrameReader, FromHost, Payload, ToHost, unexpected};
-use super::worker_steps::WorkerSteps;
+use super::worker_steps::{WorkerSteps, write_failure};
 
 /// Capacity of the queue of received frames that no callback has consumed yet.
 const READ_QUEUE_FRAMES: usize = 2;
@@ -37,9 +37,12 @@ const READ_QUEUE_FRAMES: usize = 2;
 /// Capacity of the outgoing frame queue.
 const WRITE_QUEUE_FRAMES: usize = 4;
 
-/// Number of attempts to read offsets before the connector or task fails, and the delay between attempts.
+/// Number of attempts to read offsets before the read fails, and the delay between attempts.
 const OFFSET_READ_ATTEMPTS: usize = 5;
 const OFFSET_RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// Replaces the number of offsets in a response that contains an error.
+const OFFSET_READ_FAILED: i32 = -1;
 
 /// How long to wait, after a connection closes, for the JVM to exit and its last output to be read.
 const EXIT_WAIT: Duration = Duration::from_secs(3);
@@ -395,16 +398,26 @@ impl BackgroundTask {
         }
     }
 
+    /// A failed read becomes an exception in the plugin. Closing the connection instead would get the JVM killed with
+    /// all its connectors, because the plugin could no longer confirm its stop.
     async fn serve_offsets(&self, mut request: Payload) -> Result<Bytes> {
         let request_id = request.i32()?;
         let min_partition_bytes = 4;
         let partitions = request.list(min_partition_bytes, Payload::shared_fields)?;
-        let offsets = self.read_offsets(&partitions).await?;
+
+        let result = self.read_offsets(&partitions).await;
         let mut out = FrameBuilder::request(ToHost::Offsets);
-        out.count(offsets.len());
-        for offset in &offsets {
-            out.fields(offset.as_deref())?;
+
+        match result {
+            Ok(offsets) => {
+                out.count(offsets.len());
+                for offset in &offsets {
+                    out.fields(offset.as_deref())?;
+                }
+            }
+            Err(error) => write_failure(out.i32(OFFSET_READ_FAILED), error.kind(), &error),
         }
+
         out.with_request_id(request_id).try_finish()
     }
 

@@ -303,7 +303,7 @@ fn write_changes(out: &mut FrameBuilder, encoder: &mut DataEncoder, record: &Rec
 }
 
 /// Writes an error so that [`Payload::failure`] restores it when the host reports it back.
-fn write_failure(out: &mut FrameBuilder, kind: ErrorKind, error: &ConnectError) {
+pub(super) fn write_failure(out: &mut FrameBuilder, kind: ErrorKind, error: &ConnectError) {
     out.u8(match kind {
         ErrorKind::Fatal => 0,
         ErrorKind::Config => 1,

@@ -2,24 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use crate::support::broker::{Broker, BrokerOptions};
+use crate::support::broker::Broker;
 use crate::support::group::{WorkerGroup, count_moved};
 use crate::support::node::{Setup, let_time_pass};
 use crate::support::process::Worker;
 use crate::support::relay::Relay;
 
 use super::pairs::{PAIRS, PipelineGroup, UNITS, busiest_worker};
-
-/// Starts a broker that the workers reach through the relay.
-async fn broker_behind(relay: &Relay) -> Broker {
-    let listeners = vec![("RELAYED", "PLAINTEXT")];
-    let advertised = [("RELAYED", relay.port())].into_iter().collect();
-
-    let broker = Broker::start_with(BrokerOptions { listeners, advertised, ..BrokerOptions::default() }).await;
-    relay.set_target(broker.listener_port("RELAYED"));
-
-    broker
-}
 
 /// Returns the status code and the message of `/health`.
 async fn health(worker: &Worker) -> (u16, String) {
@@ -32,7 +21,7 @@ async fn health(worker: &Worker) -> (u16, String) {
 #[ignore = "slow: runs in .ci/full"]
 async fn tasks_run_through_slow_brokers_without_any_status_record() {
     let relay = Relay::start().await;
-    let broker = broker_behind(&relay).await;
+    let broker = Broker::start_behind(&relay).await;
     let servers = format!("127.0.0.1:{}", relay.port());
     let settings = vec![vec![("bootstrap.servers", &*servers)]; 3];
     let (mut pairs, before) =
@@ -64,7 +53,7 @@ async fn tasks_run_through_slow_brokers_without_any_status_record() {
 #[ignore = "slow: runs in .ci/full"]
 async fn tasks_run_through_slow_brokers_while_another_worker_is_silent() {
     let relay = Relay::start().await;
-    let broker = broker_behind(&relay).await;
+    let broker = Broker::start_behind(&relay).await;
     let servers = format!("127.0.0.1:{}", relay.port());
     let settings = vec![vec![("bootstrap.servers", &*servers), ("session.timeout.ms", "120000")]; 2];
     let (pairs, _) = PipelineGroup::start(WorkerGroup::start_on(broker.bootstrap(), &settings, |_, _| {}).await).await;
@@ -83,7 +72,7 @@ async fn tasks_run_through_slow_brokers_while_another_worker_is_silent() {
 #[ignore = "slow: runs in .ci/full"]
 async fn lone_worker_is_suspended_once_its_lease_extension_ends() {
     let relay = Relay::start().await;
-    let broker = broker_behind(&relay).await;
+    let broker = Broker::start_behind(&relay).await;
     let servers = format!("127.0.0.1:{}", relay.port());
     let settings = [vec![("bootstrap.servers", &*servers), ("worker.lease.extension.ms", "5000")]];
     let group = WorkerGroup::start_on(broker.bootstrap(), &settings, |_, _| {}).await;

@@ -7,12 +7,14 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use connect_node::backend::ProducerRecord;
 use connect_test_size::subset;
 use serde_json::json;
 
 use super::{Config, Probe, is_complete, jars, numbers, start_worker};
+use crate::support::broker::Broker;
 use crate::support::docs::assert_generated;
 use crate::support::group::WorkerGroup;
 use crate::support::java_plugins::{
@@ -20,6 +22,7 @@ use crate::support::java_plugins::{
 };
 use crate::support::kafka_lib;
 use crate::support::process::{WAIT_TIMEOUT, Worker, holds_within};
+use crate::support::relay::Relay;
 use crate::support::unique;
 
 /// A callback timeout that is longer than any healthy call takes on a busy machine, including JVM startup.
@@ -450,4 +453,26 @@ async fn task_moves_only_after_its_jvm_has_exited() {
     let moved = async || journal.entries("SourceTask.start").len() >= 2;
     group.workers[1 - holder].eventually("the other worker has the task", moved).await;
     assert!(journal.has("fault in") && !journal.has("starts beside"), "{:?}", journal.lines());
+}
+
+/// Like Debezium, the probe reads its offset in `stop`, where the worker does not wait for slow brokers.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: runs in .ci/full"]
+async fn failed_offset_read_in_stop_keeps_the_jvm() {
+    let relay = Relay::start().await;
+    let _broker = Broker::start_behind(&relay).await;
+    let servers = format!("127.0.0.1:{}", relay.port());
+    let worker = Arc::new(start_worker(&[&jars().await.probe], &[("bootstrap.servers", &servers)]).await);
+    let (neighbor, stopping) = tokio::join!(start_neighbor(&worker), start_neighbor(&worker));
+    let pid = jvm_pid(&neighbor);
+
+    relay.delay(Duration::from_millis(300));
+    stopping.request("DELETE", "").await;
+
+    let is_task_end = |line: &str| line.contains(&format!("{}\" task=0", stopping.name)) && line.ends_with(": ended");
+    worker.eventually("the task has ended", async || worker.log().lines().any(is_task_end)).await;
+    assert!(is_jvm_running(pid), "{}", worker.log_tail());
+
+    let has_thrown = async || worker.log().contains("Offsets cannot be read: stopped while waiting");
+    worker.eventually("the plugin has got an exception", has_thrown).await;
 }

@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::OnceCell;
 
 use super::process::free_port;
+use super::relay::Relay;
 use super::{crash, kafka_lib, run, unique};
 
 pub use cluster::{BROKERS, Cluster, NODES};
@@ -146,6 +147,17 @@ impl Broker {
     /// Starts a dedicated broker, for tests that need to stop it.
     pub async fn start() -> Broker {
         Broker::start_with(BrokerOptions::default()).await
+    }
+
+    /// Starts a broker that clients can also reach through the relay.
+    pub async fn start_behind(relay: &Relay) -> Broker {
+        let listeners = vec![("RELAYED", "PLAINTEXT")];
+        let advertised = [("RELAYED", relay.port())].into_iter().collect();
+
+        let broker = Broker::start_with(BrokerOptions { listeners, advertised, ..BrokerOptions::default() }).await;
+        relay.set_target(broker.listener_port("RELAYED"));
+
+        broker
     }
 
     /// Starts a dedicated broker with extra listeners or settings.

@@ -74,6 +74,22 @@ async fn blocked_host_can_stop_and_read_offsets() {
 }
 
 #[tokio::test]
+async fn failed_offset_read_leaves_connection_usable() {
+    let (mut connection, mut host) = connection(EventHandlers::default());
+    let mut request = host_frame(FromHost::ReadOffsets);
+    request.i32(7).count(0);
+    host.send(request).await;
+
+    let mut response = host.expect_frame(ToHost::Offsets).await;
+    assert_eq!((response.i32(), response.i32()), (Ok(7), Ok(OFFSET_READ_FAILED)));
+    assert!(response.failure().unwrap().to_connect_error().message().contains("not a source"));
+
+    host.send(host_frame(FromHost::Stopped)).await;
+    connection.stop().await.unwrap();
+    assert!(connection.has_stopped());
+}
+
+#[tokio::test]
 async fn response_to_cancelled_call_is_skipped() {
     let (mut connection, mut host) = connection(EventHandlers::default());
     connection.send_request(FrameBuilder::new(ToHost::PutRetained).finish()).await;

@@ -19,6 +19,9 @@ import org.apache.kafka.connect.storage.OffsetStorageReader;
  * Debezium does so to confirm its position to the database.
  */
 final class Offsets implements OffsetStorageReader {
+    /** Replaces the number of offsets in a response that contains an error. */
+    private static final int READ_FAILED = -1;
+
     private final Line line;
     private final AtomicInteger questions = new AtomicInteger();
     private final Map<Integer, CompletableFuture<List<Map<String, Object>>>> waiting = new ConcurrentHashMap<>();
@@ -68,16 +71,22 @@ final class Offsets implements OffsetStorageReader {
 
     /** Called by the thread that reads the line. */
     void answered(In in) {
-        int question = in.i32();
-        int count = in.count(4);
-        List<Map<String, Object>> offsets = new ArrayList<>(count);
+        CompletableFuture<List<Map<String, Object>>> response = waiting.get(in.i32());
+        if (response == null) {
+            return;
+        }
+
+        int count = in.i32();
+        if (count == READ_FAILED) {
+            response.completeExceptionally(WorkerError.read(in));
+            return;
+        }
+
+        List<Map<String, Object>> offsets = new ArrayList<>();
         for (int i = 0; i < count; i++) {
             offsets.add(in.fields());
         }
-        CompletableFuture<List<Map<String, Object>>> answer = waiting.get(question);
-        if (answer != null) {
-            answer.complete(offsets);
-        }
+        response.complete(offsets);
     }
 
     /** No answers come any more. */

@@ -1,8 +1,8 @@
 package connectnode.host;
 
 /**
- * The error of a plugin that runs in the worker. It is reported back to the worker unchanged. As the cause of a
- * {@link ChainError} it concerns one record, and on its own it fails the task.
+ * The error of an offset read, or of a plugin that runs in the worker. It is reported back to the worker unchanged. As
+ * the cause of a {@link ChainError} it concerns one record, and on its own it fails the task.
  */
 final class WorkerError extends RuntimeException {
     private static final long serialVersionUID = 1;
