@@ -104,6 +104,7 @@ class Broker:
         self.work = work
         self.address = f"127.0.0.1:{free_port()}"
         self.relayed = relayed or {}
+        self.settings = {}
         # Where the relays have to pass on to.
         self.ports = {name: free_port() for name in self.relayed}
         self.java = ["java", "-Xmx1g", *JVM, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", class_path()]
@@ -128,6 +129,7 @@ class Broker:
             "transaction.state.log.min.isr": "1",
             "transaction.state.log.num.partitions": "1",
             "group.initial.rebalance.delay.ms": "0",
+            **self.settings,
         })
         subprocess.run([*self.java, "kafka.tools.StorageTool", "format", "--standalone", "-t", "AAAAAAAAAAAAAAAAAAAAAQ",
                         "-c", self.properties], check=True, stdout=subprocess.DEVNULL, stdin=subprocess.DEVNULL)

@@ -15,8 +15,7 @@ LOOK_SECONDS = 0.005
 PHASE_SECONDS = 300
 # connect-node says so of each process: the connector, the place of the plug-in or `validation`, then the id. One for
 # validation may become that of a connector, and is said again then.
-# The second wording is that of release e147c715, which bench/side-by-side can also run.
-LOG_OF_PROCESS = re.compile(r'(?:started a Java process for plugins|a Java process runs plug-ins) process="([^"]*)" pid="(\d+)"')
+LOG_OF_PROCESS = re.compile(r'started a Java process for plugins process="([^"]*)" pid="(\d+)"')
 
 
 class Worker:

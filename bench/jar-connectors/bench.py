@@ -13,9 +13,8 @@ from pathlib import Path
 import dashboards
 import servers
 
-from cluster import JAVA, LIBS, NODE, TARGET, Cluster, new_cluster
+from cluster import JAVA, LIBS, NODE, TARGET, WARM_UP_SECONDS, Cluster, new_cluster
 
-WARM_UP_SECONDS = 12
 STEADY_SECONDS = 15
 # Longer than task.shutdown.graceful.timeout.ms, so that a slow stop has had its effect.
 OBSERVATION_SECONDS = 6
@@ -32,17 +31,6 @@ FIGURES = {
 }
 
 Figures = dict[str, float]
-
-
-def cold_start(cluster: Cluster) -> Figures:
-    since = time.monotonic()
-    for worker in cluster.workers:
-        worker.start()
-    cluster.wait_for_delivery()
-    figures = {"start": time.monotonic() - since, "start_cpu": cluster.cpu_seconds()}
-
-    cluster.wait_for_balance(cluster.workers[1])
-    return figures
 
 
 def steady_state(cluster: Cluster) -> Figures:
@@ -84,7 +72,7 @@ def rolling_restart(cluster: Cluster) -> Figures:
 
 def measure(cluster: Cluster) -> Figures:
     figures: Figures = {}
-    for phase in (cold_start, steady_state, failover, rolling_restart):
+    for phase in (Cluster.cold_start, steady_state, failover, rolling_restart):
         figures |= phase(cluster)
     return figures | {"restarted_tasks": cluster.restarted_tasks}
 
@@ -107,7 +95,7 @@ def compare(options: argparse.Namespace, brokers: str, work: Path) -> None:
 def repeat_cold_starts(options: argparse.Namespace, brokers: str, work: Path) -> None:
     for number in range(1, options.cold_starts + 1):
         with new_cluster(options, NODE, brokers, work) as cluster:
-            seconds = cold_start(cluster)["start"]
+            seconds = cluster.cold_start()["start"]
             time.sleep(OBSERVATION_SECONDS)
             cluster.wait_for_delivery()
 

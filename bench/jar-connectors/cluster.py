@@ -28,6 +28,8 @@ JAVA_OPTIONS = [
     *("-XX:+ExplicitGCInvokesConcurrent", "-XX:MaxInlineLevel=15"),
 ]
 REPAIR_INTERVAL_SECONDS = 3
+# Long enough for every connector to commit offsets.
+WARM_UP_SECONDS = 12
 
 
 class Worker:
@@ -147,12 +149,22 @@ class Cluster:
             self.restarted_tasks += sum(worker.restart_failed_tasks() for worker in self.workers)
             self.next_repair = time.monotonic() + REPAIR_INTERVAL_SECONDS
 
-    def wait_for_delivery(self) -> None:
+    def cold_start(self) -> dict[str, float]:
+        since = time.monotonic()
+        for worker in self.workers:
+            worker.start()
+        self.wait_for_delivery()
+        figures = {"start": time.monotonic() - since, "start_cpu": self.cpu_seconds()}
+
+        self.wait_for_balance(self.workers[1])
+        return figures
+
+    def wait_for_delivery(self, names: list[str] | None = None) -> None:
         wanted = self.workload.sent + 1
 
         def is_delivered() -> bool:
             self.repair()
-            return min(self.workload.newest.values()) >= wanted
+            return all(self.workload.newest[name] >= wanted for name in names or self.workload.names)
 
         wait_until("a new record from every connector", is_delivered)
 

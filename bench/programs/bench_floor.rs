@@ -1,9 +1,7 @@
 //! Measures the cost of the Kafka client alone, without Connect. The results are the baseline ("floor") for
-//! bench/side-by-side, which uses the same records.
+//! the benchmarks.
 //!
-//! `produce` sends generated 100-byte records, and `consume` reads them with the batch API. `copy` does the minimum
-//! work of any sink: it also reads each record's timestamp and headers, and writes the values to a file. These three
-//! print elapsed and CPU seconds as JSON.
+//! `consume` reads records with the batch API, and prints elapsed and CPU seconds as JSON.
 //!
 //! The other subcommands are utilities for the benchmark harness:
 //!
@@ -22,8 +20,7 @@ mod latency;
 mod partitioned;
 
 use std::error::Error;
-use std::fs::File;
-use std::io::{Read, Write};
+use std::io::Read;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -33,15 +30,14 @@ use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::bindings;
 use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::{BaseConsumer, Consumer};
-use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
 use self::partitioned::Filling;
 
 const USAGE: &str = "usage: bench_floor (create|end-offset|count) BROKERS TOPIC \
-                     | (produce|await-end) BROKERS TOPIC COUNT | consume BROKERS TOPIC COUNT [RECORD_BYTES] \
-                     | copy BROKERS TOPIC COUNT FILE | drip BROKERS TOPIC RECORDS_PER_SECOND \
+                     | await-end BROKERS TOPIC COUNT | consume BROKERS TOPIC COUNT [RECORD_BYTES] \
+                     | drip BROKERS TOPIC RECORDS_PER_SECOND \
                      | feed BROKERS PREFIX TOPICS LINES_PER_SECOND | (create|watch) BROKERS TOPIC PARTITIONS \
                      | (fill|fill-with-schemas|fill-unbatched) BROKERS TOPIC COUNT \
                      | mirror BROKERS TOPIC PARTITIONS TARGET_TOPIC \
@@ -70,10 +66,8 @@ fn main() -> BenchResult {
             Ok(())
         }
         ["count", brokers, topic] => count_committed(brokers, topic),
-        ["produce", brokers, topic, count] => measure(|| produce(brokers, topic, count.parse()?)),
         ["consume", brokers, topic, count] => measure(|| consume(brokers, topic, count.parse()?, RECORD_BYTES)),
         ["consume", brokers, topic, count, size] => measure(|| consume(brokers, topic, count.parse()?, size.parse()?)),
-        ["copy", brokers, topic, count, file] => measure(|| copy(brokers, topic, count.parse()?, file)),
         ["await-end", brokers, topic, count] => await_end(brokers, topic, count.parse()?),
         ["drip", brokers, topic, rate] => drip(brokers, topic, rate.parse()?),
         ["feed", brokers, prefix, topics, rate] => feed(brokers, prefix, topics.parse()?, rate.parse()?),
@@ -129,25 +123,6 @@ fn producer(brokers: &str) -> BenchResult<BaseProducer> {
         .create()?)
 }
 
-fn produce(brokers: &str, topic: &str, count: u64) -> BenchResult {
-    let producer = producer(brokers)?;
-    let mut line = [b'x'; RECORD_BYTES];
-    for number in 0..count {
-        line[..20].copy_from_slice(format!("{number:020}").as_bytes());
-        while let Err((error, _)) = producer.send(BaseRecord::<(), [u8]>::to(topic).partition(0).payload(&line)) {
-            if !matches!(error, KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull)) {
-                return Err(error.into());
-            }
-            producer.poll(Duration::from_millis(1));
-        }
-        if number % BATCH as u64 == 0 {
-            producer.poll(Duration::ZERO);
-        }
-    }
-    producer.flush(FLUSH_TIMEOUT)?;
-    Ok(())
-}
-
 /// Sends records and polls for delivery reports on one thread, which is the minimum work for a producer.
 fn drip(brokers: &str, topic: &str, rate: u32) -> BenchResult {
     let (producer, interval) = (producer(brokers)?, Duration::from_secs(1) / rate);
@@ -180,27 +155,6 @@ fn consume(brokers: &str, topic: &str, count: u64, size: usize) -> BenchResult {
         return Err(format!("read {records} records totalling {bytes} bytes, expected {size} bytes each").into());
     }
     Ok(())
-}
-
-fn copy(brokers: &str, topic: &str, count: u64, file: &str) -> BenchResult {
-    let (mut file, mut lines) = (File::create(file)?, Vec::new());
-    read_at_least(brokers, topic, count, |records| {
-        lines.clear();
-        for &record in records {
-            // SAFETY: the message is valid, and a non-empty payload is `len` bytes long. The message keeps ownership of
-            // its headers.
-            unsafe {
-                bindings::rd_kafka_message_timestamp(record, std::ptr::null_mut());
-                bindings::rd_kafka_message_headers(record, &mut std::ptr::null_mut());
-                if record.len > 0 {
-                    lines.extend_from_slice(std::slice::from_raw_parts(record.payload.cast(), record.len));
-                }
-            }
-            lines.push(b'\n');
-        }
-        Ok(file.write_all(&lines)?)
-    })?;
-    Ok(file.sync_data()?)
 }
 
 fn count_committed(brokers: &str, topic: &str) -> BenchResult {

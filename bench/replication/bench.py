@@ -6,7 +6,6 @@ import dataclasses
 import rounds  # type: ignore[import-not-found]
 import scenario
 from common import ROOT  # type: ignore[import-not-found]
-from postgres import Postgres  # type: ignore[import-not-found]
 from sides import SIDES, Bench
 
 
@@ -15,12 +14,7 @@ def main() -> None:
     settings = [f"--source-setting={setting}" for setting in options.source_setting]
     settings += [f"--sink-setting={setting}" for setting in options.sink_setting]
 
-    with rounds.workplace("replication") as work, Postgres() as source, Postgres() as target:
-        # A vacuum would take CPU time from whichever side happens to run.
-        for server in (source, target):
-            server.run("ALTER SYSTEM SET autovacuum = off")
-            server.run("SELECT pg_reload_conf()")
-
+    with rounds.workplace("replication") as work, scenario.servers() as (source, target):
         broker = rounds.broker(work)
         # The connectors create their topics, so the program that would do that is not built.
         broker.create_topic = lambda _name: None

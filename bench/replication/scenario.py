@@ -1,14 +1,16 @@
 """Times the first copy and a backlog of changes, and checks after each that the target equals the source."""
 
+import contextlib
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import orders  # type: ignore[import-not-found]
 from common import TICKS  # type: ignore[import-not-found]
-from sides import SIDES, TABLES, Bench, Pipeline, wait_until
-from worker import PHASE_SECONDS  # type: ignore[import-not-found]
+from postgres import Postgres  # type: ignore[import-not-found]
+from sides import JAVA_PLUGINS, SIDES, TABLES, Bench, Pipeline, wait_until
+from worker import PHASE_SECONDS, Worker  # type: ignore[import-not-found]
 
 # The changes of one transaction.
 INSERTS = 800
@@ -37,6 +39,17 @@ FIGURES = [
 Samples = dict[str, list[float]]
 
 
+@contextlib.contextmanager
+def servers() -> Iterator[tuple[Postgres, Postgres]]:
+    with Postgres() as source, Postgres() as target:
+        # A vacuum would take CPU time from whichever side happens to run.
+        for server in (source, target):
+            server.run("ALTER SYSTEM SET autovacuum = off")
+            server.run("SELECT pg_reload_conf()")
+
+        yield source, target
+
+
 def run(bench: Bench, name: str) -> dict[str, Samples]:
     results = {side: run_side(bench, side, f"{name}_{side}".replace("-", "_")) for side in bench.sides}
 
@@ -48,9 +61,18 @@ def run(bench: Bench, name: str) -> dict[str, Samples]:
 
 
 def run_side(bench: Bench, side: str, name: str) -> Samples:
+    settings = {"plugin.path": JAVA_PLUGINS} if side == "java" else {}
+    with contextlib.nullcontext() if side == "postgres" else Worker(bench, side, name, settings) as worker:
+        samples = run_pipeline(bench, side, name, worker)
+
+    print(name, {key: round(values[0], 1) for key, values in samples.items()}, file=sys.stderr)
+    return samples
+
+
+def run_pipeline(bench: Bench, side: str, name: str, worker: Worker | None) -> Samples:
     create_tables(bench)
 
-    with SIDES[side](bench, name) as pipeline:
+    with SIDES[side](bench, name, worker) as pipeline:
         samples = measure(bench, pipeline, "copy", pipeline.start, has_all_rows(bench.rows))
 
         pipeline.pause()
@@ -58,7 +80,6 @@ def run_side(bench: Bench, side: str, name: str) -> Samples:
         has_last_change = f"EXISTS (SELECT FROM orders WHERE id = {last_id})"
         samples |= measure(bench, pipeline, "changes", pipeline.resume, has_last_change)
 
-    print(name, {key: round(values[0], 1) for key, values in samples.items()}, file=sys.stderr)
     return samples
 
 

@@ -1,4 +1,4 @@
-"""The three ways to copy the tables. Each is a context manager that removes its slot and topics at the end."""
+"""The three ways to copy the tables. Each is a context manager that removes what it has created at the end."""
 
 import contextlib
 import json
@@ -14,6 +14,7 @@ from postgres import USER, Postgres  # type: ignore[import-not-found]
 from worker import PHASE_SECONDS, Worker  # type: ignore[import-not-found]
 
 TABLES = ["orders", "idle"]
+JAVA_PLUGINS = f"{ROOT}/target/debezium,{ROOT}/target/real-plugins"
 POLL_SECONDS = 0.01
 # More frequent queries would take noticeable CPU time from the pipeline.
 QUERY_SECONDS = 0.05
@@ -40,7 +41,7 @@ class Pipeline:
 
 
 @contextlib.contextmanager
-def subscription(bench: Bench, name: str) -> Iterator[Pipeline]:
+def subscription(bench: Bench, name: str, _worker: Worker | None) -> Iterator[Pipeline]:
     def start() -> None:
         bench.source.run(f"CREATE PUBLICATION {name} FOR TABLE {', '.join(TABLES)}")
         bench.target.run(f"CREATE SUBSCRIPTION {name} CONNECTION '{url(bench.source)}' PUBLICATION {name}")
@@ -60,23 +61,22 @@ def subscription(bench: Bench, name: str) -> Iterator[Pipeline]:
 
 
 @contextlib.contextmanager
-def node(bench: Bench, name: str) -> Iterator[Pipeline]:
-    with Worker(bench, "node", name, {}) as worker:
-        command = [bench.node, "replicate", url(bench.source), url(bench.target), f"--name={name}", "--yes", "--wait=0"]
-        command += [f"--url=http://127.0.0.1:{worker.port}", *bench.replicate_options]
+def node(bench: Bench, name: str, worker: Worker) -> Iterator[Pipeline]:
+    command = [bench.node, "replicate", url(bench.source), url(bench.target), f"--name={name}", "--yes", "--wait=0"]
+    command += [f"--url=http://127.0.0.1:{worker.port}", *bench.replicate_options]
 
-        def start() -> None:
-            done = subprocess.run(command, check=False, stdin=subprocess.DEVNULL, capture_output=True, text=True)
-            if done.returncode != 0:
-                raise RuntimeError(f"replicate failed: {done.stdout}{done.stderr}")
+    def start() -> None:
+        done = subprocess.run(command, check=False, stdin=subprocess.DEVNULL, capture_output=True, text=True)
+        if done.returncode != 0:
+            raise RuntimeError(f"replicate failed: {done.stdout}{done.stderr}")
 
-        yield on_worker(worker, name, start)
+    yield on_worker(worker, name, start)
 
-    clean_up(bench, name)
+    clean_up(bench, name, worker)
 
 
 @contextlib.contextmanager
-def java(bench: Bench, name: str) -> Iterator[Pipeline]:
+def java(bench: Bench, name: str, worker: Worker) -> Iterator[Pipeline]:
     source = {
         "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
         **bench.source.login(),
@@ -104,17 +104,14 @@ def java(bench: Bench, name: str) -> Iterator[Pipeline]:
         "batch.size": orders.BATCH,
         "consumer.override.max.poll.records": orders.BATCH,
     }
-    settings = {"plugin.path": f"{ROOT}/target/debezium,{ROOT}/target/debezium-jdbc"}
 
-    with Worker(bench, "java", name, settings) as worker:
+    def start() -> None:
+        worker.create(f"{name}-source", source)
+        worker.create(f"{name}-sink", sink)
 
-        def start() -> None:
-            worker.create(f"{name}-source", source)
-            worker.create(f"{name}-sink", sink)
+    yield on_worker(worker, name, start)
 
-        yield on_worker(worker, name, start)
-
-    clean_up(bench, name)
+    clean_up(bench, name, worker)
 
 
 def on_worker(worker: Worker, name: str, start: Callable[[], None]) -> Pipeline:
@@ -131,7 +128,13 @@ def on_worker(worker: Worker, name: str, start: Callable[[], None]) -> Pipeline:
     return Pipeline(start, pause, lambda: expect(202, worker.port, "PUT", f"{path}/resume"), worker)
 
 
-def clean_up(bench: Bench, name: str) -> None:
+def clean_up(bench: Bench, name: str, worker: Worker) -> None:
+    for path in (f"/connectors/{name}-source", f"/connectors/{name}-sink"):
+        # The Java worker rejects the request during a rebalance.
+        for _ in patience(PHASE_SECONDS, POLL_SECONDS, f"the deletion of {path}"):
+            if request(worker.port, "DELETE", path)[0] in (204, 404):
+                break
+
     for slot in bench.source.run("SELECT slot_name FROM pg_replication_slots WHERE NOT temporary").split():
         bench.source.drop_slot(slot)
 

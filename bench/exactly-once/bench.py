@@ -1,6 +1,6 @@
 """A file in bulk by sources that send exactly once, beside the same sources at least once, in either worker.
 
-Standard library only. Start it by bench/side-by-side/run-exactly-once, which builds what it needs.
+Standard library only. Start it by bench/exactly-once/run, which builds what it needs.
 """
 
 import argparse
@@ -12,11 +12,11 @@ import types
 from typing import NamedTuple
 
 import rounds
-from bench import write_lines
 from common import ROOT, Broker, plugin_folder
 from topics import Committed, delete
 from worker import PHASE_SECONDS, Worker
 
+LINE_BYTES = 100
 # Transactions end as often as offsets of the sources without transactions are committed.
 INTERVAL_SECONDS = 1
 WORKER = {"offset.flush.interval.ms": str(1000 * INTERVAL_SECONDS)}
@@ -81,7 +81,7 @@ def main() -> None:
 
 
 def parse_options() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="bench/side-by-side/run-exactly-once", description=__doc__.splitlines()[0])
+    parser = argparse.ArgumentParser(prog="bench/exactly-once/run", description=__doc__.splitlines()[0])
     parser.add_argument("--lines", type=int, default=15_000_000,
                         help="lines of the file: more than a worker sends in 15 s (default 15000000)")
     parser.add_argument("--rounds", type=int, default=1, help="rounds (default 1)")
@@ -92,6 +92,13 @@ def parse_options() -> argparse.Namespace:
     if options.rounds < 1 or options.lines < 1:
         parser.error("--rounds and --lines are at least 1")
     return options
+
+
+def write_lines(path, count):
+    filler = "x" * (LINE_BYTES - 20)
+    with open(path, "w", encoding="ascii") as file:
+        for start in range(0, count, 10_000):
+            file.writelines(f"{number:020}{filler}\n" for number in range(start, min(start + 10_000, count)))
 
 
 def run(bench: Bench, name: str) -> dict:

@@ -1,0 +1,73 @@
+"""What the workloads share: the broker, the inputs and the binaries to compare."""
+
+import contextlib
+import functools
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+import inputs
+from common import Broker  # type: ignore[import-not-found]
+from kafka_client import Kafka, Topic
+from results import JAVA, NODE, Sample
+from worker import Worker  # type: ignore[import-not-found]
+
+ROUND_SECONDS_MIN = 3
+PARTITIONS = 12
+
+
+class RoundTooShort(Exception):
+    """The workload has enlarged its input, and the round must be repeated."""
+
+
+@dataclass
+class Workload:
+    sides: list[str]
+    # Takes a side, and a new name for its connectors and topics.
+    measure: Callable[[str, str], Sample]
+    warm_ups_max: int
+
+
+@dataclass
+class Context:
+    # The binary of each side except Java.
+    binaries: dict[str, str]
+    sides: list[str]
+    scale: float
+    compression: str
+    work: Path
+    broker: Broker
+    kafka: Kafka
+
+    @property
+    def node(self) -> str:
+        return self.binaries[NODE]
+
+    @functools.cached_property
+    def lines(self) -> inputs.FileBacklog:
+        return inputs.FileBacklog(self.work / "lines.txt")
+
+    @functools.cached_property
+    def orders(self) -> inputs.TopicBacklog:
+        return inputs.TopicBacklog(Topic(self.kafka, "orders", PARTITIONS), inputs.order, self.compression)
+
+    @contextlib.contextmanager
+    def workers(self, name: str, settings: dict[str, str], java_plugins: str = "") -> Iterator[dict[str, Worker]]:
+        """Runs one worker for each side. Only Java gets JARs, by default the file connectors."""
+        java_plugins = java_plugins or f"{self.work}/plugins"
+
+        with contextlib.ExitStack() as stack:
+            workers = {}
+            for side in self.sides:
+                plugins = {"plugin.path": java_plugins if side == JAVA else "", "plugin.discovery": "service_load"}
+                worker = Worker(self, side, f"{name}-{side}", settings | plugins, self.binaries.get(side))
+                workers[side] = stack.enter_context(worker)
+
+            yield workers
+
+
+def take_peak_mib(worker: Worker) -> float:
+    """Returns the peak resident memory since the previous call."""
+    peak: float = worker.process.memory_mib("VmHWM")
+    Path(f"/proc/{worker.process.child.pid}/clear_refs").write_text("5")
+    return peak

@@ -1,0 +1,53 @@
+"""The pipelines of bench/replication, on workers that stay warm between rounds."""
+
+import contextlib
+import dataclasses
+import math
+import subprocess
+import sys
+from collections.abc import Iterator
+
+import scenario  # type: ignore[import-not-found]
+import sides  # type: ignore[import-not-found]
+from context import ROUND_SECONDS_MIN, Context, RoundTooShort, Workload, take_peak_mib
+from results import BASELINE, JAVA, NODE, SUBSCRIPTION, Sample
+
+ROWS = 300_000
+# The Java pipeline's rounds are still the longest.
+JAVA_SHARE = 0.25
+GROWTH = 1.3
+
+
+@contextlib.contextmanager
+def copy(context: Context) -> Iterator[Workload]:
+    if BASELINE in context.sides and not can_replicate(context.binaries[BASELINE]):
+        print("database: skipping the baseline, which has no replicate command", file=sys.stderr)
+        context = dataclasses.replace(context, sides=[side for side in context.sides if side != BASELINE])
+
+    size = ROWS * context.scale
+
+    def measure(side: str, name: str) -> Sample:
+        nonlocal size
+        rows = math.ceil(size * (JAVA_SHARE if side == JAVA else 1) / scenario.CHANGES) * scenario.CHANGES
+        binary = context.binaries.get(side, context.node)
+        bench = sides.Bench(binary, rows, [], [], context.work, context.broker, source, target)
+
+        samples = scenario.run_pipeline(bench, NODE if side == BASELINE else side, name, workers.get(side))
+        sample = {key: value for key, [value] in samples.items()}
+        sample["rows"] = rows
+        sample["seconds"] = rows / max(sample["copy_rate"], sample["changes_rate"])
+        if side in workers:
+            sample["memory"] = take_peak_mib(workers[side])
+
+        if side == NODE and sample["seconds"] < ROUND_SECONDS_MIN * context.scale:
+            size *= GROWTH
+            raise RoundTooShort
+        return sample
+
+    with scenario.servers() as (source, target), context.workers("database", {}, sides.JAVA_PLUGINS) as workers:
+        yield Workload([*context.sides, SUBSCRIPTION], measure, warm_ups_max=1)
+
+
+def can_replicate(binary: str) -> bool:
+    usage = subprocess.run([binary, "--help"], check=True, capture_output=True, text=True).stdout
+    return any(line.split()[:1] == ["replicate"] for line in usage.splitlines())

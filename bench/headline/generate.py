@@ -1,0 +1,130 @@
+#!/usr/bin/env -S python3 -B
+"""Writes the results table, the chart and the README's figures from results.json."""
+
+import re
+import statistics
+from collections.abc import Iterable
+from pathlib import Path
+
+import chart
+from results import (
+    BUILT_IN_ROWS,
+    JAR_ROW,
+    JAVA,
+    NODE,
+    PUBLISHED,
+    ROWS,
+    SUBSCRIPTION,
+    Figure,
+    Results,
+    Run,
+    load,
+    ratio,
+    speedups,
+    values,
+)
+
+DIRECTORY = Path(__file__).resolve().parent
+SECTION = re.compile(r"(?<=<!-- generated: headline -->\n).*?(?=<!-- end -->)", re.DOTALL)
+
+
+def number(value: float) -> str:
+    """Keeps three significant digits."""
+    return f"{float(f'{value:.3g}'):,.10g}"
+
+
+def cell(samples: list[float]) -> str:
+    return f"{number(statistics.median(samples))} ({number(min(samples))}–{number(max(samples))})" if samples else ""
+
+
+def table_line(run: Run, title: str, figure: Figure, other: str) -> str:
+    theirs = values(run, other, figure)
+    quotient = f"{ratio(run, figure, NODE, other).median:.2f}" if theirs and min(theirs) > 0 else ""
+
+    return f"| {title} | {figure.title} | {cell(values(run, NODE, figure))} | {cell(theirs)} | {quotient} |"
+
+
+def table_header(other_title: str) -> list[str]:
+    return [
+        "",
+        f"| Workload | Measurement | connect-node | {other_title} | Ratio |",
+        "| --- | --- | ---: | ---: | ---: |",
+    ]
+
+
+def conditions(results: Results) -> list[str]:
+    workloads: dict[str, list[str]] = {}
+    for name, run in results.items():
+        description = f"{run['version']} on {run['machine']}, median and range of {len(run['rounds'])} rounds"
+        workloads.setdefault(description, []).append(f"`{name}`")
+
+    return [f"{description}: {', '.join(names)}." for description, names in workloads.items()]
+
+
+def tables(results: Results) -> str:
+    lines = [*conditions(results), *table_header("Java")]
+    for row in ROWS:
+        if run := results.get(row.workload):
+            lines.append(table_line(run, row.title, row.speed, JAVA))
+            lines += [table_line(run, "", figure, JAVA) for figure in (row.cpu, row.memory, *row.others)]
+
+    if rows := speedups(results, SUBSCRIPTION):
+        lines += table_header("PostgreSQL's subscription")
+        lines += [table_line(results[row.workload], row.title, row.speed, SUBSCRIPTION) for row in rows]
+    return "\n".join(lines) + "\n"
+
+
+def span(numbers: Iterable[float], decimals: int) -> str:
+    texts = [f"{value:.{decimals}f}" for value in sorted(numbers)]
+    return texts[0] if texts[0] == texts[-1] else f"{texts[0]} to {texts[-1]}"
+
+
+def summary(results: Results) -> str:
+    lines = []
+    if speeds := speedups(results, JAVA, BUILT_IN_ROWS):
+        times = span((speed.median for speed in speeds.values()), 1)
+        cpu = span((100 * ratio(results[row.workload], row.cpu).median for row in speeds), 0)
+        lines.append(
+            f"* These built-in connectors have {times} times Java's throughput, at {cpu} % of its CPU time per record.\n"
+        )
+
+    if speeds := speedups(results, SUBSCRIPTION):
+        times = span((speed.median for speed in speeds.values()), 1)
+        lines.append(
+            f"* The database copy, compared above with Debezium, has {times} times the speed of PostgreSQL's own subscription.\n"
+        )
+
+    if speedups(results, JAVA, [JAR_ROW]):
+        memory = 100 * ratio(results[JAR_ROW.workload], JAR_ROW.memory).median
+        lines.append(
+            f"* Connectors from JARs still need a JVM. With 24 of them, two workers use {memory:.0f} % of Java's memory.\n"
+        )
+    return "".join(lines)
+
+
+def with_section(path: Path, content: str) -> str:
+    page, count = SECTION.subn(lambda _: content, path.read_text())
+    if count != 1:
+        raise ValueError(f"{path} must have exactly one section that starts with <!-- generated: headline -->")
+    return page
+
+
+def generated_files() -> dict[Path, str]:
+    results = load(PUBLISHED)
+    page = DIRECTORY / "README.md"
+    readme = DIRECTORY.parents[1] / "README.md"
+
+    return {
+        DIRECTORY / "chart.svg": chart.draw(results),
+        page: with_section(page, tables(results)),
+        readme: with_section(readme, summary(results)),
+    }
+
+
+def main() -> None:
+    for path, content in generated_files().items():
+        path.write_text(content)
+
+
+if __name__ == "__main__":
+    main()
