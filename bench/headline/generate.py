@@ -58,6 +58,9 @@ def conditions(results: Results) -> list[str]:
         description = f"{run['version']} on {run['machine']}, median and range of {len(run['rounds'])} rounds"
         workloads.setdefault(description, []).append(f"`{name}`")
 
+    if missing := sorted({f"`{row.workload}`" for row in ROWS if row.workload not in results}):
+        workloads["Not measured"] = missing
+
     return [f"{description}: {', '.join(names)}." for description, names in workloads.items()]
 
 
