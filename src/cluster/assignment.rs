@@ -12,7 +12,8 @@
 //! holders as an input:
 //!
 //! 1. *Keep*: a unit stays with its holder if the holder accepts units, regardless of load, unless step 3 or 4 moves
-//!    it.
+//!    it. Unless a member runs version 0.3.0 or older, a released unit still counts for its last holder, so that a move
+//!    in progress changes no owner.
 //! 2. *Place*: the remaining units are placed in hash order. Unsettled members below their share are preferred, then
 //!    members below 1.1 times the mean load. Among these, the member with the fewest tasks of the same connector wins,
 //!    and the highest score (see below) breaks ties.
@@ -36,7 +37,7 @@
 //! This must never change, because workers of different versions have to agree.
 
 use std::cmp::Reverse;
-use std::collections::HashMap;
+use std::collections::{BinaryHeap, HashMap};
 use std::sync::Arc;
 
 use twox_hash::XxHash3_64;
@@ -192,6 +193,8 @@ pub(super) struct Assigner<'a> {
     mean: usize,
     /// The load at which a member is full: 1.1 times the mean, rounded up.
     max_load: usize,
+    /// Whether a released unit counts for its last holder.
+    keeps_released: bool,
 }
 
 impl<'a> Assigner<'a> {
@@ -213,6 +216,7 @@ impl<'a> Assigner<'a> {
             placements: vec![None; units.len()],
             mean,
             max_load,
+            keeps_released: accepting.iter().all(|member| member.isolation_ms.is_some()),
         }
     }
 
@@ -276,7 +280,8 @@ impl<'a> Assigner<'a> {
                 .home_worker
                 .and_then(|home_worker| find_slot(&by_digest, home_worker))
                 .filter(|slot| self.slots[*slot].returning_units > 0);
-            let holder = assignable.holder.filter(|_| rules.keep());
+            let releaser = assignable.last_holder.filter(|_| self.keeps_released);
+            let holder = assignable.holder.or(releaser).filter(|_| rules.keep());
             if let Some(slot) = home_slot {
                 self.slots[slot].returning_units -= 1;
             }
@@ -336,20 +341,19 @@ impl<'a> Assigner<'a> {
         let is_above_mean = |placement: &Option<Placement>| {
             placement.is_some_and(|placement| self.slots[placement.slot].load > self.mean)
         };
-        let mut candidates: Vec<usize> =
-            (0..units.len()).filter(|unit| is_above_mean(&self.placements[*unit])).collect();
+        let candidates = (0..units.len()).filter(|unit| is_above_mean(&self.placements[*unit]));
         // Take units with a different home first. Otherwise a member could be left with only units that will return to
         // other workers.
         let has_no_other_home = |unit: usize| {
             let owner = self.placements[unit].map(|placement| self.slots[placement.slot].seed);
             units[unit].home_worker.is_none_or(|home_worker| Some(home_worker) == owner)
         };
-        candidates
-            .sort_by_cached_key(|unit| (has_no_other_home(*unit), Reverse(score(units[*unit].name, seed)), *unit));
-        for unit in candidates {
-            if self.slots[slot].load >= share {
-                return;
-            }
+        let rank = |unit: usize| (!has_no_other_home(unit), score(units[unit].name, seed), Reverse(unit));
+        let mut ranked: BinaryHeap<_> = candidates.map(rank).collect();
+
+        while self.slots[slot].load < share
+            && let Some((_, _, Reverse(unit))) = ranked.pop()
+        {
             let owner = self.placements[unit].map(|placement| placement.slot).filter(|owner| *owner != slot);
             if owner.is_some_and(|owner| self.slots[owner].load > self.mean) {
                 self.assign_to(unit, Placement { slot, second_choice: false });

@@ -134,11 +134,13 @@ pub struct ControlPlane {
     initial_read_done: bool,
     /// The earliest time of the next assignment.
     assign_at: Millis,
+    /// The same, if the changes since the last one affect only the balance.
+    rebalance_at: Millis,
     /// Whether this worker held its share in the last assignment.
     share: ShareState,
     last_token: u64,
     last_claim: u64,
-    /// The shared inputs of the last pass. All units become due when they change.
+    /// The shared inputs of the last pass. This worker's units become due when they change.
     last_inputs: SharedInputs,
     /// For each status partition, whether this worker had a lease in the last pass, and whether its units could run.
     last_leases: Vec<(bool, bool)>,
@@ -208,6 +210,7 @@ impl ControlPlane {
             previous_position: 0,
             initial_read_done: false,
             assign_at: Millis(0),
+            rebalance_at: Millis(0),
             share: ShareState::Lacking,
             last_token: 0,
             last_claim: 0,
@@ -253,7 +256,7 @@ impl ControlPlane {
 
                 if have_members_changed {
                     self.record_member_changes(&members, now);
-                    self.assign_soon(now);
+                    self.request_assignment_for(&members, now);
                     // If the reader was lagging, compaction may have removed records before it read them.
                     let is_complete = self.has_lease(LeaseScope::Config, now);
                     self.advertised_leases.update(&members, position - 1, is_complete, now);
@@ -514,7 +517,7 @@ impl ControlPlane {
             return None;
         }
         let lease = self.lease.next_expiry(now, |partition| self.oldest_append(partition));
-        let assign = self.units.needs_assignment().then_some(self.assign_at);
+        let assign = self.next_assignment_at();
         let membership = self.membership.next_deadline(now);
         let extension = self.next_extension_deadline(now);
         let due =

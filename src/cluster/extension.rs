@@ -3,7 +3,8 @@
 //! A worker asks only when its ordinary lease is about to end. A healthy group therefore sends no requests, and has no
 //! promise to wait for when a member dies. A promise counts from the moment at which it was requested.
 //!
-//! If a member does not respond, this worker's notices (see `notices`) take the place of its promises.
+//! If a member does not respond, this worker's notices (see `notices`) take the place of its promises. In a large group,
+//! they then replace all requests, so that an overload does not create more work.
 
 use std::collections::BTreeMap;
 
@@ -27,8 +28,14 @@ const REQUESTS_MAX: usize = 32;
 /// the units of a silent member would start elsewhere anyway.
 const NOTICE_EXTRA_FENCE_TIMEOUTS: u64 = 2;
 
-/// A worker writes notices once it has lacked a promise for this fraction of the fence timeout.
+/// A worker writes notices once it has lacked or awaited a promise for this fraction of the fence timeout.
 const PATIENCE_DIVISOR: u64 = 4;
+
+/// A worker that writes notices asks for promises of at least this many fence timeouts, because responses are slow.
+const SLOW_PROMISE_FENCE_TIMEOUTS: u64 = 3;
+
+/// Requests resume when the last notice expires within this many fence timeouts.
+const REMAINING_NOTICE_FENCE_TIMEOUTS: u64 = 4;
 
 /// How long all probes must fail to show that no member is reachable. A reachable one is probed every second.
 const UNCONNECTED_AFTER_MS: u64 = 1_500;
@@ -40,8 +47,7 @@ struct Promiser {
     /// For a former member, the time from which it can start no unit, because its ordinary lease has ended.
     stopped_at: Option<Millis>,
     promised_until: Millis,
-    /// When this worker read back the first notice of the current series that follows the member's join.
-    notified_at: Option<Millis>,
+    asked_at: Millis,
     /// The earliest time of the next request.
     ask_at: Millis,
     /// The request in flight, and when its promise would expire.
@@ -55,7 +61,7 @@ impl Promiser {
             reads_notices: member.isolation_ms.is_some() || !rules.notice_needs_support(),
             stopped_at: None,
             promised_until: Millis(0),
-            notified_at: (!rules.notice_follows_join()).then_some(Millis(0)),
+            asked_at: Millis(0),
             ask_at: Millis(0),
             request: None,
         }
@@ -63,12 +69,11 @@ impl Promiser {
 
     fn forget_promises(&mut self) {
         self.promised_until = Millis(0);
-        self.notified_at = None;
         self.request = None;
     }
 
-    fn can_be_asked(&self) -> bool {
-        self.request.is_none() && self.stopped_at.is_none()
+    fn should_be_asked(&self, relies_on_notice: bool) -> bool {
+        self.request.is_none() && self.stopped_at.is_none() && !(relies_on_notice && self.reads_notices)
     }
 
     /// Returns whether this member may start a unit whose claim is replaced after `caught_up_at`.
@@ -96,6 +101,8 @@ pub(super) struct Extension {
     own_incarnation: Option<Incarnation>,
     promisers: BTreeMap<Incarnation, Promiser>,
     pub(super) notices: OwnNotices,
+    /// When this worker read back the first notice of the current series.
+    series_started_at: Option<Millis>,
     /// Since when this worker has needed a promise that it does not have.
     lacking_since: Option<Millis>,
     /// Until when this worker writes notices because of such a lack.
@@ -118,6 +125,7 @@ impl Extension {
             own_incarnation: None,
             promisers: BTreeMap::new(),
             notices: OwnNotices::new(notice_ms.min(settings.extension_ms)),
+            series_started_at: None,
             lacking_since: None,
             notify_until: Millis(0),
             failed_probes: None,
@@ -139,13 +147,11 @@ impl Extension {
 
     /// Returns until when no other member starts a unit with this caught-up time. That is forever if there are none.
     pub(super) fn promised_until(&self, caught_up_at: Millis) -> Millis {
-        // A member may have begun a takeover before the first notice. Catching up afterwards reveals that.
-        let is_confirmed = |notified_at: Millis| notified_at < caught_up_at || !self.rules.notice_needs_catch_up();
+        let notice_expiry = self.notice_expiry(caught_up_at);
         let mut earliest = Millis(u64::MAX);
 
         for promiser in self.promisers.values().filter(|promiser| promiser.may_take_over(caught_up_at)) {
-            let is_notified = promiser.reads_notices && promiser.notified_at.is_some_and(is_confirmed);
-            let notified_until = if is_notified { self.notices.expiry() } else { Millis(0) };
+            let notified_until = if promiser.reads_notices { notice_expiry } else { Millis(0) };
 
             earliest = earliest.min(promiser.promised_until.max(notified_until));
 
@@ -158,11 +164,31 @@ impl Extension {
         earliest
     }
 
+    /// Returns until when this worker's notices cover the units with this caught-up time.
+    fn notice_expiry(&self, caught_up_at: Millis) -> Millis {
+        // A member may have begun a takeover before the first notice. Catching up afterwards reveals that.
+        let is_confirmed = |started_at: Millis| started_at < caught_up_at || !self.rules.notice_needs_catch_up();
+
+        if self.series_started_at.is_some_and(is_confirmed) { self.notices.expiry() } else { Millis(0) }
+    }
+
+    fn is_large_group(&self) -> bool {
+        self.promisers.len() > MEMBERS_PER_FENCE_TIMEOUT
+    }
+
+    /// Returns whether requests can pause. A small group keeps asking, so that it can withdraw its notices sooner.
+    fn relies_on_notice(&self, caught_up_at: Millis, now: Millis) -> bool {
+        let margin_ms = REMAINING_NOTICE_FENCE_TIMEOUTS * self.fence_ms;
+
+        self.is_large_group() && now.plus(margin_ms) < self.notice_expiry(caught_up_at)
+    }
+
     /// Updates the promisers. Must be called whenever the members or this worker's incarnation may have changed.
     /// `leases_end_at` is when every ordinary lease that is based on an earlier view has ended.
     pub(super) fn set_members(&mut self, members: &[Member], own: Option<Incarnation>, leases_end_at: Millis) {
         if std::mem::replace(&mut self.own_incarnation, own) != own {
             self.promisers.values_mut().for_each(Promiser::forget_promises);
+            self.series_started_at = None;
         }
 
         let stopped_at = if self.rules.no_extension_after_departure() { leases_end_at } else { Millis(0) };
@@ -201,8 +227,16 @@ impl Extension {
             needs_promises && self.promisers.values().any(|it| it.reads_notices && it.promised_until <= now);
         self.lacking_since = is_lacking.then(|| self.lacking_since.unwrap_or(now));
 
-        if self.lacking_since.is_some_and(|since| now.since(since) >= self.fence_ms / PATIENCE_DIVISOR) {
-            self.notify_until = now.plus(self.notices.interval_ms());
+        // A slow response warns of a lack while the previous promise still holds.
+        let pending = self.promisers.values().filter(|it| needs_promises && it.reads_notices && it.request.is_some());
+        let waiting_since = pending.map(|it| it.asked_at).chain(self.lacking_since).min();
+
+        if waiting_since.is_some_and(|since| now.since(since) >= self.fence_ms / PATIENCE_DIVISOR) {
+            let period_ms = if self.is_large_group() { self.notices.duration_ms() } else { self.notices.interval_ms() };
+            self.notify_until = now.plus(period_ms);
+        } else if is_lacking && now < self.notify_until {
+            // Units depend on the notices, so postpone the withdrawal until the lack has ended or renews them.
+            self.notify_until = self.notify_until.max(now.plus(self.fence_ms / 2));
         }
     }
 
@@ -221,16 +255,22 @@ impl Extension {
         let continues_series = now.plus(fence_wait_ms) <= self.notices.expiry() || !self.rules.notice_series();
 
         if self.notices.read_back(number) {
-            for promiser in self.promisers.values_mut() {
-                promiser.notified_at = promiser.notified_at.filter(|_| continues_series).or(Some(now));
-            }
+            self.series_started_at = self.series_started_at.filter(|_| continues_series).or(Some(now));
         }
     }
 
-    /// Returns the requests that are due, and records them as sent now.
-    pub(super) fn start_requests(&mut self, now: Millis, mut token: impl FnMut() -> Token) -> Vec<DueRequest> {
-        let (duration_ms, free_slots) = (self.promise_ms(), self.free_slots());
-        let due = self.promisers.iter_mut().filter(|(_, it)| it.can_be_asked() && it.ask_at <= now);
+    /// Returns the requests that are due, and records them as sent now. `caught_up_at` covers all partitions.
+    pub(super) fn start_requests(
+        &mut self,
+        caught_up_at: Millis,
+        now: Millis,
+        mut token: impl FnMut() -> Token,
+    ) -> Vec<DueRequest> {
+        let duration_ms = self.promise_ms(now);
+        let free_slots = self.free_slots();
+        let relies_on_notice = self.relies_on_notice(caught_up_at, now);
+
+        let due = self.promisers.iter_mut().filter(|(_, it)| it.should_be_asked(relies_on_notice) && it.ask_at <= now);
 
         // The longest wait goes first, so that slow responses starve no member.
         let mut due: Vec<_> = due.collect();
@@ -239,6 +279,7 @@ impl Extension {
         let start = |(incarnation, promiser): (&Incarnation, &mut Promiser)| {
             let token = token();
             promiser.request = Some((token, now.plus(duration_ms)));
+            promiser.asked_at = now;
             promiser.ask_at = now.plus(duration_ms.div_ceil(REQUESTS_PER_PROMISE));
 
             DueRequest { token, worker: promiser.worker.clone(), incarnation: *incarnation, duration_ms }
@@ -258,8 +299,9 @@ impl Extension {
     }
 
     /// Returns when the next request can be sent. The time may be in the past.
-    pub(super) fn next_request_at(&self) -> Option<Millis> {
-        let idle = self.promisers.values().filter(|promiser| promiser.can_be_asked());
+    pub(super) fn next_request_at(&self, caught_up_at: Millis, now: Millis) -> Option<Millis> {
+        let relies_on_notice = self.relies_on_notice(caught_up_at, now);
+        let idle = self.promisers.values().filter(|promiser| promiser.should_be_asked(relies_on_notice));
 
         idle.map(|promiser| promiser.ask_at).min().filter(|_| self.free_slots() > 0)
     }
@@ -268,8 +310,12 @@ impl Extension {
         REQUESTS_MAX.saturating_sub(self.promisers.values().filter(|promiser| promiser.request.is_some()).count())
     }
 
-    fn promise_ms(&self) -> u64 {
-        let fence_timeouts = self.promisers.len().div_ceil(MEMBERS_PER_FENCE_TIMEOUT) as u64;
+    fn promise_ms(&self, now: Millis) -> u64 {
+        let mut fence_timeouts = self.promisers.len().div_ceil(MEMBERS_PER_FENCE_TIMEOUT) as u64;
+
+        if now < self.notify_until {
+            fence_timeouts = fence_timeouts.max(SLOW_PROMISE_FENCE_TIMEOUTS);
+        }
 
         self.override_ms.unwrap_or(fence_timeouts * self.fence_ms).min(self.limit_ms)
     }

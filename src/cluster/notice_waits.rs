@@ -2,7 +2,8 @@
 //!
 //! Unlike a promise request, a notice cannot be rejected. Instead, a unit does not start here while the writer of an
 //! unexpired notice may have missed that its claim was replaced. For a task, that applies to all tasks of its connector,
-//! because two task sets must not overlap.
+//! because two task sets must not overlap. This worker cannot tell which claims were replaced in its first read, so no
+//! unit starts while such a writer may have missed a part of that read.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use super::advertised_leases::wait_ms;
 use super::departures::Departure;
 use super::member::{Incarnation, Member, Millis};
 use super::notices::Notice;
-use super::promises::{POSITION_PENDING, position_in};
+use super::promises::{POSITION_PENDING, has_reached, position_in};
 use super::rules::Rules;
 
 /// A record that replaced a claim.
@@ -43,6 +44,10 @@ pub(super) struct NoticeWaits {
     replacements: Vec<Replacement>,
     /// When the wait of each scope ends, as of the last update.
     ends: BTreeMap<Arc<str>, Millis>,
+    /// The positions in the status partitions after the first read.
+    first_read: Option<Vec<i64>>,
+    /// When the notices below those positions expire, as of the last update.
+    first_read_end: Option<Millis>,
 }
 
 impl NoticeWaits {
@@ -78,6 +83,8 @@ impl NoticeWaits {
 
     /// Records the positions in the status partitions after the records delivered so far.
     pub(super) fn on_progress(&mut self, status: &[i64]) {
+        self.first_read.get_or_insert_with(|| status.to_vec());
+
         for pending in self.replacements.iter_mut().rev().take_while(|it| it.position == POSITION_PENDING) {
             pending.position = position_in(status, pending.partition).unwrap_or(POSITION_PENDING);
         }
@@ -97,16 +104,27 @@ impl NoticeWaits {
             }
         }
 
-        self.ends != previous
+        let previous_first_read_end = self.first_read_end;
+        self.first_read_end =
+            self.expiry_below_first_read().filter(|end| now < *end && rules.notice_covers_first_read());
+
+        self.ends != previous || self.first_read_end != previous_first_read_end
+    }
+
+    fn expiry_below_first_read(&self) -> Option<Millis> {
+        let first_read = self.first_read.as_ref()?;
+        let lagging = self.notices.values().filter(|(notice, _)| !has_reached(&notice.status, first_read));
+
+        lagging.map(|(_, expiry)| *expiry).max()
     }
 
     /// Returns until when the tasks of this connector, or the unit with this name, must not start.
     pub(super) fn end_of(&self, scope: &str) -> Option<Millis> {
-        self.ends.get(scope).copied()
+        self.ends.get(scope).copied().max(self.first_read_end)
     }
 
     pub(super) fn next_end(&self) -> Option<Millis> {
-        self.ends.values().copied().min()
+        self.ends.values().copied().chain(self.first_read_end).min()
     }
 
     /// Returns when all notices of workers below this config topic position have expired.

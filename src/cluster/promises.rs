@@ -75,10 +75,7 @@ impl Promises {
         let mut replacements = self.replacements.range((request.from, i32::MIN)..=(request.from, i32::MAX));
 
         let knows_replacements = replacements.all(|((_, partition), required)| has_read(*partition, *required));
-        let knows_first_read = self
-            .first_read
-            .as_ref()
-            .is_some_and(|positions| (0..).zip(positions).all(|(partition, required)| has_read(partition, *required)));
+        let knows_first_read = self.first_read.as_ref().is_some_and(|required| has_reached(&request.status, required));
         let knows_members = request.config >= self.required_config;
 
         let is_granted = (knows_replacements || !rules.promise_needs_replacements())
@@ -110,6 +107,11 @@ impl Promises {
 
         outdated.map(|granted| granted.until).max().unwrap_or_default()
     }
+}
+
+/// Returns whether a worker at these positions has read every status partition up to the required position.
+pub(super) fn has_reached(status: &[i64], required: &[i64]) -> bool {
+    status.len() >= required.len() && status.iter().zip(required).all(|(position, required)| position >= required)
 }
 
 pub(super) fn position_in(status: &[i64], partition: i32) -> Option<i64> {

@@ -195,8 +195,8 @@ pub enum Event {
     },
     /// The result of [`Action::RequestPromise`]. A request without a response counts as refused.
     PromiseAnswered { token: Token, is_granted: bool },
-    /// The next config topic record is a notice. Every notice after the first read must be delivered, in log order,
-    /// before the [`Event::Folded`] that includes it.
+    /// The next config topic record is a notice. Every notice must be delivered, in log order, before the
+    /// [`Event::Folded`] that includes it. Of the first read, each writer's notice with the highest number is enough.
     NoticeRead(Notice),
     /// A direct probe has shown whether a member responds at its address. It may be alive even if it does not.
     AddressChecked { is_reachable: bool },

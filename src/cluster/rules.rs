@@ -99,8 +99,8 @@ rules! {
     notice_needs_catch_up,
     /// A notice does not bind a member whose version ignores it.
     notice_needs_support,
-    /// A notice does not bind a member that joins after it.
-    notice_follows_join,
+    /// No unit starts while the writer of a notice may have missed a record of this worker's first read.
+    notice_covers_first_read,
     /// A notice that is read back too late counts as a first one.
     notice_series,
     /// A worker stops using its notices when it withdraws them.

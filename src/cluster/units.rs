@@ -12,7 +12,7 @@
 //! | The newest task set of a connector | All tasks of the connector |
 //! | The unit's owner | The unit |
 //! | This worker's lease | Its active units, and the units that wait for a lease |
-//! | An input shared by all units | All units |
+//! | An input shared by all units | The units that this worker owns, holds or may have to clean up |
 //!
 //! Every change to a unit goes through [`UnitTable::change`], which maintains the indexes. An unnecessary
 //! reconciliation only costs time. The simulator checks the result against a control plane that reconciles every unit
@@ -57,8 +57,12 @@ pub(super) struct UnitTable {
     deadlines: BTreeSet<(Millis, Name)>,
     /// This worker's incarnation.
     own_incarnation: Option<Incarnation>,
-    /// Whether an input of the assignment has changed since it last ran.
-    needs_assignment: bool,
+    /// Whether a change since the last assignment may have left a unit without a usable owner.
+    is_assignment_outdated: bool,
+    /// Whether any other input of the assignment has changed, which affects only the balance.
+    is_balance_outdated: bool,
+    /// Whether the last assignment placed a unit that no accepting member held or had just released.
+    had_free_units: bool,
     rebalance_delay: RebalanceDelay,
 }
 
@@ -139,7 +143,14 @@ impl UnitTable {
         let holder_changed = !matches!(state.local, LocalState::Claiming { .. })
             && (state.holder_for_assignment(self.own_incarnation) != holder_before
                 || state.last_holder(self.own_incarnation) != last_holder_before);
-        self.needs_assignment |= holder_changed || state.assignment_inputs() != inputs_before;
+
+        if holder_changed || state.assignment_inputs() != inputs_before {
+            let is_free = state.owner.is_none() || state.last_holder(self.own_incarnation).is_none();
+
+            self.is_balance_outdated = true;
+            self.is_assignment_outdated |= self.had_free_units || is_free;
+        }
+
         let affects_barrier = BarrierView::from_state(state) != barrier_view_before;
         self.update_indexes(name, &before);
         if affects_barrier {
@@ -243,6 +254,13 @@ impl UnitTable {
         self.due.extend(self.states.keys().cloned());
     }
 
+    /// Marks the units that this worker owns, holds or may have to clean up as due. It never acts on the others.
+    pub(super) fn mark_own_due(&mut self) {
+        let owned = self.states.iter().filter(|(_, state)| state.owner == self.own_incarnation).map(|(name, _)| name);
+
+        self.due.extend(owned.chain(&self.active).chain(&self.waiting).cloned());
+    }
+
     /// Marks the units with a deadline that has passed as due.
     pub(super) fn mark_expired_due(&mut self, now: Millis) {
         while self.deadlines.first().is_some_and(|(at, _)| *at <= now)
@@ -309,7 +327,7 @@ impl UnitTable {
             self.insert_if_absent(name, unit.parent_connector.as_ref(), unit.status_partition);
             // A unit with other plugins, labels or pins may have to move, and a new task set is placed anew.
             let before = self.states.get(name).and_then(|state| state.wanted.as_ref());
-            self.needs_assignment |= before.is_some_and(|before| before != unit);
+            self.is_assignment_outdated |= before.is_some_and(|before| before != unit);
         }
         self.change(name, |state| {
             state.wanted = wanted.cloned();
@@ -319,22 +337,36 @@ impl UnitTable {
 
     /// Requests a new assignment, because the members have changed.
     pub(super) fn invalidate_assignment(&mut self) {
-        self.needs_assignment = true;
+        self.is_assignment_outdated = true;
+    }
+
+    /// Requests a new assignment after a change that affects only the balance.
+    pub(super) fn invalidate_balance(&mut self) {
+        self.is_balance_outdated = true;
+    }
+
+    pub(super) fn had_free_units(&self) -> bool {
+        self.had_free_units
     }
 
     /// Returns whether an input of the assignment has changed.
     pub(super) fn needs_assignment(&self) -> bool {
-        self.needs_assignment
+        self.is_assignment_outdated || self.is_balance_outdated
     }
 
-    /// Like `needs_assignment`, but also true if a rebalance delay has expired and has not been handled yet.
+    /// Like `needs_assignment`, but ignores changes that affect only the balance.
+    pub(super) fn is_assignment_outdated(&self) -> bool {
+        self.is_assignment_outdated
+    }
+
+    /// Like `is_assignment_outdated`, but also true if a rebalance delay has expired and has not been handled yet.
     pub(super) fn will_be_assigned(&self, now: Millis) -> bool {
-        self.needs_assignment || self.rebalance_delay.next_expiry().is_some_and(|at| now >= at)
+        self.is_assignment_outdated || self.rebalance_delay.next_expiry().is_some_and(|at| now >= at)
     }
 
     /// Requests a new assignment if a rebalance delay has expired.
     pub(super) fn check_rebalance_delay(&mut self, now: Millis) {
-        self.needs_assignment = self.will_be_assigned(now);
+        self.is_assignment_outdated = self.will_be_assigned(now);
     }
 
     /// Returns the time until which the unit waits for its lost holder to return.
@@ -402,7 +434,9 @@ impl UnitTable {
         second_choice_delay_ms: u64,
         rules: Rules,
     ) -> ShareState {
-        self.needs_assignment = false;
+        self.is_assignment_outdated = false;
+        self.is_balance_outdated = false;
+
         let delayed_claim_at = now.plus(second_choice_delay_ms);
         let holders =
             self.states.values().filter_map(|state| state.holder_for_assignment(self.own_incarnation).flatten());
@@ -432,6 +466,8 @@ impl UnitTable {
                 home_worker,
             })
         }));
+        self.had_free_units = wanted.iter().any(|unit| unit.last_holder.is_none_or(|it| !eligible.contains(&it)));
+
         let (owners, share) = assign_owners(members, &wanted, self.own_incarnation, rules);
         let mut owners = owners.into_iter();
         let mut changed = Vec::new();
@@ -460,7 +496,7 @@ impl UnitTable {
             return;
         }
         self.own_incarnation = own_incarnation;
-        self.needs_assignment = true;
+        self.is_assignment_outdated = true;
         (self.waiting, self.active) = Default::default();
         for (name, state) in &self.states {
             let entries = IndexEntries::from_state(state, own_incarnation);

@@ -53,11 +53,9 @@ impl World {
             && self.true_state.has_incarnation(notice.from)
     }
 
-    /// Delivers a notice, unless it is part of the first read or the process's version ignores it.
+    /// Delivers a notice, unless the process's version ignores it.
     pub(super) fn read_notice(&mut self, pid: ProcessId, index: usize) {
-        let process = &self.processes[pid.index];
-
-        if process.opened && process.version == Version::Current {
+        if self.processes[pid.index].version == Version::Current {
             self.step(pid.index, Event::NoticeRead(self.notices[index].clone()));
         }
     }

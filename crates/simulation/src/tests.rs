@@ -184,7 +184,7 @@ fn unit_runs_twice_if_shorter_lease_applies_only_when_read() {
 /// Compaction removes a worker's eviction, which only other workers have read.
 #[test]
 fn unit_runs_twice_if_longer_lease_applies_immediately() {
-    assert_rule_needed_in(LEASES, 2_367..7_367, "two runners", |switches| switches.rules.longer_lease_delayed = false);
+    assert_rule_needed_in(LEASES, 5_236..10_236, "two runners", |switches| switches.rules.longer_lease_delayed = false);
 }
 
 #[test]
@@ -244,17 +244,17 @@ extension_rule_tests! {
     horizon_waits_for_promises: OUTAGES 100,
     lone_startup_wait: OUTAGES_OF_PAIR 12,
     notice_wait: KAFKA_ONLY_PAIR 1,
-    notice_needs_catch_up: KAFKA_ONLY_PAIR 1,
+    notice_needs_catch_up: KAFKA_ONLY_PAIR 8,
     notice_needs_support: KAFKA_ONLY_PAIR 327,
-    notice_follows_join: KAFKA_ONLY_PAIR 1,
+    notice_covers_first_read: KAFKA_ONLY_PAIR 1,
     notice_series: KAFKA_ONLY_PAIR 299,
-    notice_withdrawal: KAFKA_ONLY_PAIR 211,
-    notice_order: KAFKA_ONLY_PAIR 9,
+    notice_withdrawal: KAFKA_ONLY_PAIR 293,
+    notice_order: KAFKA_ONLY_PAIR 198,
     notice_outlasts_eviction: KAFKA_ONLY_PAIR 16,
-    horizon_waits_for_notices: KAFKA_ONLY 20,
-    isolation_limit: KAFKA_ONLY_PAIR 7,
+    horizon_waits_for_notices: KAFKA_ONLY 35,
+    isolation_limit: KAFKA_ONLY_PAIR 49,
     announcement_ends_contact: KAFKA_ONLY_PAIR 216,
-    announcement: KAFKA_ONLY_PAIR 212,
+    announcement: KAFKA_ONLY_PAIR 216,
 }
 
 #[test]
@@ -266,7 +266,7 @@ fn unit_runs_twice_if_live_processes_share_an_address() {
 fn slow_brokers_pause_unconnected_workers_without_notices() {
     let symptom = "SlowBrokers does harm: a worker pauses";
 
-    assert_rule_needed_in(KAFKA_ONLY, 83..583, symptom, |switches| switches.notices = false);
+    assert_rule_needed_in(KAFKA_ONLY, 205..705, symptom, |switches| switches.notices = false);
 }
 
 #[test]

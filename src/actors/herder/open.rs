@@ -82,6 +82,7 @@ impl Herder {
         let config_store = config.clone();
         context.spawn(async move { config_store.run_abort_repair().await }.into_actor(self));
         let (state, config_position, updates) = config.subscribe();
+        let notices = config.earlier_notices();
         context.add_stream(stream_of(updates));
         let (statuses, status_positions, updates) = status.subscribe();
         context.add_stream(stream_of(updates));
@@ -126,6 +127,11 @@ impl Herder {
         self.copied_members = CopiedMembers::find(&state, &self.origin());
         self.remove_copied_members(context);
         self.step(Event::Tick, context);
+
+        for notice in notices {
+            self.step(Event::NoticeRead(notice), context);
+        }
+
         self.topic_state.statuses = statuses.clone();
         for (unit, status) in statuses.units() {
             let (name, parent_connector) = (wanted::unit_name(unit), wanted::connector_of_task(unit));

@@ -1,11 +1,12 @@
 //! Finds the units that are due, and computes the inputs that their reconciliation shares.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{ControlPlane, LeaseScope, ReconcilePass, SharedInputs};
+use crate::assignment::accepts_units;
 use crate::barrier::is_quiet;
-use crate::member::{Millis, NO_SET};
+use crate::member::{Member, Millis, NO_SET};
 use crate::ownership::{LocalState, UnitState};
 use crate::protocol::Action;
 
@@ -22,6 +23,18 @@ const UNITS_PER_ASSIGNMENT_MS: u64 = 100;
 const MEMBERS_PER_INTERVAL: u64 = 4;
 
 const STRETCHED_INTERVAL_MAX_MS: u64 = 400;
+
+/// An assignment takes longer with each new member. For changes that affect only the balance, the interval is
+/// multiplied by the number of those members, up to this limit.
+const REBALANCE_INTERVAL_MAX_MS: u64 = 4_000;
+
+fn count_new(members: &[Member]) -> usize {
+    members.iter().filter(accepts_units).filter(|member| !member.settled).count()
+}
+
+fn rebalance_interval_ms(interval_ms: u64, new_members: usize) -> u64 {
+    (interval_ms * new_members as u64).min(REBALANCE_INTERVAL_MAX_MS).max(interval_ms)
+}
 
 fn assignment_interval_ms(units: usize, members: usize) -> u64 {
     let base_ms = units as u64 / UNITS_PER_ASSIGNMENT_MS;
@@ -71,8 +84,18 @@ impl ControlPlane {
             members: self.membership.members().clone(),
         };
         self.units.set_own_incarnation(inputs.own_incarnation);
-        if inputs != self.last_inputs || !self.rules.only_due() {
+
+        // Moves begin once the new members are admitted, and all workers must then agree on them.
+        if self.last_inputs.has_new_member && !inputs.has_new_member {
+            self.rebalance_at = now;
+        }
+
+        if inputs != self.last_inputs {
             self.last_inputs = inputs;
+            self.units.mark_own_due();
+        }
+
+        if !self.rules.only_due() {
             self.units.mark_all_due();
         }
 
@@ -112,12 +135,38 @@ impl ControlPlane {
     /// Recomputes the assignment if its inputs changed. Rate-limited because it scans all units.
     pub(super) fn assign(&mut self, now: Millis) {
         self.units.check_rebalance_delay(now);
-        if !self.units.needs_assignment() || now < self.assign_at {
+        if self.next_assignment_at().is_none_or(|at| now < at) {
             return;
         }
-        let reclaimed = &self.hand_over.reclaimed;
-        self.share = self.units.assign(self.membership.members(), reclaimed, now, SECOND_CHOICE_DELAY_MS, self.rules);
-        self.assign_at = now.plus(assignment_interval_ms(self.units.count(), self.membership.members().len()));
+
+        let members = self.membership.members();
+        self.share = self.units.assign(members, &self.hand_over.reclaimed, now, SECOND_CHOICE_DELAY_MS, self.rules);
+
+        let interval_ms = assignment_interval_ms(self.units.count(), members.len());
+        self.assign_at = now.plus(interval_ms);
+        self.rebalance_at = now.plus(rebalance_interval_ms(interval_ms, count_new(members)));
+    }
+
+    /// Returns when the next assignment is due, if one is needed.
+    pub(super) fn next_assignment_at(&self) -> Option<Millis> {
+        if self.units.is_assignment_outdated() {
+            return Some(self.assign_at);
+        }
+
+        self.units.needs_assignment().then_some(self.rebalance_at)
+    }
+
+    /// Requests an assignment for a change of the members. Must be called before the membership learns of it.
+    pub(super) fn request_assignment_for(&mut self, members: &[Member], now: Millis) {
+        let accepting: BTreeSet<_> = members.iter().filter(accepts_units).map(|member| member.incarnation).collect();
+        let mut previous = self.membership.members().iter().filter(accepts_units);
+        let has_lost_member = previous.any(|member| !accepting.contains(&member.incarnation));
+
+        if has_lost_member || self.units.had_free_units() || count_new(members) <= 1 {
+            self.assign_soon(now);
+        } else {
+            self.units.invalidate_balance();
+        }
     }
 
     /// Requests an assignment without the longer interval of a large group, because stopped units may depend on it.
@@ -187,7 +236,12 @@ impl ControlPlane {
 
 #[cfg(test)]
 mod tests {
-    use super::assignment_interval_ms;
+    use super::{assignment_interval_ms, rebalance_interval_ms};
+
+    #[test]
+    fn balance_is_updated_less_often_while_many_members_join() {
+        assert_eq!([0, 1, 3, 20].map(|new_members| rebalance_interval_ms(400, new_members)), [400, 400, 1_200, 4_000]);
+    }
 
     #[test]
     fn large_groups_assign_less_often() {

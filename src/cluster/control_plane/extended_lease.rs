@@ -115,11 +115,12 @@ impl ControlPlane {
         self.notice_waits.end_of(unit.parent_connector.as_ref().unwrap_or(&unit.name))
     }
 
-    /// Applies a notice. A former member can only withdraw, because it reads its departure before its notice.
+    /// Applies a notice. A former member can only withdraw, because it reads its departure before its notice. The
+    /// notices of the first read all apply, because the members are not known yet.
     pub(super) fn handle_notice(&mut self, notice: Notice, now: Millis) {
         if self.membership.incarnation() == Some(notice.from) {
             self.extension.on_notice_read_back(notice.number, self.fence_wait_ms, now);
-        } else if self.membership.is_member(notice.from) || notice.duration_ms == 0 {
+        } else if !self.initial_read_done || self.membership.is_member(notice.from) || notice.duration_ms == 0 {
             let duration_ms = notice.duration_ms.min(EXTENSION_MAX_MS);
 
             self.notice_waits.on_notice(Notice { duration_ms, ..notice }, now, self.rules);
@@ -152,8 +153,9 @@ impl ControlPlane {
         let is_due = self.promises_needed_at(now).is_some_and(|at| at <= now);
         let Some(from) = self.membership.incarnation().filter(|_| is_due) else { return };
         let Some((config, status)) = self.lease.positions().split_first() else { return };
+        let caught_up_at = self.lease.all_caught_up_at().unwrap_or_default();
 
-        for due in self.extension.start_requests(now, || next_token(&mut self.last_token)) {
+        for due in self.extension.start_requests(caught_up_at, now, || next_token(&mut self.last_token)) {
             let (to, duration_ms) = (due.incarnation, due.duration_ms);
             let request = PromiseRequest { from, to, duration_ms, config: *config, status: status.to_vec() };
 
@@ -192,8 +194,9 @@ impl ControlPlane {
 
     /// Returns the next time at which a request, a horizon record, the admission or the end of an extension is due.
     pub(super) fn next_extension_deadline(&self, now: Millis) -> Option<Millis> {
+        let caught_up_at = self.lease.all_caught_up_at().unwrap_or_default();
         let request_at = match self.promises_needed_at(now) {
-            Some(at) if at <= now => self.extension.next_request_at(),
+            Some(at) if at <= now => self.extension.next_request_at(caught_up_at, now),
             later => later.filter(|_| self.membership.members().len() > 1),
         };
         let horizon_at = self

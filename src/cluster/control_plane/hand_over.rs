@@ -70,7 +70,7 @@ impl ControlPlane {
     pub fn incoming_connectors(&self) -> Option<BTreeSet<Arc<str>>> {
         let own = self.membership.incarnation()?;
         let record = self.membership.members().iter().find(|member| member.incarnation == own)?;
-        if record.state != MemberState::Joined || self.units.needs_assignment() {
+        if record.state != MemberState::Joined || self.units.is_assignment_outdated() {
             return None;
         }
 

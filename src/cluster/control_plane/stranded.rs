@@ -97,8 +97,10 @@ impl ControlPlane {
 
     /// Returns until when this worker must leave a free unit to its last holder, if at all.
     pub(super) fn claim_postponed_until(&self, state: &UnitState, now: Millis) -> Option<Millis> {
-        // The lease may end before the claim is read back, and the claim would then block the last holder.
-        if self.hand_over.latency.is_overdue(self.lease.interval_ms(), now) && self.is_handed_over(state) {
+        // A claim that this worker cannot use soon would block the last holder.
+        let may_lose_lease = self.hand_over.latency.is_overdue(self.lease.interval_ms(), now);
+
+        if (may_lose_lease || self.notice_wait_end(state).is_some()) && self.is_handed_over(state) {
             return Some(now.plus(RECHECK_MS));
         }
 

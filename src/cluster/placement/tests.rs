@@ -182,3 +182,26 @@ proptest! {
         prop_assert_eq!(compute_owners(&members, &units).1, ShareState::Held);
     }
 }
+
+#[test]
+fn release_changes_no_owner_while_many_members_join() {
+    let current_member = |number| Member { isolation_ms: Some(9_000), ..member(number, None, number < 3) };
+    let members: Vec<Member> = (0..9).map(current_member).collect();
+    let names: Vec<String> = (0..90).map(|number| format!("connector-{number}")).collect();
+
+    let mut units = Vec::new();
+    for (number, name) in names.iter().enumerate() {
+        let holder = Some(incarnation_of(number % 3));
+        units.push(AssignableUnit { name, holder, last_holder: holder, ..AssignableUnit::default() });
+    }
+
+    let planned = assign_owners(&members, &units, None, Rules::ALL).0;
+
+    for (index, owner) in planned.iter().enumerate() {
+        units[index].holder = None;
+        assert_eq!(assign_owners(&members, &units, None, Rules::ALL).0, planned);
+
+        units[index].holder = owner.map(|owner| owner.incarnation);
+        assert_eq!(assign_owners(&members, &units, None, Rules::ALL).0, planned);
+    }
+}

@@ -155,3 +155,40 @@ fn worker_that_reaches_some_member_writes_no_notice_in_advance() {
         worker.wait(500);
     }
 }
+
+#[test]
+fn notice_covers_member_that_joins_later() {
+    let mut worker = Scenario::notifying();
+    worker.read_notice(INCARNATION, 1, NOTICE_MS);
+    worker.wait(250);
+
+    worker.members.push(Member { isolation_ms: Some(ISOLATION_MS), ..current_member("o", worker.config) });
+    worker.fold();
+
+    assert_eq!(worker.remaining_lease_ms(), ISOLATION_MS);
+}
+
+#[test]
+fn small_group_keeps_asking_beside_notice() {
+    let mut worker = Scenario::notifying();
+    worker.read_notice(INCARNATION, 1, NOTICE_MS);
+    worker.wait(250);
+
+    assert_eq!(only("ask", worker.wait_cut_off(700)), ["ask n for 1000"]);
+}
+
+#[test]
+fn large_group_pauses_requests_while_notice_is_recent() {
+    let mut worker = Scenario::notifying();
+    worker.read_notice(INCARNATION, 1, NOTICE_MS);
+    worker.wait(250);
+
+    for number in 0..10 {
+        let member = current_member(&format!("o{number}"), worker.config);
+        worker.members.push(Member { isolation_ms: Some(ISOLATION_MS), ..member });
+        worker.fold();
+    }
+
+    assert_eq!(only("ask", worker.wait_cut_off(7_000)), NO_ACTIONS);
+    assert_eq!(only("ask", worker.wait_cut_off(1_000)).len(), 11);
+}

@@ -9,6 +9,7 @@
 //! an earlier of these goals. Levelling therefore ends.
 
 use std::cmp::Reverse;
+use std::collections::BinaryHeap;
 
 use super::{Step, TaskAssigner, score};
 
@@ -100,16 +101,21 @@ impl TaskAssigner<'_> {
     /// Makes the moves of one wave to one member, and returns whether there were any.
     fn take_tasks(&mut self, wave: Wave, candidates: &[usize], slot: usize) -> bool {
         let load_before = self.slots[slot].load;
-        let mut allowed: Vec<usize> =
-            candidates.iter().copied().filter(|task| self.allows(wave, *task, Some(slot))).collect();
+        let load_limit = self.load_limit(wave);
+        if load_before >= load_limit {
+            return false;
+        }
 
-        // Tasks with another home go first, because they may have to move anyway.
+        // Tasks with another home go first, because they may have to move anyway. A member takes only a few of the
+        // candidates, so a heap is faster than sorting them.
         let seed = self.slots[slot].seed;
-        allowed
-            .sort_by_cached_key(|task| (self.is_at_home(*task), Reverse(score(self.tasks[*task].name, seed)), *task));
+        let rank = |task: usize| (!self.is_at_home(task), score(self.tasks[task].name, seed), Reverse(task));
+        let mut ranked: BinaryHeap<_> = candidates.iter().copied().map(rank).collect();
 
-        for task in allowed {
-            if self.slots[slot].load < self.load_limit(wave) && self.allows(wave, task, Some(slot)) {
+        while self.slots[slot].load < load_limit
+            && let Some((_, _, Reverse(task))) = ranked.pop()
+        {
+            if self.allows(wave, task, Some(slot)) {
                 self.assign_to(task, slot, Step::Level);
             }
         }
@@ -129,6 +135,10 @@ impl TaskAssigner<'_> {
         let Some(from) = movable.map(|placement| placement.slot) else { return false };
 
         let spread = self.spread_of(task);
+        if spread.tasks == 1 && matches!(wave, Wave::Workers { .. } | Wave::Zones { .. }) {
+            return false;
+        }
+
         let donor = &self.slots[from];
         let taker = to.map(|slot| &self.slots[slot]);
 

@@ -440,7 +440,7 @@ pub(super) const GUARDS: &[Guard] = &[
     Guard {
         name: "all units are reconciled again when their shared inputs change",
         file: "src/cluster/control_plane/due_units.rs",
-        guard: "self.last_inputs = inputs;\n            self.units.mark_all_due();",
+        guard: "self.last_inputs = inputs;\n            self.units.mark_own_due();",
         removed: "self.last_inputs = inputs;",
         test: "cluster::scenarios::membership::leaves_when_everything_is_stopped_and_released",
     },

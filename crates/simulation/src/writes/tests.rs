@@ -139,7 +139,7 @@ fn frozen_lease_holder_must_notice_the_expiry() {
 
 #[test]
 fn append_that_outlives_its_lease_violates_preconditions() {
-    assert_detected_with(WITHOUT_TRANSACTIONS, Defect::NoDeliveryTimeout, 1572, "precondition was false");
+    assert_detected_with(WITHOUT_TRANSACTIONS, Defect::NoDeliveryTimeout, 2300, "precondition was false");
 }
 
 #[test]
