@@ -42,6 +42,8 @@ impl Registry {
             Err(error) => {
                 let reason = format!("Java plugins cannot run: {error}");
                 tracing::warn!("{reason}");
+                self.java_error = Some(reason.clone());
+
                 let cached = JavaRuntime::cached_plugins(config);
                 return self
                     .with_jars(cached.iter().filter_map(|discovered| to_installed_plugin(discovered, Err(&reason))));
@@ -49,6 +51,16 @@ impl Registry {
         };
         self.unscanned_paths = java.unscanned_paths().map(|path| path.display().to_string()).collect();
         self.with_jars(java.plugins().iter().filter_map(|discovered| to_installed_plugin(discovered, Ok(&java))))
+    }
+
+    /// Returns why installed Java plugins may be missing from this registry.
+    pub(crate) fn java_problem(&self) -> Option<String> {
+        if self.unscanned_paths.is_empty() {
+            return self.java_error.clone();
+        }
+
+        let paths = connect_health::checks::list(&self.unscanned_paths);
+        Some(format!("the Java plugins in {paths} could not be scanned; see the worker's log for the cause"))
     }
 
     /// Returns the Java runtime that all Java plugins share.
@@ -257,6 +269,26 @@ pub(crate) mod tests {
             "the plugin is not advertised, so other workers run it"
         );
         assert_eq!(without_jvm.fingerprint(), Registry::built_in().fingerprint());
+    }
+
+    #[test]
+    fn failed_scan_explains_unknown_plugin() {
+        let dir = tempfile::tempdir().unwrap();
+        plugin_dir(dir.path(), "one", &[r#""class": "a.Recode", "type": "transformation""#]);
+        let mut config = config(dir.path());
+        config.cache_dir = Some(dir.path().join("libs/connect-api-1.jar/cache"));
+        let error = |registry: &Registry| {
+            registry.find_installed(PluginCategory::Transformation, "Recode").err().unwrap().to_string()
+        };
+
+        let without_cache = Registry::built_in().with_java(&config).unwrap();
+        assert!(error(&without_cache).ends_with("set java.cache.dir to a writable directory"));
+
+        let mut unscanned = Registry::built_in();
+        assert_eq!(unscanned.java_problem(), None);
+
+        unscanned.unscanned_paths.push("/plugins/one".to_owned());
+        assert!(error(&unscanned).contains("/plugins/one could not be scanned"));
     }
 
     /// A scan error can go away without any change to the JAR, for example when a missing system library is installed

@@ -184,18 +184,19 @@ impl Registry {
         self.with_program_plugins(programs.iter().flat_map(|(_, plugins)| plugins).flatten().cloned().collect())
     }
 
-    /// Adds the broken programs to the error for an unknown name, because one of them may have that plugin.
+    /// Adds what could not be loaded to the error for an unknown name, because it may have that plugin.
     pub(super) fn explain_unknown(&self, mut error: LookupError) -> LookupError {
         if let LookupError::Unknown { installed, .. } = &mut error {
-            installed.push_str(&self.broken_programs_hint());
+            installed.push_str(&self.load_failures_hint());
         }
         error
     }
 
-    pub(super) fn broken_programs_hint(&self) -> String {
+    pub(super) fn load_failures_hint(&self) -> String {
         let hint = |(directory, reason)| format!("; the program in {directory} cannot run: {reason}");
+        let java_hint = self.java_problem().map(|problem| format!("; {problem}"));
 
-        self.broken_programs.iter().map(hint).collect()
+        self.broken_programs.iter().map(hint).chain(java_hint).collect()
     }
 }
 

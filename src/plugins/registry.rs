@@ -75,6 +75,8 @@ pub struct Registry {
     in_programs: Vec<InstalledPlugin>,
     /// The directories of the programs that cannot run, each with its reason in one line.
     pub(crate) broken_programs: BTreeMap<String, String>,
+    /// Why no Java plugin can run.
+    pub(crate) java_error: Option<String>,
     /// The Java plugin locations whose scan has failed or timed out.
     pub(crate) unscanned_paths: Vec<String>,
     /// The Java plugin locations that have a truncated JAR.
@@ -123,6 +125,7 @@ impl Registry {
             installed: with_derived_header_converters(installed),
             in_programs: Vec::new(),
             broken_programs: BTreeMap::new(),
+            java_error: None,
             unscanned_paths: Vec::new(),
             truncated_paths: Vec::new(),
             reload_error: None,
@@ -370,7 +373,7 @@ impl Registry {
         let pins_equivalent_version = || equivalent_versions(plugin).iter().any(|version| range.contains(version));
         newest.or_else(|| pins_equivalent_version().then_some(plugin)).ok_or_else(|| VersionError::Missing {
             class: plugin.class.to_string(),
-            installed: self.versions(plugin).join(", ") + &self.broken_programs_hint(),
+            installed: self.versions(plugin).join(", ") + &self.load_failures_hint(),
             wanted: wanted.to_owned(),
         })
     }

@@ -34,8 +34,12 @@ pub(super) async fn health(call: ApiCall) -> ApiResult {
     let result = tokio::time::timeout(HEALTH_TIMEOUT, call.service().health()).await;
     let (code, status, message) = match result {
         Ok(Ok(mut message)) => {
-            // These problems only change the message. A restart would not help: the worker would fail to start.
-            call.state.access.control.problems().iter().for_each(|problem| message += &format!(" Warning: {problem}."));
+            // These problems only change the message, because a restart would not solve them.
+            let java_problem = call.state.plugins.current().java_problem();
+            for problem in call.state.access.control.problems().iter().chain(&java_problem) {
+                message += &format!(" Warning: {problem}.");
+            }
+
             (StatusCode::OK, "healthy", message)
         }
         Ok(Err(HerderError::Unavailable(message))) => {

@@ -3,9 +3,7 @@
 //!
 //! A JVM's owner is the connector, plugin or validator that it was started for.
 
-use std::fs::{self, DirBuilder};
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
@@ -20,8 +18,9 @@ use super::connection::FramedSocket;
 use super::control::ControlConnection;
 use super::error::{JvmError, TransientCause};
 use super::isolation::Tenants;
-use super::launch::ToolReservation;
+use super::launch::{ToolReservation, unpack_native_libraries_in};
 use super::log::JvmLog;
+use super::private_dir::PrivateDir;
 use super::process::Process;
 use super::wire::{FrameBuilder, FromHost, PROTOCOL_VERSION, ToHost};
 
@@ -36,26 +35,20 @@ const CONTROL_ID: i32 = 0;
 
 /// A Unix socket in a directory that only this user can access.
 pub struct HostListener {
-    dir: PathBuf,
+    dir: PrivateDir,
     listener: UnixListener,
 }
 
 impl HostListener {
     pub fn new() -> io::Result<Self> {
-        // Keep the name short, because socket paths are limited to about 100 bytes.
-        let dir = std::env::temp_dir().join(format!("connect-node-{:08x}", fastrand::u32(..)));
-        DirBuilder::new().mode(0o700).create(&dir)?;
-        match UnixListener::bind(dir.join("s")) {
-            Ok(listener) => Ok(HostListener { dir, listener }),
-            Err(error) => {
-                _ = fs::remove_dir(&dir);
-                Err(error)
-            }
-        }
+        let dir = PrivateDir::create_in(&std::env::temp_dir())?;
+        let listener = UnixListener::bind(dir.path().join("s"))?;
+
+        Ok(HostListener { dir, listener })
     }
 
     pub fn path(&self) -> PathBuf {
-        self.dir.join("s")
+        self.dir.path().join("s")
     }
 
     /// Accepts the connection with the given ID. Stale connections from cancelled requests are discarded.
@@ -81,12 +74,6 @@ impl HostListener {
                 return Ok((connection, hello_props));
             }
         }
-    }
-}
-
-impl Drop for HostListener {
-    fn drop(&mut self) {
-        _ = fs::remove_dir_all(&self.dir);
     }
 }
 
@@ -138,6 +125,7 @@ impl Jvm {
         levels: watch::Receiver<Props>,
     ) -> Result<Jvm, JvmError> {
         let log = JvmLog::new(name);
+        unpack_native_libraries_in(&mut command, listener.dir.path());
         command.arg(listener.path());
         let process = Process::start(command, log.clone())
             .map_err(|error| JvmError::fatal(format!("cannot start Java: {error}")))?;

@@ -5,6 +5,7 @@
 mod inherited;
 mod libs;
 mod locale;
+mod native_libraries;
 mod tools;
 
 use std::collections::BTreeMap;
@@ -20,6 +21,7 @@ use connect_config::worker::JavaConfig;
 use connect_config::worker::java::JavaProcess;
 use twox_hash::XxHash3_64;
 
+pub(crate) use self::native_libraries::unpack_native_libraries_in;
 use self::tools::MainTools;
 pub(crate) use self::tools::{ToolReservation, add_tool_options};
 use super::catalog::{ClassArchive, resolve_cache_dir};
@@ -347,6 +349,15 @@ fn with_properties(variables: &BTreeMap<String, String>, properties: &[&str]) ->
         text.push_str(&quote(property));
     }
     variables
+}
+
+/// Adds options at the start of [`TOOL_OPTIONS`], where all other options override them.
+fn prepend_options(command: &mut Command, options: &[String]) {
+    let existing = command.get_envs().find(|(name, _)| *name == TOOL_OPTIONS).and_then(|(_, value)| value);
+    let mut words: Vec<String> = options.iter().map(|option| quote(option)).collect();
+    words.extend(existing.map(|value| value.to_string_lossy().into_owned()));
+
+    command.env(TOOL_OPTIONS, words.join(" "));
 }
 
 /// Quotes an option for [`TOOL_OPTIONS`].

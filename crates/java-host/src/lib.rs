@@ -53,6 +53,7 @@ mod login_handler;
 mod memory_budget;
 mod metrics;
 mod preload;
+mod private_dir;
 mod process;
 mod rejection;
 mod retained;

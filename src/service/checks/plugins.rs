@@ -35,7 +35,11 @@ pub fn java_problems(registry: &Registry) -> Vec<Check> {
     let message = registry.reload_error.as_ref().map(|error| format!("cannot reload the Java plugins: {error}"));
     let not_reloaded = message.map(|message| Check::warning(PLUGINS, message, remedy));
 
-    [truncated, unscanned, not_reloaded].into_iter().flatten().collect()
+    let remedy = "If you need Java plugins, remove the cause and restart the worker";
+    let startup_error = registry.java_error.as_ref().filter(|_| not_reloaded.is_none());
+    let unavailable = startup_error.map(|error| Check::warning(PLUGINS, error, remedy));
+
+    [unavailable, truncated, unscanned, not_reloaded].into_iter().flatten().collect()
 }
 
 /// Returns a warning about the programs in `plugin.path` that cannot run.

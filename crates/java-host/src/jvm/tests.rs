@@ -1,6 +1,7 @@
 //! Tests for starting and stopping a JVM. An `sh` process replaces the JVM, and the test itself opens the connections
 //! that the host would open.
 
+use std::fs;
 use std::path::Path;
 
 use connect_api::testing::props;
@@ -84,7 +85,7 @@ async fn dropping_jvm_stops_process_and_removes_socket() {
     use std::os::unix::fs::PermissionsExt;
 
     let jvm = start_idle_jvm().await.unwrap();
-    let (process, dir) = (jvm.process.clone(), jvm.listener.dir.clone());
+    let (process, dir) = (jvm.process.clone(), jvm.listener.dir.path().to_owned());
     assert_eq!(fs::metadata(&dir).unwrap().permissions().mode() & 0o777, 0o700);
     drop(jvm);
     assert!(!dir.exists());
@@ -95,7 +96,7 @@ async fn dropping_jvm_stops_process_and_removes_socket() {
 #[tokio::test]
 async fn cancelled_start_cleans_up() {
     let socket = HostListener::new().unwrap();
-    let dir = socket.dir.clone();
+    let dir = socket.dir.path().to_owned();
     let start = Jvm::start(socket, sh("exec sleep 1000"), "orders", levels());
     assert!(tokio::time::timeout(Duration::from_millis(1), start).await.is_err());
     assert!(!dir.exists());

@@ -9,7 +9,7 @@ use connect_config::jvm_options::JvmTool;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-use super::{TOOL_OPTIONS, quote};
+use super::prepend_options;
 use crate::error::{JvmError, TransientCause};
 use crate::jvm::Jvm;
 use crate::jvm_pool::JvmKey;
@@ -141,11 +141,8 @@ pub(crate) fn add_tool_options(command: &mut Command, options: &[String]) {
         return;
     }
 
-    let existing = command.get_envs().find(|(name, _)| *name == TOOL_OPTIONS).and_then(|(_, value)| value);
-    let mut words: Vec<String> = options.iter().map(|option| quote(option)).collect();
-    words.extend(existing.map(|value| value.to_string_lossy().into_owned()));
-
-    command.env(TOOL_OPTIONS, words.join(" ")).env("CONNECT_NODE_JVM_TOOLS", "true");
+    prepend_options(command, options);
+    command.env("CONNECT_NODE_JVM_TOOLS", "true");
 }
 
 #[cfg(test)]
@@ -153,6 +150,7 @@ mod tests {
     use super::*;
     use crate::jvm::tests::{start_failing_jvm, start_idle_jvm};
     use crate::jvm_pool::JvmOwner;
+    use crate::launch::TOOL_OPTIONS;
 
     /// Returns the options of each attempt.
     async fn attempts(options: &str) -> Vec<String> {

@@ -105,6 +105,13 @@ public final class Host {
     private void removeSocket() {
         try {
             Files.deleteIfExists(socket);
+
+            // If libraries have unpacked files here, the next worker needs the lock file to remove them.
+            String[] remaining = socket.getParent().toFile().list();
+            if (remaining != null && remaining.length == 1) {
+                Files.deleteIfExists(socket.resolveSibling("jvm.lock"));
+            }
+
             Files.deleteIfExists(socket.getParent());
         } catch (IOException error) {
             // The worker is faster, or there is more in the folder, which is somebody else's then.
