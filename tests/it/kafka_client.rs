@@ -344,7 +344,9 @@ async fn headers_and_packed_records_survive_every_compression_codec() {
         reader.assign(&[(TopicPartition::new(&*topic, 0), StartOffset::Beginning)]).unwrap();
         let (mut batch, mut all) = (ReadBatch::default(), ReadBatch::default());
         while all.count() < written.len() {
-            reader.read(&mut batch, 500, TIMEOUT).await.unwrap();
+            // The reader takes a batch of this size from the client in several chunks.
+            reader.read(&mut batch, 1200, TIMEOUT).await.unwrap();
+            assert!(batch.count() <= 1200);
             assert!(!batch.is_empty(), "only {} records", all.count());
             // A batch that the sink does not accept is re-read from these partitions.
             assert_eq!(batch.partitions, [TopicPartition::new(&*topic, 0)]);

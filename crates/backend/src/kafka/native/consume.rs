@@ -30,6 +30,10 @@ use crate::{BackendError, ClientSettings, Result};
 const METADATA_BURST: u32 = 10;
 const METADATA_INTERVAL: Duration = Duration::from_millis(50);
 
+/// The maximum number of messages that are taken from a queue at once. A reader makes several passes over them before
+/// they are freed, so they should stay in the CPU caches.
+const CHUNK_MESSAGES: usize = 500;
+
 /// The smallest memory page size on any platform.
 const PAGE_BYTES: usize = 4096;
 
@@ -241,8 +245,23 @@ impl MessageQueue {
         unsafe { rd::rd_kafka_queue_length(self.queue.ptr()) == 0 }
     }
 
-    /// Passes up to `max` available messages to `on_messages`, without waiting. Returns how many there were.
-    pub(in crate::kafka) fn take(&mut self, max: usize, on_messages: impl FnOnce(&[Message<'_>])) -> usize {
+    /// Passes up to `max` available messages to `on_messages` in chunks, without waiting. Returns how many there were.
+    pub(in crate::kafka) fn take(&mut self, max: usize, mut on_messages: impl FnMut(&[Message<'_>])) -> usize {
+        let mut taken = 0;
+
+        while taken < max {
+            let count = self.take_chunk(CHUNK_MESSAGES.min(max - taken), &mut on_messages);
+            taken += count;
+
+            if count < CHUNK_MESSAGES {
+                break;
+            }
+        }
+
+        taken
+    }
+
+    fn take_chunk(&mut self, max: usize, on_messages: impl FnOnce(&[Message<'_>])) -> usize {
         self.buffer.resize(max, ptr::null_mut());
         // SAFETY: the queue is valid, and the buffer has `max` elements.
         let count =
