@@ -175,7 +175,10 @@ impl Inner {
     /// acknowledgement listener.
     fn has_too_many_unreported(&self) -> bool {
         let unreported = self.task_acks.as_deref().map_or(0, TaskAcks::unreported_count);
-        let exceeds_byte_limit = self.task_acks.as_deref().is_some_and(TaskAcks::exceeds_byte_limit);
+        // A task with a gate reads records again instead of retaining them, so their size does not matter.
+        let may_retain_records = self.suspensions.is_none();
+        let exceeds_byte_limit =
+            may_retain_records && self.task_acks.as_deref().is_some_and(TaskAcks::exceeds_byte_limit);
 
         exceeds_byte_limit || self.upstream.retained.len().max(unreported) >= RETAINED_MAX
     }

@@ -2,7 +2,7 @@
 //!
 //! A rejected record normally fails its task. A task with a [`PartitionGate`] has only that record's source partition
 //! *suspended*: the record and the later ones of its partition are withdrawn, and the partition's offset stays before
-//! them. The task reads them again when it wants to retry. Its other partitions continue.
+//! them. The task reads them again when it wants to retry, so it retains no records. Its other partitions continue.
 
 use std::sync::Arc;
 

@@ -222,3 +222,16 @@ async fn rejection_in_a_transaction_is_blamed_on_its_partition_and_restarts_the_
     assert!(failure.restartable_cause.is_some(), "{failure:?}");
     assert_eq!(*fixture.gate.blamed.lock(), BTreeSet::from(["compacted".to_owned()]));
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_the_record_count_limits_a_transaction() {
+    let Fixture { delivery, .. } = &Fixture::new("gate-large-transaction", ClientSettings::new(), true).await;
+    let limit = crate::delivery::RETAINED_MAX as i64;
+
+    for (numbers, is_full) in [(0..limit - 1, false), (limit - 1..limit, true)] {
+        delivery.submit(records("plain", numbers)).unwrap();
+        assert!(delivery.wait_for_acks(Instant::now() + SECOND).await.unwrap());
+
+        assert_eq!(delivery.lock().has_too_many_unreported(), is_full);
+    }
+}
