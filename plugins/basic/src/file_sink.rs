@@ -17,6 +17,7 @@
 
 mod connection_test;
 mod text;
+mod writeback;
 mod zone;
 
 use std::fs::{File, OpenOptions};
@@ -32,6 +33,7 @@ use connect_api::{
 
 use crate::absolute_path;
 use crate::file_source::links;
+use writeback::Writeback;
 
 /// The connector's class name in configurations.
 pub const CLASS: &str = "org.apache.kafka.connect.file.FileStreamSinkConnector";
@@ -122,6 +124,7 @@ pub struct FileStreamSinkTask {
     /// call ends.
     writer: Option<LineWriter>,
     buffer: Vec<u8>,
+    writeback: Writeback,
     health: HealthReporter,
     /// What the task waits for while it uses its output.
     awaited: String,
@@ -185,6 +188,11 @@ impl SinkTask for FileStreamSinkTask {
                 result
             }
         };
+
+        if let Some(LineWriter { output: Output::File { file, is_regular: true, .. }, .. }) = &self.writer {
+            self.writeback.add(file, buffer.len());
+        }
+
         if buffer.capacity() <= MAX_REUSED_BUFFER_BYTES {
             self.buffer = buffer;
         }
