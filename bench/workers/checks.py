@@ -199,6 +199,7 @@ def parse_options() -> argparse.Namespace:
     grow = checks.add_parser("grow", help="tasks that are down while many workers join", **sized_style)
     grow.set_defaults(check=scaling.check_growth)
     grow.add_argument("--initial-workers", type=int, default=10, help="the size of the group before it grows")
+    grow.add_argument("--start-interval", type=float, default=0, help="seconds between the starts of new workers")
 
     slow = checks.add_parser("slow-join", help="pauses when a worker with a slow link joins", **style)
     slow.set_defaults(check=scaling.check_slow_join)

@@ -121,7 +121,10 @@ def check_growth(group: Group, options: argparse.Namespace, report: Report) -> N
 
     started_at = time.time()
     try:
-        group.start(options.workers - options.initial_workers)
+        for _ in range(options.workers - options.initial_workers):
+            group.launch(group.new_worker())
+            time.sleep(options.start_interval)
+
         wait_until_steady(group, options.limit_seconds)
         report.note(f"{options.workers} workers steady after, s", time.time() - started_at)
     finally:

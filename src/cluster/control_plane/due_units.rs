@@ -24,16 +24,28 @@ const MEMBERS_PER_INTERVAL: u64 = 4;
 
 const STRETCHED_INTERVAL_MAX_MS: u64 = 400;
 
-/// An assignment takes longer with each new member. For changes that affect only the balance, the interval is
-/// multiplied by the number of those members, up to this limit.
-const REBALANCE_INTERVAL_MAX_MS: u64 = 4_000;
+/// The limit for the intervals of [`slowed_interval_ms`] and [`rebalance_interval_ms`].
+const SLOW_INTERVAL_MAX_MS: u64 = 4_000;
+
+/// An overloaded worker takes long to renew its view. It lets this many renewal times pass between assignments.
+const RENEWALS_PER_ASSIGNMENT: u64 = 20;
+
+/// The largest factor by which slow renewals lengthen the interval, so that they do not delay a cheap assignment.
+const SLOWDOWN_MAX: u64 = 10;
+
+fn slowed_interval_ms(interval_ms: u64, renewal_ms: u64) -> u64 {
+    let longest_ms = (interval_ms * SLOWDOWN_MAX).min(SLOW_INTERVAL_MAX_MS);
+
+    (renewal_ms * RENEWALS_PER_ASSIGNMENT).min(longest_ms).max(interval_ms)
+}
+
+/// Returns the interval for changes that affect only the balance. An assignment takes longer with each new member.
+fn rebalance_interval_ms(interval_ms: u64, new_members: usize) -> u64 {
+    (interval_ms * new_members as u64).min(SLOW_INTERVAL_MAX_MS).max(interval_ms)
+}
 
 fn count_new(members: &[Member]) -> usize {
     members.iter().filter(accepts_units).filter(|member| !member.settled).count()
-}
-
-fn rebalance_interval_ms(interval_ms: u64, new_members: usize) -> u64 {
-    (interval_ms * new_members as u64).min(REBALANCE_INTERVAL_MAX_MS).max(interval_ms)
 }
 
 fn assignment_interval_ms(units: usize, members: usize) -> u64 {
@@ -143,6 +155,8 @@ impl ControlPlane {
         self.share = self.units.assign(members, &self.hand_over.reclaimed, now, SECOND_CHOICE_DELAY_MS, self.rules);
 
         let interval_ms = assignment_interval_ms(self.units.count(), members.len());
+        let interval_ms = slowed_interval_ms(interval_ms, self.hand_over.latency.usual_ms());
+
         self.assign_at = now.plus(interval_ms);
         self.rebalance_at = now.plus(rebalance_interval_ms(interval_ms, count_new(members)));
     }
@@ -236,7 +250,13 @@ impl ControlPlane {
 
 #[cfg(test)]
 mod tests {
-    use super::{assignment_interval_ms, rebalance_interval_ms};
+    use super::{assignment_interval_ms, rebalance_interval_ms, slowed_interval_ms};
+
+    #[test]
+    fn overloaded_worker_postpones_only_expensive_assignments() {
+        assert_eq!([2, 100, 900].map(|renewal_ms| slowed_interval_ms(400, renewal_ms)), [400, 2_000, 4_000]);
+        assert_eq!([0, 2].map(|interval_ms| slowed_interval_ms(interval_ms, 900)), [0, 20]);
+    }
 
     #[test]
     fn balance_is_updated_less_often_while_many_members_join() {
