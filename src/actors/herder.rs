@@ -221,7 +221,7 @@ impl Herder {
                                           member responds");
         }
         if evicted_incarnation.is_some() || actions.iter().any(actions::is_suspension) {
-            self.discard_unsent_records();
+            self.discard_unsent_records(evicted_incarnation.is_some());
         }
         // A `joined` record among the actions must already have the result.
         self.update_offered_link();

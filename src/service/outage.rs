@@ -17,7 +17,10 @@ const HERDER_TIMEOUT: Duration = Duration::from_millis(200);
 /// How long brokers get to respond to a probe. A slow broker or a busy machine must not look like an outage.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The probe timeout once the worker's own requests have already failed.
+/// How old the view of the config topic must be before overdue requests count as an outage, and not as an overload.
+const OUTAGE_MIN_AGE: Duration = Duration::from_secs(5);
+
+/// The probe timeout from then on.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How long a read may take before the brokers are probed, and the time between further probes.
@@ -30,7 +33,12 @@ pub(super) async fn require_kafka(stores: &OpenStores) -> HerderResult<()> {
     let Ok(Ok(Some(outage))) = timeout(HERDER_TIMEOUT, query_herder(&stores.herder, GetOutage)).await else {
         return Ok(());
     };
-    let probe_timeout = if outage.has_failed_requests { CONFIRMATION_TIMEOUT } else { PROBE_TIMEOUT };
+
+    let probe_timeout = match outage.has_failed_requests {
+        true => confirmation_timeout(stores.view.config_age()),
+        false => PROBE_TIMEOUT,
+    };
+
     match stores.config.log().read_to_end(probe_timeout).await {
         Err(error) if error.is_retriable() => {
             Err(HerderError::Unavailable(format!("{}; nothing was changed, retry later", outage.reason)))
@@ -38,6 +46,10 @@ pub(super) async fn require_kafka(stores: &OpenStores) -> HerderResult<()> {
         // Leave permanent errors to the request, which reports them more precisely.
         _ => Ok(()),
     }
+}
+
+fn confirmation_timeout(view_age: Duration) -> Duration {
+    OUTAGE_MIN_AGE.saturating_sub(view_age).clamp(CONFIRMATION_TIMEOUT, PROBE_TIMEOUT)
 }
 
 /// Runs a read, and abandons it if the brokers stop responding. This also covers standalone workers, whose lease does
@@ -96,5 +108,12 @@ mod tests {
                 "{result:?}"
             );
         });
+    }
+
+    #[test]
+    fn only_a_lasting_outage_shortens_the_probe() {
+        let timeout_ms = |age_seconds| confirmation_timeout(Duration::from_secs(age_seconds)).as_millis();
+
+        assert_eq!([1, 3, 60].map(timeout_ms), [3_000, 2_000, 500]);
     }
 }

@@ -354,12 +354,15 @@ impl Herder {
         }
     }
 
-    /// Discards the records that are queued for the config and status topics, because the lease or the incarnation has
-    /// ended. Offset commits watch the lease of their own unit.
-    pub(super) fn discard_unsent_records(&self) {
-        if let Some(stores) = &self.stores {
+    /// Discards queued statuses, because the lease or the incarnation has ended. Config records are discarded only after
+    /// an eviction, because REST requests and notices need no lease. Offset commits watch the lease of their own unit.
+    pub(super) fn discard_unsent_records(&self, is_evicted: bool) {
+        let Some(stores) = &self.stores else { return };
+
+        stores.status.log().discard_unsent();
+
+        if is_evicted {
             stores.config.log().discard_unsent();
-            stores.status.log().discard_unsent();
         }
     }
 }
