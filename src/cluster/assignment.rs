@@ -123,6 +123,11 @@ pub(super) fn accepts_units(member: &&Member) -> bool {
     member.state == MemberState::Joined
 }
 
+/// Returns the number of members that are taking their share from the others.
+pub(super) fn count_new(members: &[Member]) -> usize {
+    members.iter().filter(accepts_units).filter(|member| !member.settled).count()
+}
+
 /// Returns the digest of a unit's home: the worker that the unit returns to when that worker rejoins. The digest is the
 /// hash of the worker ID, and `last` is the unit's ownership record. The record's writer is the home if it no longer
 /// accepts units. Otherwise the home stored in the record applies.

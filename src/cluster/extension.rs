@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 
+use super::assignment::count_new;
 use super::control_plane::ControlPlaneSettings;
 use super::member::{Incarnation, Member, Millis, WorkerId};
 use super::notices::OwnNotices;
@@ -109,6 +110,7 @@ pub(super) struct Extension {
     notify_until: Millis,
     /// The first and the last failed probe since this worker last reached any member at its address.
     failed_probes: Option<(Millis, Millis)>,
+    has_several_new_members: bool,
     /// A fixed duration of promises, which replaces the one for the size of the group.
     override_ms: Option<u64>,
 }
@@ -129,6 +131,7 @@ impl Extension {
             lacking_since: None,
             notify_until: Millis(0),
             failed_probes: None,
+            has_several_new_members: false,
             override_ms: None,
         }
     }
@@ -204,6 +207,7 @@ impl Extension {
         }
 
         self.promisers.retain(|incarnation, _| Some(*incarnation) != own);
+        self.has_several_new_members = count_new(members) > 1;
     }
 
     /// Forgets the former members that no longer matter at this caught-up time of all partitions.
@@ -240,13 +244,14 @@ impl Extension {
         }
     }
 
-    /// Returns whether direct requests fail, or this worker reaches no member at all. One that reaches some member
-    /// writes no notices in advance, because that member could otherwise replace it quickly.
+    /// Returns whether direct requests fail or are likely to: this worker reaches no member at all, or a large group is
+    /// busy growing. Otherwise it writes no notices in advance, so that another member can replace it quickly.
     pub(super) fn needs_notices(&self, now: Millis) -> bool {
         let is_unconnected =
             self.recent_failed_probes(now).is_some_and(|(first, last)| last.since(first) >= UNCONNECTED_AFTER_MS);
+        let expects_failures = is_unconnected || (self.is_large_group() && self.has_several_new_members);
 
-        now < self.notify_until || (is_unconnected && self.promisers.values().any(|it| it.reads_notices))
+        now < self.notify_until || (expects_failures && self.promisers.values().any(|it| it.reads_notices))
     }
 
     /// Applies a notice of this worker. It continues the *series* if every member reads it before the previous one has

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{ControlPlane, LeaseScope, ReconcilePass, SharedInputs};
-use crate::assignment::accepts_units;
+use crate::assignment::{accepts_units, count_new};
 use crate::barrier::is_quiet;
 use crate::member::{Member, Millis, NO_SET};
 use crate::ownership::{LocalState, UnitState};
@@ -42,10 +42,6 @@ fn slowed_interval_ms(interval_ms: u64, renewal_ms: u64) -> u64 {
 /// Returns the interval for changes that affect only the balance. An assignment takes longer with each new member.
 fn rebalance_interval_ms(interval_ms: u64, new_members: usize) -> u64 {
     (interval_ms * new_members as u64).min(SLOW_INTERVAL_MAX_MS).max(interval_ms)
-}
-
-fn count_new(members: &[Member]) -> usize {
-    members.iter().filter(accepts_units).filter(|member| !member.settled).count()
 }
 
 fn assignment_interval_ms(units: usize, members: usize) -> u64 {

@@ -192,3 +192,21 @@ fn large_group_pauses_requests_while_notice_is_recent() {
     assert_eq!(only("ask", worker.wait_cut_off(7_000)), NO_ACTIONS);
     assert_eq!(only("ask", worker.wait_cut_off(1_000)).len(), 11);
 }
+
+#[test]
+fn large_group_writes_notices_while_several_members_join() {
+    let mut worker = Scenario::beside_reader();
+    let mut join = |number: u32, settled| {
+        let member = current_member(&format!("o{number}"), worker.config);
+        worker.members.push(Member { settled, isolation_ms: Some(ISOLATION_MS), ..member });
+
+        only("notice", worker.fold())
+    };
+
+    for number in 0..10 {
+        assert_eq!(join(number, true), NO_ACTIONS);
+    }
+
+    assert_eq!(join(10, false), NO_ACTIONS);
+    assert_eq!(join(11, false), ["notice 1 for 12000"]);
+}

@@ -21,7 +21,7 @@ pub fn check(registry: &Registry, connectors: impl Iterator<Item = Props>) -> Op
 
     let classes = list(&Vec::from_iter(&classes));
     let message = format!("connectors use expressions or plugin programs, which a Java worker cannot run: {classes}");
-    let remedy = "Replace them before you roll back to Kafka Connect. Otherwise, nothing needs to change";
+    let remedy = "Replace them before you hand back to Java. Otherwise, nothing needs to change";
 
     Some(Check::warning(ROLLBACK, message, remedy))
 }

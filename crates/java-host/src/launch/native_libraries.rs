@@ -22,9 +22,9 @@ pub(crate) fn unpack_native_libraries_in(command: &mut Command, dir: &Path) {
 fn may_set_temp_dir(command: &Command) -> bool {
     let is_match = |word: &str| TEMP_DIR_OPTIONS.iter().any(|prefix| word.starts_with(prefix));
     let is_separator = |c: char| c.is_whitespace() || c == '"' || c == '\'';
-    let mut texts = command.get_envs().filter_map(|(_, value)| value).chain(command.get_args());
+    let mut values = command.get_envs().filter_map(|(_, value)| value).chain(command.get_args());
 
-    texts.any(|text| text.to_string_lossy().split(is_separator).any(is_match))
+    values.any(|text| text.to_string_lossy().split(is_separator).any(is_match))
 }
 
 #[cfg(test)]
