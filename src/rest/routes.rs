@@ -218,8 +218,10 @@ enum Handler {
 
 type Endpoint = fn(ApiCall) -> Pin<Box<dyn Future<Output = ApiResult> + Send>>;
 
-/// Each route with the segments of its path. `None` stands for a parameter.
-static PATTERNS: LazyLock<Vec<(&Route, Vec<Option<&str>>)>> =
+/// The segments of a route's path. `None` stands for a parameter.
+type PathPattern = Vec<Option<&'static str>>;
+
+static PATTERNS: LazyLock<Vec<(&Route, PathPattern)>> =
     LazyLock::new(|| ROUTES.iter().map(|route| (route, route.pattern())).collect());
 
 /// Returns the path parameters if `segments` match `pattern`.
@@ -232,7 +234,7 @@ fn match_pattern(pattern: &[Option<&str>], segments: &[String]) -> Option<Vec<St
 }
 
 impl Route {
-    fn pattern(&self) -> Vec<Option<&'static str>> {
+    fn pattern(&self) -> PathPattern {
         let parts = self.path.split('/').filter(|part| !part.is_empty());
 
         parts.map(|part| (!part.starts_with('{')).then_some(part)).collect()
