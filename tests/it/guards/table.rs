@@ -251,8 +251,8 @@ pub(super) const GUARDS: &[Guard] = &[
     Guard {
         name: "an unresponsive writer in the write lock queue is skipped",
         file: "crates/storage/src/write_lock_queue.rs",
-        guard: "earliest + SKIP_TIMEOUT * u32::try_from(workers_ahead).unwrap_or(u32::MAX)",
-        removed: "earliest + Duration::from_secs(3600) * u32::try_from(workers_ahead).unwrap_or(u32::MAX)",
+        guard: "earliest + scale_for_group(SKIP_TIMEOUT, members)",
+        removed: "earliest + scale_for_group(Duration::from_secs(3600), members)",
         test: "storage::tests::write_lock::dead_waiter_delays_one_write_and_evicted_waiter_none",
     },
     Guard {
@@ -622,8 +622,8 @@ pub(super) const GUARDS: &[Guard] = &[
     Guard {
         name: "a new member first receives units that were taken over from other workers",
         file: "src/cluster/assignment.rs",
-        guard: "(has_no_other_home(*unit), Reverse(score(units[*unit].name, seed)), *unit)",
-        removed: "(false, Reverse(score(units[*unit].name, seed)), *unit)",
+        guard: "(!has_no_other_home(unit), score(units[unit].name, seed), Reverse(unit))",
+        removed: "(false, score(units[unit].name, seed), Reverse(unit))",
         test: "cluster::assignment::tests::new_member_prefers_units_of_absent_workers",
     },
     Guard {
