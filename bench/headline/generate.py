@@ -26,6 +26,11 @@ from results import (
 
 DIRECTORY = Path(__file__).resolve().parent
 SECTION = re.compile(r"(?<=<!-- generated: headline -->\n).*?(?=<!-- end -->)", re.DOTALL)
+CHART_LINK = (
+    "[![Chart of connect-node's speed, CPU time and memory relative to Java](bench/headline/chart.svg)]"
+    "(bench/headline/README.md#results)\n\n"
+)
+NO_RESULTS = "This version has no headline figures yet. [Other benchmarks](bench/README.md) have results.\n"
 
 
 def number(value: float) -> str:
@@ -120,7 +125,7 @@ def generated_files() -> dict[Path, str]:
     return {
         DIRECTORY / "chart.svg": chart.draw(results),
         page: with_section(page, tables(results)),
-        readme: with_section(readme, summary(results)),
+        readme: with_section(readme, CHART_LINK + summary(results) if results else NO_RESULTS),
     }
 
 

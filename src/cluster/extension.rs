@@ -48,7 +48,7 @@ struct Promiser {
     /// For a former member, the time from which it can start no unit, because its ordinary lease has ended.
     stopped_at: Option<Millis>,
     promised_until: Millis,
-    asked_at: Millis,
+    last_request_at: Millis,
     /// The earliest time of the next request.
     ask_at: Millis,
     /// The request in flight, and when its promise would expire.
@@ -62,7 +62,7 @@ impl Promiser {
             reads_notices: member.isolation_ms.is_some() || !rules.notice_needs_support(),
             stopped_at: None,
             promised_until: Millis(0),
-            asked_at: Millis(0),
+            last_request_at: Millis(0),
             ask_at: Millis(0),
             request: None,
         }
@@ -231,15 +231,15 @@ impl Extension {
             needs_promises && self.promisers.values().any(|it| it.reads_notices && it.promised_until <= now);
         self.lacking_since = is_lacking.then(|| self.lacking_since.unwrap_or(now));
 
-        // A slow response warns of a lack while the previous promise still holds.
+        // A slow response counts too, so that notices begin before the previous promise expires.
         let pending = self.promisers.values().filter(|it| needs_promises && it.reads_notices && it.request.is_some());
-        let waiting_since = pending.map(|it| it.asked_at).chain(self.lacking_since).min();
+        let waiting_since = pending.map(|it| it.last_request_at).chain(self.lacking_since).min();
 
         if waiting_since.is_some_and(|since| now.since(since) >= self.fence_ms / PATIENCE_DIVISOR) {
             let period_ms = if self.is_large_group() { self.notices.duration_ms() } else { self.notices.interval_ms() };
             self.notify_until = now.plus(period_ms);
         } else if is_lacking && now < self.notify_until {
-            // Units depend on the notices, so postpone the withdrawal until the lack has ended or renews them.
+            // Do not withdraw the notices while units depend on them.
             self.notify_until = self.notify_until.max(now.plus(self.fence_ms / 2));
         }
     }
@@ -284,7 +284,7 @@ impl Extension {
         let start = |(incarnation, promiser): (&Incarnation, &mut Promiser)| {
             let token = token();
             promiser.request = Some((token, now.plus(duration_ms)));
-            promiser.asked_at = now;
+            promiser.last_request_at = now;
             promiser.ask_at = now.plus(duration_ms.div_ceil(REQUESTS_PER_PROMISE));
 
             DueRequest { token, worker: promiser.worker.clone(), incarnation: *incarnation, duration_ms }

@@ -17,7 +17,6 @@
 
 mod connection_test;
 mod text;
-mod writeback;
 mod zone;
 
 use std::fs::{File, OpenOptions};
@@ -33,7 +32,6 @@ use connect_api::{
 
 use crate::absolute_path;
 use crate::file_source::links;
-use writeback::Writeback;
 
 /// The connector's class name in configurations.
 pub const CLASS: &str = "org.apache.kafka.connect.file.FileStreamSinkConnector";
@@ -124,7 +122,6 @@ pub struct FileStreamSinkTask {
     /// call ends.
     writer: Option<LineWriter>,
     buffer: Vec<u8>,
-    writeback: Writeback,
     health: HealthReporter,
     /// What the task waits for while it uses its output.
     awaited: String,
@@ -188,11 +185,6 @@ impl SinkTask for FileStreamSinkTask {
                 result
             }
         };
-
-        if let Some(LineWriter { output: Output::File { file, is_regular: true, .. }, .. }) = &self.writer {
-            self.writeback.add(file, buffer.len());
-        }
-
         if buffer.capacity() <= MAX_REUSED_BUFFER_BYTES {
             self.buffer = buffer;
         }

@@ -108,8 +108,8 @@ fn holder_timeout(log: &impl ConfigLog) -> Duration {
 
 /// Returns how long the requester waits for the lock holder before it writes directly.
 ///
-/// The wait covers one takeover by each member other than these two, so that one round of takeovers does not cause the
-/// next. It ends early if the holder is evicted, because the evicting worker executes the request.
+/// The wait covers one takeover by each member except the requester and the holder, so that one round of takeovers does
+/// not cause the next. It ends early if the holder is evicted, because the evicting worker executes the request.
 pub(super) fn holder_timeout_for(members: usize) -> Duration {
     let round = TAKEOVER_TIME * members.saturating_sub(2) as u32;
 

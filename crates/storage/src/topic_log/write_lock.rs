@@ -178,7 +178,8 @@ impl WriteLock {
 
         self.withdrawals_left = WITHDRAWAL_ATTEMPTS;
         let deadline = waiting_since + MAX_WAIT;
-        let (mut enqueued_at, mut checked_tombstones) = (Instant::now(), None);
+        let mut enqueued_at = Instant::now();
+        let mut checked_tombstones = None;
         // Until this worker has read a new record of its own, an open transaction may hide records from the checks.
         let mut has_read_own_record = false;
 
@@ -191,7 +192,8 @@ impl WriteLock {
                 if Instant::now() >= deadline || !self.append(log, &[request]).await {
                     return true;
                 }
-                (enqueued_at, has_read_own_record) = (Instant::now(), true);
+                enqueued_at = Instant::now();
+                has_read_own_record = true;
                 continue;
             };
 
