@@ -379,6 +379,12 @@ impl Client {
         // using it for TLS or random numbers.
         openssl::init();
         let config = Config::new(kind, settings)?;
+
+        if diagnostics.fixed_address.is_some() {
+            // SAFETY: the configuration is valid.
+            unsafe { super::cluster_guard::install_probe_resolver(config.0.as_ptr()) };
+        }
+
         let diagnostics = Box::new(diagnostics);
         let uses_tickets = diagnostics.login.as_ref().is_some_and(|login| login.renewal.ticket_cache.is_some());
         #[cfg(feature = "kerberos")]

@@ -4,6 +4,7 @@
 //! and only logs a changed cluster ID. It cannot be made to send a request first, so a temporary client, the *probe*,
 //! asks the same IP address while the connection waits.
 
+use std::ffi::{c_char, c_int, c_void};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -102,6 +103,48 @@ impl ClusterGuard {
     }
 }
 
+type Resolver = unsafe extern "C" fn(
+    *const c_char,
+    *const c_char,
+    *const libc::addrinfo,
+    *mut *mut libc::addrinfo,
+    *mut c_void,
+) -> c_int;
+
+// The `rdkafka` crate has no binding for this function.
+unsafe extern "C" {
+    fn rd_kafka_conf_set_resolve_cb(config: *mut rd::rd_kafka_conf_t, resolver: Resolver);
+}
+
+/// # Safety
+/// `config` must be valid.
+pub(super) unsafe fn install_probe_resolver(config: *mut rd::rd_kafka_conf_t) {
+    // SAFETY: the caller guarantees the configuration, and the callback may be called from any thread.
+    unsafe { rd_kafka_conf_set_resolve_cb(config, resolve) };
+}
+
+/// Resolves a probe's broker without `AI_ADDRCONFIG`. With that flag, a lookup for one address family fails on a
+/// machine that has only loopback addresses. librdkafka passes no hints when it wants a result to be freed.
+unsafe extern "C" fn resolve(
+    host: *const c_char,
+    port: *const c_char,
+    hints: *const libc::addrinfo,
+    result: *mut *mut libc::addrinfo,
+    _opaque: *mut c_void,
+) -> c_int {
+    // SAFETY: librdkafka passes valid arguments for `getaddrinfo`, or the result of an earlier call.
+    unsafe {
+        let Some(hints) = hints.as_ref() else {
+            libc::freeaddrinfo(*result);
+            return 0;
+        };
+
+        let hints = libc::addrinfo { ai_flags: hints.ai_flags & !libc::AI_ADDRCONFIG, ..*hints };
+
+        libc::getaddrinfo(host, port, &raw const hints, result)
+    }
+}
+
 fn cluster_id_blocking(client: &Client, timeout: Duration) -> Option<String> {
     // SAFETY: the client is valid. We own the result, and free it after copying it.
     unsafe {
@@ -125,6 +168,17 @@ mod tests {
     use crate::{Isolation, ProducerRecord, kafka};
 
     const TIMEOUT: Duration = Duration::from_secs(30);
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    #[ignore = "slow: needs root for a network namespace"]
+    fn probe_works_on_a_machine_with_only_loopback_addresses() {
+        // SAFETY: the call affects only this test's thread, and the threads and processes that it starts.
+        assert_eq!(unsafe { libc::unshare(libc::CLONE_NEWNET) }, 0);
+        assert!(std::process::Command::new("ip").args(["link", "set", "lo", "up"]).status().unwrap().success());
+
+        pinned_producer_writes_only_to_the_pinned_cluster();
+    }
 
     #[tokio::test]
     async fn pinned_producer_writes_only_to_the_pinned_cluster() {
