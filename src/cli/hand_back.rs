@@ -86,7 +86,7 @@ pub async fn hand_back(
     Ok(())
 }
 
-/// Warns about the connectors that use expressions or plugin programs. They do not keep the others from running.
+/// Warns about the connectors that a Java worker cannot run. They do not keep the others from running.
 fn report_unrunnable_connectors(registry: &Registry, state: &ClusterState, report: &mut impl FnMut(String)) {
     for (name, connector) in state.connectors() {
         let classes = rollback::unknown_to_java(registry, &non_null_settings(&connector.config.to_raw()));

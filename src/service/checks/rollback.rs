@@ -1,5 +1,5 @@
-//! Finds the expressions and plugin programs that connectors use. No JAR has them, so a Java worker cannot run those
-//! connectors after a rollback.
+//! Finds the connectors that use expressions or plugin programs, or write a database copy. No JAR has these
+//! features, so a Java worker cannot run those connectors after a rollback.
 
 use std::collections::BTreeSet;
 
@@ -12,24 +12,30 @@ use crate::plugins::{InstalledPlugin, Registry};
 
 const ROLLBACK: &str = "rollback";
 
-/// Names classes but no connectors, which the caller may not be allowed to see.
+/// Names features but no connectors, which the caller may not be allowed to see.
 pub fn check(registry: &Registry, connectors: impl Iterator<Item = Props>) -> Option<Check> {
-    let classes: BTreeSet<&str> = connectors.flat_map(|settings| unknown_to_java(registry, &settings)).collect();
-    if classes.is_empty() {
+    let features: BTreeSet<&str> = connectors.flat_map(|settings| unknown_to_java(registry, &settings)).collect();
+    if features.is_empty() {
         return None;
     }
 
-    let classes = list(&Vec::from_iter(&classes));
-    let message = format!("connectors use expressions or plugin programs, which a Java worker cannot run: {classes}");
+    let features = list(&Vec::from_iter(&features));
+    let message = format!("connectors use features that a Java worker cannot run: {features}");
     let remedy = "Replace them before you hand back to Java. Otherwise, nothing needs to change";
 
     Some(Check::warning(ROLLBACK, message, remedy))
 }
 
-/// Returns the classes of the expressions and programs in a connector's configuration.
+/// Returns what a Java worker cannot run: the classes of a connector's expressions and programs, and a database copy.
 pub fn unknown_to_java<'a>(registry: &'a Registry, connector: &Props) -> BTreeSet<&'a str> {
     let plugins = referenced(connector).filter_map(|wanted| usable(registry, &wanted));
-    plugins.filter(|plugin| is_expression_or_program(registry, plugin)).map(|plugin| &*plugin.class).collect()
+    let classes = plugins.filter(|plugin| is_expression_or_program(registry, plugin)).map(|plugin| &*plugin.class);
+
+    classes.chain(is_database_copy(connector).then_some("a database copy")).collect()
+}
+
+fn is_database_copy(connector: &Props) -> bool {
+    connector.get("insert.mode").is_some_and(|mode| mode.trim().eq_ignore_ascii_case("replicate"))
 }
 
 fn is_expression_or_program(registry: &Registry, plugin: &InstalledPlugin) -> bool {
@@ -47,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_expressions_and_programs_get_a_warning() {
+    fn expressions_and_programs_get_a_warning() {
         let program = InstalledPlugin::transformation("shop.Enrich", || Err(ConnectError::fatal("not started")));
         let registry = Registry::built_in().with_installed([program]);
         let warning = |transformation, predicate| {
@@ -65,5 +71,13 @@ mod tests {
         assert_eq!(warning("Filter", "RecordIsTombstone"), None);
         assert!(warning("Filter", "Expression").unwrap().ends_with(": connect.node.ExpressionPredicate"));
         assert!(warning("Enrich", "RecordIsTombstone").unwrap().ends_with(": shop.Enrich"));
+    }
+
+    #[test]
+    fn sink_of_a_database_copy_gets_a_warning() {
+        let warning = |mode| check(&Registry::built_in(), [props([("insert.mode", mode)])].into_iter());
+
+        assert!(warning("upsert").is_none());
+        assert!(warning("REPLICATE").unwrap().message.ends_with(": a database copy"));
     }
 }
