@@ -3,7 +3,7 @@
 //! A pair is a file source and a file sink that copy numbered lines through one topic. An `observer` parameter is the
 //! index of the worker whose log is shown if a wait times out.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;
 
@@ -190,17 +190,22 @@ fn check_order(what: &str, numbers: &[usize], committed: usize) {
 /// is slow if the brokers have to create the offsets topic.
 fn check_copy(what: &str, topic: &[usize], written: &[usize], snapshot: &ProgressSnapshot) {
     let (committed, lines_at_snapshot) = (snapshot.sink_committed, snapshot.file_len / LINE_BYTES);
+
+    let mut offsets_by_line = BTreeMap::<usize, Vec<usize>>::new();
+    for (offset, number) in topic.iter().enumerate() {
+        offsets_by_line.entry(*number).or_default().push(offset);
+    }
+
     // Track every topic offset that the sink may read next. A line can occur twice in the topic, for example after a
     // source was killed, and the output does not show which occurrence the sink read.
     let (mut next_offsets, mut highest) = (BTreeSet::from([0]), 0);
     for (index, number) in written.iter().enumerate() {
         let earliest_rewind = if index < lines_at_snapshot { 0 } else { committed };
-        next_offsets.extend(earliest_rewind..highest);
-        next_offsets = next_offsets
-            .into_iter()
-            .filter(|offset| topic.get(*offset) == Some(number))
-            .map(|offset| offset + 1)
-            .collect();
+        let is_readable =
+            |offset: &&usize| next_offsets.contains(*offset) || (earliest_rewind..highest).contains(*offset);
+
+        let offsets = offsets_by_line.get(number).into_iter().flatten();
+        next_offsets = offsets.filter(is_readable).map(|offset| offset + 1).collect();
         assert!(
             !next_offsets.is_empty(),
             "{what}: line {index} is {number}, which is out of order; committed offset is {committed}"
