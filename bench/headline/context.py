@@ -7,10 +7,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import inputs
-from common import Broker  # type: ignore[import-not-found]
+from common import TICKS, Broker  # type: ignore[import-not-found]
+from harness import jvm_thread_cpu  # type: ignore[import-not-found]
 from kafka_client import Kafka, Topic
 from results import JAVA, NODE, Sample
-from worker import Worker  # type: ignore[import-not-found]
+from worker import Worker, after_name  # type: ignore[import-not-found]
 
 ROUND_SECONDS_MIN = 3
 PARTITIONS = 12
@@ -64,6 +65,27 @@ class Context:
                 workers[side] = stack.enter_context(worker)
 
             yield workers
+
+
+@dataclass
+class CpuSeconds:
+    total: float
+    system: float
+    jit: float
+
+    def jit_share_since(self, earlier: "CpuSeconds") -> float:
+        total = self.total - earlier.total
+        return max(self.jit - earlier.jit, 0) / total if total else 0
+
+
+def worker_cpu(worker: Worker) -> CpuSeconds:
+    pid = worker.process.child.pid
+
+    return CpuSeconds(
+        total=worker.process.cpu_seconds(),
+        system=int(after_name(Path(f"/proc/{pid}/stat"))[12]) / TICKS,
+        jit=jvm_thread_cpu([pid])["jit_cpu"],
+    )
 
 
 def take_peak_mib(worker: Worker) -> float:

@@ -9,13 +9,14 @@ from collections.abc import Iterator
 
 import scenario  # type: ignore[import-not-found]
 import sides  # type: ignore[import-not-found]
-from context import ROUND_SECONDS_MIN, Context, RoundTooShort, Workload, take_peak_mib
+from context import ROUND_SECONDS_MIN, Context, RoundTooShort, Workload, take_peak_mib, worker_cpu
 from results import BASELINE, JAVA, NODE, SUBSCRIPTION, Sample
 
 ROWS = 300_000
 # The Java pipeline's rounds are still the longest.
 JAVA_SHARE = 0.25
 GROWTH = 1.3
+WARM_UPS_MAX = 8
 
 
 @contextlib.contextmanager
@@ -32,11 +33,13 @@ def copy(context: Context) -> Iterator[Workload]:
         binary = context.binaries.get(side, context.node)
         bench = sides.Bench(binary, rows, [], [], context.work, context.broker, source, target)
 
+        cpu_before = worker_cpu(workers[side]) if side in workers else None
         samples = scenario.run_pipeline(bench, NODE if side == BASELINE else side, name, workers.get(side))
         sample = {key: value for key, [value] in samples.items()}
         sample["rows"] = rows
         sample["seconds"] = rows / max(sample["copy_rate"], sample["changes_rate"])
-        if side in workers:
+        if cpu_before is not None:
+            sample["jit_share"] = worker_cpu(workers[side]).jit_share_since(cpu_before)
             sample["memory"] = take_peak_mib(workers[side])
 
         if side == NODE and sample["seconds"] < ROUND_SECONDS_MIN * context.scale:
@@ -45,7 +48,7 @@ def copy(context: Context) -> Iterator[Workload]:
         return sample
 
     with scenario.servers() as (source, target), context.workers("database", {}, sides.JAVA_PLUGINS) as workers:
-        yield Workload([*context.sides, SUBSCRIPTION], measure, warm_ups_max=1)
+        yield Workload([*context.sides, SUBSCRIPTION], measure, WARM_UPS_MAX)
 
 
 def can_replicate(binary: str) -> bool:

@@ -14,7 +14,8 @@ from results import Sample
 
 # Every round must include offset commits.
 SETTINGS = {"offset.flush.interval.ms": "1000"}
-WARM_UPS_MAX = 8
+# On two busy cores, the JVM compiles MirrorMaker for several minutes.
+WARM_UPS_MAX = 50
 # The initial sizes of the backlogs.
 SOURCE_LINES = 8_000_000
 SINK_LINES = 10_000_000
@@ -85,7 +86,10 @@ def mirror_topic(context: Context, exactly_once: bool) -> Iterator[Workload]:
 
     def measure(side: str, name: str) -> Sample:
         target = Topic(context.kafka, f"{name}.{backlog.topic.name}", PARTITIONS)
-        job = job_into(target, name, config | {"source.cluster.alias": name})
+
+        # The target's alias names the offset syncs topic. A shared one would grow, and be read again in every round.
+        aliases = {"source.cluster.alias": name, "target.cluster.alias": f"{name}_target"}
+        job = job_into(target, name, config | aliases)
         try:
             sample = window.measure(workers[side], job, backlog, context.scale)
 

@@ -3,15 +3,14 @@
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
-from pathlib import Path
 
-from common import TICKS, expect  # type: ignore[import-not-found]
-from context import ROUND_SECONDS_MIN, RoundTooShort, take_peak_mib
-from harness import jvm_thread_cpu, task_states  # type: ignore[import-not-found]
+from common import expect  # type: ignore[import-not-found]
+from context import ROUND_SECONDS_MIN, CpuSeconds, RoundTooShort, take_peak_mib, worker_cpu
+from harness import task_states  # type: ignore[import-not-found]
 from inputs import FileBacklog, TopicBacklog
 from results import Sample
 from servers import wait_until  # type: ignore[import-not-found]
-from worker import Worker, after_name  # type: ignore[import-not-found]
+from worker import Worker  # type: ignore[import-not-found]
 
 SETTLE_SECONDS = 1
 WINDOW_SECONDS = ROUND_SECONDS_MIN + 0.5
@@ -34,9 +33,7 @@ class Job:
 class Mark:
     records: int
     seconds: float
-    cpu: float
-    system_cpu: float
-    jit_cpu: float
+    cpu: CpuSeconds
 
 
 def measure(worker: Worker, job: Job, backlog: FileBacklog | TopicBacklog, scale: float) -> Sample:
@@ -61,14 +58,13 @@ def measure(worker: Worker, job: Job, backlog: FileBacklog | TopicBacklog, scale
 
     records = last.records - first.records
     seconds = last.seconds - first.seconds
-    cpu = last.cpu - first.cpu
     return {
         "seconds": seconds,
         "rate": records / seconds,
-        "cpu": cpu * 1e6 / records,
-        "system_cpu": (last.system_cpu - first.system_cpu) * 1e6 / records,
+        "cpu": (last.cpu.total - first.cpu.total) * 1e6 / records,
+        "system_cpu": (last.cpu.system - first.cpu.system) * 1e6 / records,
         "memory": memory,
-        "jit_share": max(last.jit_cpu - first.jit_cpu, 0) / cpu if cpu else 0,
+        "jit_share": last.cpu.jit_share_since(first.cpu),
     }
 
 
@@ -85,13 +81,7 @@ def mark(worker: Worker, job: Job, limit: float) -> Mark:
     before = min(job.count_written(), limit)
     wait_until(f"more records of {job.name}", lambda: job.count_written() > before, POLL_SECONDS)
 
-    return Mark(
-        records=job.count_written(),
-        seconds=time.monotonic(),
-        cpu=worker.process.cpu_seconds(),
-        system_cpu=int(after_name(Path(f"/proc/{worker.process.child.pid}/stat"))[12]) / TICKS,
-        jit_cpu=jvm_thread_cpu([worker.process.child.pid])["jit_cpu"],
-    )
+    return Mark(records=job.count_written(), seconds=time.monotonic(), cpu=worker_cpu(worker))
 
 
 def stop(worker: Worker, job: Job) -> None:
