@@ -89,12 +89,12 @@ pub async fn hand_back(
 /// Warns about the connectors that a Java worker cannot run. They do not keep the others from running.
 fn report_unrunnable_connectors(registry: &Registry, state: &ClusterState, report: &mut impl FnMut(String)) {
     for (name, connector) in state.connectors() {
-        let classes = rollback::unknown_to_java(registry, &non_null_settings(&connector.config.to_raw()));
-        if !classes.is_empty() {
+        let features = rollback::unknown_to_java(registry, &non_null_settings(&connector.config.to_raw()));
+        if !features.is_empty() {
             report(format!(
                 "warning: connector {name} will fail, because a Java worker cannot run {}. Change its configuration \
                  on the Java workers, and then restart it",
-                Vec::from_iter(classes).join(", ")
+                Vec::from_iter(features).join(", ")
             ));
         }
     }

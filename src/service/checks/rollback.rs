@@ -21,7 +21,7 @@ pub fn check(registry: &Registry, connectors: impl Iterator<Item = Props>) -> Op
 
     let features = list(&Vec::from_iter(&features));
     let message = format!("connectors use features that a Java worker cannot run: {features}");
-    let remedy = "Replace them before you hand back to Java. Otherwise, nothing needs to change";
+    let remedy = "This matters only if you hand back to Java. In that case, replace these features first";
 
     Some(Check::warning(ROLLBACK, message, remedy))
 }
