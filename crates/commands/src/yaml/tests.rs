@@ -9,6 +9,15 @@ fn pairs(node: &Node) -> Vec<String> {
 }
 
 #[test]
+fn written_entry_is_not_mistaken_for_a_template() {
+    for (key, value) in [("{{", "{{ .Values.a }}"), ("{{", "a.Values"), ("a", "{{ include ")] {
+        let documents = parse(&entry(0, key, value)).unwrap();
+
+        assert_eq!(documents[0].text_at(&[key]), Some(value));
+    }
+}
+
+#[test]
 fn scalars_keep_their_spelling() {
     let documents =
         parse("a: no\nb: 010\nc: 1.10\nd: 1e3\ne: ~\nf: 'null'\ng: !!str null\non: 12:30 # time\n").unwrap();

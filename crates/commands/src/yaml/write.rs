@@ -9,10 +9,14 @@ const IMPLICIT_KEY_BYTES_MAX: usize = 1000;
 /// Returns one entry of a mapping, with its line end.
 pub fn entry(indentation: usize, key: &str, value: &str) -> String {
     let (spaces, key, value) = (" ".repeat(indentation), scalar(key), scalar(value));
-    if key.len() > IMPLICIT_KEY_BYTES_MAX {
-        return format!("{spaces}? {key}\n{spaces}: {value}\n");
-    }
-    format!("{spaces}{key}: {value}\n")
+    let text = if key.len() > IMPLICIT_KEY_BYTES_MAX {
+        format!("{spaces}? {key}\n{spaces}: {value}\n")
+    } else {
+        format!("{spaces}{key}: {value}\n")
+    };
+
+    // A line can resemble a template although neither scalar does. Braces occur only inside quotes.
+    if text.lines().any(has_helm_action) { text.replace('{', "\\x7b") } else { text }
 }
 
 /// Returns whether YAML 1.1 takes this word for a boolean or null if it has no quotes.
