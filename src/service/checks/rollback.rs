@@ -11,6 +11,7 @@ use super::plugins::{referenced, usable};
 use crate::plugins::{InstalledPlugin, Registry};
 
 const ROLLBACK: &str = "rollback";
+const DATABASE_COPY: &str = "a database copy";
 
 /// Names features but no connectors, which the caller may not be allowed to see.
 pub fn check(registry: &Registry, connectors: impl Iterator<Item = Props>) -> Option<Check> {
@@ -19,9 +20,12 @@ pub fn check(registry: &Registry, connectors: impl Iterator<Item = Props>) -> Op
         return None;
     }
 
+    let kinds =
+        if features.contains(DATABASE_COPY) { "connect-node's own features" } else { "expressions or plugin programs" };
+
     let features = list(&Vec::from_iter(&features));
-    let message = format!("connectors use features that a Java worker cannot run: {features}");
-    let remedy = "This matters only if you hand back to Java. In that case, replace these features first";
+    let message = format!("connectors use {kinds}, which a Java worker cannot run: {features}");
+    let remedy = "Replace them before you hand back to Java. Otherwise, nothing needs to change";
 
     Some(Check::warning(ROLLBACK, message, remedy))
 }
@@ -31,7 +35,7 @@ pub fn unknown_to_java<'a>(registry: &'a Registry, connector: &Props) -> BTreeSe
     let plugins = referenced(connector).filter_map(|wanted| usable(registry, &wanted));
     let classes = plugins.filter(|plugin| is_expression_or_program(registry, plugin)).map(|plugin| &*plugin.class);
 
-    classes.chain(is_database_copy(connector).then_some("a database copy")).collect()
+    classes.chain(is_database_copy(connector).then_some(DATABASE_COPY)).collect()
 }
 
 fn is_database_copy(connector: &Props) -> bool {
