@@ -98,11 +98,6 @@ impl KafkaAdmin {
         KafkaAdmin { group_clients: group_clients.to_vec(), ..self }
     }
 
-    /// Returns the client for this group's offset requests.
-    fn group_client(&self, group: &str) -> Result<Client> {
-        self.group_admin(group).get()
-    }
-
     fn group_admin(&self, group: &str) -> &AdminClient {
         let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(group);
         &self.group_clients[(hash % self.group_clients.len() as u64) as usize]
@@ -126,7 +121,7 @@ impl KafkaAdmin {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
 
         loop {
-            let write = GroupWrite::new(self.group_admin(group))?;
+            let write = GroupRequest::new(self.group_admin(group))?;
             let client = write.client();
             let result = send(client.clone(), deadline.saturating_duration_since(Instant::now())).await;
 
@@ -147,8 +142,8 @@ impl KafkaAdmin {
     ) -> Result<Vec<(TopicPartition, Option<OffsetAndMetadata>)>> {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         loop {
-            let client = self.group_client(group)?;
-            let request = client.list_group_offsets(group, partitions, must_be_stable, REQUEST_TIMEOUT);
+            let read = GroupRequest::new(self.group_admin(group))?;
+            let request = read.client().list_group_offsets(group, partitions, must_be_stable, REQUEST_TIMEOUT);
             let offsets = self.group_admin(group).unless_login_fails(request).await;
             let offsets = offsets.and_then(|offsets| {
                 let results = offsets.into_iter().map(|(partition, offset)| Ok((partition, offset?)));
@@ -171,17 +166,17 @@ impl KafkaAdmin {
     }
 }
 
-/// The client of a request that changes a group's offsets. If the request is abandoned, the client is closed at once,
-/// which is the only way to remove the request from its queue.
-struct GroupWrite<'a> {
+/// The client of a request for a group's offsets. If the request is abandoned, the client is closed at once, which is the
+/// only way to remove the request from its queue. That happens in the background, because it can hang.
+struct GroupRequest<'a> {
     admin: &'a AdminClient,
     /// `None` only during the drop.
     client: Option<Client>,
 }
 
-impl GroupWrite<'_> {
-    fn new(admin: &AdminClient) -> Result<GroupWrite<'_>> {
-        Ok(GroupWrite { admin, client: Some(admin.get()?) })
+impl GroupRequest<'_> {
+    fn new(admin: &AdminClient) -> Result<GroupRequest<'_>> {
+        Ok(GroupRequest { admin, client: Some(admin.get()?) })
     }
 
     fn client(&self) -> &Client {
@@ -189,7 +184,7 @@ impl GroupWrite<'_> {
     }
 }
 
-impl Drop for GroupWrite<'_> {
+impl Drop for GroupRequest<'_> {
     fn drop(&mut self) {
         if let Some(stuck) = self.client.take().filter(Client::is_stuck) {
             self.admin.close_if_stuck(&mut self.admin.client.lock());
@@ -459,7 +454,7 @@ mod tests {
         let admin = KafkaAdmin::new(&client, &Arc::new(Producers::new()));
         let partitions = [TopicPartition::new("t", 0)];
 
-        let first = admin.group_client("g").unwrap();
+        let first = admin.group_admin("g").get().unwrap();
         assert_eq!(admin.committed("g", &partitions).await.unwrap(), [None]);
         assert!(!first.is_stuck());
 

@@ -475,6 +475,11 @@ impl Client {
     pub(super) fn mark_stuck_if_coordinator_moved(&self, code: AnyCode) {
         self.0.diagnostics.has_cached_coordinator.store(true, Ordering::Relaxed);
 
+        // The coordinator left the cluster while the request was waiting for it.
+        if code == Code::RD_KAFKA_RESP_ERR__DESTROY_BROKER {
+            self.set_stuck();
+        }
+
         let is_moved = code == Code::RD_KAFKA_RESP_ERR_NOT_COORDINATOR;
         // While the coordinator is moving, a new client may be sent to the old one too. The minimum age prevents
         // replacing clients in a tight loop.

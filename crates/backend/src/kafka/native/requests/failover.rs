@@ -130,7 +130,7 @@ mod tests {
     use super::*;
     use crate::kafka::mock::mock_cluster;
     use crate::kafka::native::ClientKind;
-    use crate::kafka::{KafkaBackend, client_config};
+    use crate::kafka::{BackgroundDrop, KafkaBackend, client_config};
     use crate::{Backend, ClientSettings, Isolation};
 
     const TIMEOUT: Duration = Duration::from_secs(20);
@@ -170,7 +170,9 @@ mod tests {
         let servers = cluster.bootstrap_servers();
         let backend = KafkaBackend::new(servers.split(',').next().unwrap(), &ClientSettings::new());
         let offsets = backend.committed_offsets();
-        let clients = backend.group_clients.each_ref().map(|admin| admin.get().unwrap());
+
+        // librdkafka occasionally never finishes destroying a client that has discarded its coordinator.
+        let clients = backend.group_clients.each_ref().map(|admin| BackgroundDrop::new(admin.get().unwrap()));
         for client in &clients {
             client.await_all_brokers(TIMEOUT).await;
         }
