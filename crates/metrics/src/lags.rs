@@ -37,6 +37,16 @@ impl Offsets {
         let from = if is_running { self.position.or(self.resume_at) } else { self.resume_at.or(self.position) };
         from.zip(self.end)
     }
+
+    /// Keeps the higher end offset, because a prefetched batch may carry an older one than the last refresh found.
+    fn raise_end(&mut self, end: Option<(i64, Instant)>) {
+        if let Some((position, (end, seen_at))) = self.position.zip(end)
+            && Some(end) >= self.end
+        {
+            self.end = Some(end);
+            self.age.observe_end(position, end, seen_at);
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -74,10 +84,12 @@ impl Lags {
         let mut lags = self.lock();
         let offsets = lags.entry(partition.clone()).or_default();
         (offsets.position, offsets.resume_at) = (Some(position), None);
-        // Keep the higher end offset, because a prefetched batch may carry an older one than the last refresh found.
-        if let Some((end, seen_at)) = end.filter(|(end, _)| Some(*end) >= offsets.end) {
-            offsets.end = Some(end);
-            offsets.age.observe_end(position, end, seen_at);
+        offsets.raise_end(end);
+    }
+
+    pub(super) fn raise_end(&self, partition: &TopicPartition, end: Option<(i64, Instant)>) {
+        if let Some(offsets) = self.lock().get_mut(partition) {
+            offsets.raise_end(end);
         }
     }
 

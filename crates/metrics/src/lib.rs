@@ -323,6 +323,11 @@ impl TaskMetrics {
         self.lags.set_position(partition, position, end);
     }
 
+    /// Records the end offset of a fetch whose records are not written yet, so that they count as lag meanwhile.
+    pub fn raise_end(&self, partition: &TopicPartition, end: Option<(i64, Instant)>) {
+        self.lags.raise_end(partition, end);
+    }
+
     /// Removes the position of a partition that the sink no longer reads.
     pub fn forget_position(&self, partition: &TopicPartition) {
         self.lags.forget(partition);

@@ -95,6 +95,10 @@ impl CurrentBatch {
 
     fn begin(&mut self, BatchStats { records, bytes, offsets, ends }: BatchStats) {
         self.metrics.count_read(records as u64, bytes as u64);
+        for (partition, (_, end)) in &ends {
+            self.metrics.raise_end(partition, *end);
+        }
+
         (self.offsets, self.ends, self.read_count) = (offsets, ends, records);
         self.prefetcher.on_new_batch(records);
     }

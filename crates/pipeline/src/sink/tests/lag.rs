@@ -35,6 +35,18 @@ async fn lag_grows_while_put_is_slow() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn batch_that_is_being_put_counts_as_lag_before_any_refresh() {
+    let fixture = caught_up_sink().await;
+    fixture.script().next_put_duration = Some(Duration::from_secs(3600));
+
+    fixture.write("t", 0, 2);
+    fixture.advance(SECOND).await;
+
+    let lags = fixture.lags();
+    assert!(lags[0].ends_with(r#"partition="0"} 2"#), "{lags:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn paused_sink_reports_lag() {
     let fixture = caught_up_sink().await;
     fixture.set_directive(Directive::Pause);
