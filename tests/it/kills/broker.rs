@@ -14,8 +14,9 @@ const LINES: usize = 100_000;
 const MORE_LINES: usize = 1_000;
 /// Minimum duration of a short outage.
 const SHORT_OUTAGE: Duration = Duration::from_secs(3);
-/// The duration of an outage that exceeds the worker's longest request timeout (30 s).
-const LONG_OUTAGE: Duration = Duration::from_secs(40);
+/// The duration of an outage that exceeds the worker's longest request timeout (30 s). The broker's startup adds to it,
+/// and the sum must stay below the 60 s after which a worker starts over without committing.
+const LONG_OUTAGE: Duration = Duration::from_secs(31);
 /// The maximum size of a produce request (the producer's `message.max.bytes`). A request whose response was lost may be
 /// stored twice, so this limits the duplicates.
 const IN_FLIGHT_BYTES: usize = 1 << 20;

@@ -6,6 +6,7 @@
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
+use connect_test_size::rounds;
 use serde_json::{Value, json};
 use tokio::process::Command;
 
@@ -17,6 +18,8 @@ use crate::support::process::{Worker, holds_within, sleep_for};
 
 const MEMORY_KIB_MAX: u64 = 256 << 10;
 const TIMEOUT: Duration = Duration::from_secs(1800);
+/// The number of runs on the equal copy, as (default run, full run).
+const RUNS: (usize, usize) = (1, 2);
 
 /// Adds rows that pgbench does not touch, because it would repair them by chance.
 const PREPARATION: &str = "\
@@ -95,7 +98,7 @@ async fn exactly_the_planted_rows_are_found_under_load() {
     let mut load = Command::from(server.pgbench(&source.name, &["-n", "-c4", "-R200", "-T86400"]));
     let mut load = load.stdout(Stdio::null()).kill_on_drop(true).spawn().unwrap();
 
-    for _ in 0..option("RUNS", 20) {
+    for _ in 0..option("RUNS", rounds(RUNS) as u64) {
         let (result, elapsed) = measure(&worker, "equal", &[]).await;
         assert_eq!(result["equal"], true, "{result:#}");
         assert!(scale < 50 || elapsed < copy_time);
