@@ -36,16 +36,21 @@ fn run(command: &mut Command) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// Returns a Cargo command that uses this test's target directory and the workspace's profile for dependencies, so that
-/// those with the same features are not built again.
+/// Returns the workspace's dev profile. With any other, the copy would build all third-party crates again.
+fn dev_profile() -> String {
+    let manifest = fs::read_to_string(root().join("Cargo.toml")).unwrap();
+    let tables = manifest.split("\n[").filter(|table| table.starts_with("profile.dev"));
+
+    tables.map(|table| format!("\n[{table}\n")).collect()
+}
+
+/// Returns a Cargo command that uses this test's target directory.
 fn cargo(directory: &Path, arguments: &[&str]) -> Command {
     let mut cargo = Command::new(std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned()));
     let target =
         Path::new(env!("CARGO_BIN_EXE_connect-node")).ancestors().nth(2).expect("the binary is in target/debug");
     cargo.current_dir(directory).args(arguments).env("CARGO_TARGET_DIR", target);
     cargo.env("CARGO_PROFILE_DEV_DEBUG", "0");
-    cargo.env("CARGO_PROFILE_DEV_DEBUG_ASSERTIONS", "false");
-    cargo.env("CARGO_PROFILE_DEV_BUILD_OVERRIDE_DEBUG", "0");
     // Do not run Clippy on the dependencies, even if this test runs under it.
     cargo.env_remove("RUSTC_WORKSPACE_WRAPPER");
     cargo
@@ -75,6 +80,7 @@ fn copy_example(name: &str, api_dependency: &str, node_dependency: &str, extra_m
     let manifest = manifest.replace(EXAMPLE_TOKIO_FEATURES, TEST_TOKIO_FEATURES)
         + "\n[workspace]\n"
         + EXTRA_DEV_DEPENDENCIES
+        + &dev_profile()
         + extra_manifest;
     write_if_changed(&copy.join("Cargo.toml"), &manifest);
     for entry in fs::read_dir(example.join("src")).unwrap() {
@@ -90,8 +96,12 @@ fn copy_example(name: &str, api_dependency: &str, node_dependency: &str, extra_m
 /// Builds, tests and runs a copy of the example.
 async fn build_and_run(copy: &Path, cargo_flags: &[&str]) {
     let name = copy.file_name().expect("the directory has a name").to_str().expect("the name is UTF-8");
-    run(&mut cargo(copy, &[&["build", "--bins", "--tests"], cargo_flags].concat()));
-    run(&mut cargo(copy, &[&["test"], cargo_flags].concat()));
+
+    // With the same features as this test, librdkafka is not built again.
+    let features = cfg!(feature = "kerberos").then_some("--features=connect-node/kerberos");
+    run(cargo(copy, &["build", "--bins", "--tests"]).args(features).args(cargo_flags));
+    run(cargo(copy, &["test"]).args(features).args(cargo_flags));
+
     let program = Path::new(env!("CARGO_BIN_EXE_connect-node")).ancestors().nth(2).unwrap().join("debug").join(name);
     let program = program.display().to_string();
     assert_eq!(run(Command::new(&program).arg("--version")), format!("{name} 1.0.0\n"));
