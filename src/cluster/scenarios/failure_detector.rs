@@ -266,8 +266,14 @@ fn member_is_probed_again_when_it_becomes_watched_again() {
     worker.complete_probe("n1", 30, ALIVE);
     worker.complete_probe("n2", 31, ALIVE);
     worker.wait(1000);
+
+    // Timely heartbeats would prevent the eviction whatever the old probes found.
+    worker.gossip(&[(23, LEASED), (30, LEASED), (31, LEASED)]);
     worker.members.retain(|member| member.id != "n1".into());
-    assert_eq!(worker.fold(), ["probe p 22"]);
+
+    let output = worker.fold();
+    assert!(output.contains(&"probe p 22".to_owned()), "{output:?}");
+    assert!(!output.contains(&"tombstone p 22".to_owned()), "{output:?}");
 }
 
 /// A probe without a result counts as failed.

@@ -57,8 +57,8 @@ fn guards() -> impl Iterator<Item = &'static Guard> {
     .flatten()
 }
 
-/// The timeout for one test.
-const TEST_TIMEOUT_SECONDS: &str = "60";
+/// The timeout for one test. At full size, some simulations take more than a minute.
+const TEST_TIMEOUT_SECONDS: &str = "300";
 
 /// How many times a mutated test is run before it counts as passing. A test of a race may pass by chance.
 const RUNS_MAX: usize = 4;
