@@ -11,10 +11,11 @@ use serde_json::json;
 
 use crate::scenarios::client::call_with_retry;
 use crate::support::group::{LineWriter, Placement, WorkerGroup, count_moved, id, wait_for_topic_lines};
+use crate::support::process::LONG_SHUTDOWN_TIMEOUTS;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_worker_takes_its_share_and_leaving_worker_loses_nothing() {
-    let mut group = WorkerGroup::start(3).await;
+    let mut group = WorkerGroup::start_with(&vec![LONG_SHUTDOWN_TIMEOUTS.to_vec(); 3]).await;
     // Wait until all workers have settled. Otherwise a unit could still be moving without the status showing it.
     group.wait_until_settled(0, 0, &[0, 1, 2]).await;
     let names: Vec<String> = (0..12).map(|number| format!("c{number}")).collect();
