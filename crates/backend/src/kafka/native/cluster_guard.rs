@@ -145,7 +145,7 @@ unsafe extern "C" fn resolve(
     }
 }
 
-fn cluster_id_blocking(client: &Client, timeout: Duration) -> Option<String> {
+pub(super) fn cluster_id_blocking(client: &Client, timeout: Duration) -> Option<String> {
     // SAFETY: the client is valid. We own the result, and free it after copying it.
     unsafe {
         let text = rd::rd_kafka_clusterid(client.ptr(), milliseconds(timeout));

@@ -20,7 +20,9 @@ use rdkafka::bindings::rd_kafka_admin_op_t as Op;
 use rdkafka::bindings::rd_kafka_resp_err_t as Code;
 use tokio::sync::Notify;
 
+use self::describe_topic::PLACEHOLDER_TOPIC;
 use super::client::{Client, Queue};
+use super::cluster_guard::cluster_id_blocking;
 use super::codes::Operation;
 use super::errors::{check, error_from_code, take_error};
 use super::ffi::{self, AnyCode};
@@ -367,18 +369,10 @@ impl Client {
 
     /// Returns the cluster ID.
     pub(in crate::kafka) async fn describe_cluster(&self, timeout: Duration) -> Result<String> {
-        let (op, what) = (Op::RD_KAFKA_ADMIN_OP_DESCRIBECLUSTER, "fetching the cluster ID");
-        let pending = PendingRequest::start(self, op, what.into(), timeout, |options, queue| {
-            // SAFETY: the client, options and queue are valid during the call.
-            unsafe { rd::rd_kafka_DescribeCluster(self.ptr(), options.ptr(), queue) };
-            Ok(())
-        })?;
-        let response = pending.response().await?;
-        // SAFETY: the response is valid and owns all the data read here.
-        unsafe {
-            let result = rd::rd_kafka_event_DescribeCluster_result(response.ptr());
-            Ok(copy_c_string(rd::rd_kafka_DescribeCluster_result_cluster_id(result)))
-        }
+        self.request_topic_descriptions(&[PLACEHOLDER_TOPIC], "fetching the cluster ID", timeout, |_| Ok(())).await?;
+
+        // The response has updated the cached ID.
+        Ok(cluster_id_blocking(self, Duration::ZERO).unwrap_or_default())
     }
 
     /// Describes a topic. Returns `None` if it does not exist.

@@ -8,6 +8,12 @@ use rdkafka::bindings as rd;
 use super::{Client, Op, Options, Owned, PendingRequest, Response, c_string, pointer_slice};
 use crate::Result;
 
+/// The topic to describe when only the brokers or the cluster ID are needed. It need not exist or be accessible.
+///
+/// `rd_kafka_DescribeCluster` must not be used instead. A broker that is starting can list no brokers, and librdkafka
+/// 2.16.0 aborts the process if the response to an admin request has neither brokers nor topics.
+pub(super) const PLACEHOLDER_TOPIC: &str = "__consumer_offsets";
+
 /// The response to a DescribeTopics request.
 pub(super) struct DescribedTopics(Response);
 
@@ -34,9 +40,20 @@ impl Client {
         timeout: Duration,
         configure: impl FnOnce(&Options) -> Result<()>,
     ) -> Result<DescribedTopics> {
+        self.start_describing_topics(names, what, timeout, configure)?.response().await.map(DescribedTopics)
+    }
+
+    /// Like [`Client::request_topic_descriptions`], without waiting for the response.
+    pub(super) fn start_describing_topics(
+        &self,
+        names: &[&str],
+        what: &str,
+        timeout: Duration,
+        configure: impl FnOnce(&Options) -> Result<()>,
+    ) -> Result<PendingRequest> {
         let op = Op::RD_KAFKA_ADMIN_OP_DESCRIBETOPICS;
 
-        let pending = PendingRequest::start(self, op, what.to_owned(), timeout, |options, queue| {
+        PendingRequest::start(self, op, what.to_owned(), timeout, |options, queue| {
             let names: Vec<CString> =
                 names.iter().map(|name| c_string("the topic name", name)).collect::<Result<_>>()?;
             let mut pointers: Vec<_> = names.iter().map(|name| name.as_ptr()).collect();
@@ -49,8 +66,6 @@ impl Client {
                 rd::rd_kafka_DescribeTopics(self.ptr(), topics.ptr(), options.ptr(), queue);
             }
             Ok(())
-        })?;
-
-        pending.response().await.map(DescribedTopics)
+        })
     }
 }

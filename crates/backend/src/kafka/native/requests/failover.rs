@@ -16,7 +16,7 @@ use std::time::Duration;
 use rdkafka::bindings as rd;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Client, Op, PendingRequest, c_string};
+use super::{Client, Options, PLACEHOLDER_TOPIC, c_string};
 use crate::Result;
 use crate::kafka::native::brokers::URGENT_REFRESH_INTERVAL;
 
@@ -82,22 +82,15 @@ impl Client {
         Ok(())
     }
 
-    /// Requests the metadata without topics, if that is due. librdkafka applies the response by itself.
+    /// Requests the list of brokers, if that is due. librdkafka applies the response by itself.
     fn refresh_brokers(&self) -> Result<()> {
         // SAFETY: the client is valid. With a zero timeout, the call returns the cached ID.
         let controller = unsafe { rd::rd_kafka_controllerid(self.ptr(), 0) };
         let Some(broker) = self.brokers().begin_refresh(controller, Instant::now().into_std()) else { return Ok(()) };
 
-        let op = Op::RD_KAFKA_ADMIN_OP_DESCRIBECLUSTER;
-        let pending = PendingRequest::start(self, op, "listing brokers".into(), REFRESH_TIMEOUT, |options, queue| {
-            options.set_broker(broker)?;
+        let choose_broker = |options: &Options| options.set_broker(broker);
 
-            // SAFETY: the client, options and queue are valid during the call.
-            unsafe { rd::rd_kafka_DescribeCluster(self.ptr(), options.ptr(), queue) };
-            Ok(())
-        });
-
-        pending.map(drop)
+        self.start_describing_topics(&[PLACEHOLDER_TOPIC], "listing brokers", REFRESH_TIMEOUT, choose_broker).map(drop)
     }
 
     fn is_connected_to_all(&self) -> bool {
@@ -159,6 +152,26 @@ mod tests {
         set_controller(2);
 
         assert_eq!(client.describe_cluster(TIMEOUT).await.unwrap(), id);
+    }
+
+    #[tokio::test]
+    async fn cluster_id_is_read_from_a_broker_that_lists_no_brokers() {
+        openssl::init();
+        let owner: BaseProducer = rdkafka::ClientConfig::new().set("test.mock.num.brokers", "1").create().unwrap();
+        let servers = owner.client().mock_cluster().unwrap().bootstrap_servers();
+        // SAFETY: the client is valid.
+        let cluster = unsafe { rd::rd_kafka_handle_mock_cluster(owner.client().native_ptr()) };
+        // SAFETY: the client owns the mock cluster, and outlives this call.
+        unsafe { rd::rd_kafka_mock_set_controller_id(cluster, 1) };
+
+        let admin = KafkaBackend::new(&servers, &ClientSettings::new()).admin();
+        let id = admin.cluster_id().await.unwrap();
+        assert_ne!(id, "");
+
+        // SAFETY: as above.
+        unsafe { rd::rd_kafka_mock_broker_remove_from_metadata(cluster, 1) };
+
+        assert_eq!(admin.cluster_id().await.unwrap(), id);
     }
 
     #[tokio::test]
