@@ -166,8 +166,8 @@ impl KafkaAdmin {
     }
 }
 
-/// The client of a request for a group's offsets. If the request is abandoned, the client is closed at once, which is the
-/// only way to remove the request from its queue. That happens in the background, because it can hang.
+/// The client of a request for a group's offsets. If the request is abandoned, the client is closed at once, which is
+/// the only way to remove the request from its queue. That happens in the background, because it can hang.
 struct GroupRequest<'a> {
     admin: &'a AdminClient,
     /// `None` only during the drop.
