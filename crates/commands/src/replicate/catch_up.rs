@@ -11,6 +11,10 @@ const SETTLE_MS: i64 = 1000;
 /// How long the topics must stay unchanged before the source is taken to be idle.
 const IDLE_MS: i64 = 3000;
 
+/// How long a record that the sink has not fetched may be missing from its lag. Workers request the end offsets every
+/// 10 seconds, and the request and the health cache add to that.
+const SINK_LAG_DELAY_MS: i64 = 15_000;
+
 /// An offset for each topic and partition.
 pub(super) type Positions = BTreeMap<(String, i64), u64>;
 
@@ -81,15 +85,17 @@ impl CatchUp {
             self.topic_ends = seen.topic_ends.clone();
             self.unchanged_since_ms = None;
         }
-        let is_idle = seen.time_ms - *self.unchanged_since_ms.get_or_insert(seen.time_ms) >= IDLE_MS;
+        let unchanged_ms = seen.time_ms - *self.unchanged_since_ms.get_or_insert(seen.time_ms);
 
-        if let Some(next) = self.next_stage(seen, is_idle) {
+        if let Some(next) = self.next_stage(seen, unchanged_ms) {
             self.stage = next;
         }
         &self.stage
     }
 
-    fn next_stage(&self, seen: &Observation, is_idle: bool) -> Option<Stage> {
+    fn next_stage(&self, seen: &Observation, unchanged_ms: i64) -> Option<Stage> {
+        let is_idle = unchanged_ms >= IDLE_MS;
+
         match &self.stage {
             Stage::Snapshot => {
                 let has_all_rows = is_idle && seen.has_whole_snapshot();
@@ -106,9 +112,9 @@ impl CatchUp {
             }
             Stage::Writing { ends } => {
                 let is_committed = ends.iter().all(|(id, end)| seen.sink_offsets.get(id).unwrap_or(&0) >= end);
+                let is_lag_current = unchanged_ms >= SINK_LAG_DELAY_MS;
 
-                // The sink's lag may predate the latest records.
-                (is_committed || (is_idle && seen.is_sink_idle)).then_some(Stage::Done)
+                (is_committed || (is_lag_current && seen.is_sink_idle)).then_some(Stage::Done)
             }
             Stage::Done => None,
         }
@@ -155,6 +161,11 @@ mod tests {
         assert!(!catches_up(|seen| seen.topic_ends = positions(9)));
         assert!(!catches_up(|seen| seen.read_until_ms = Some(0)));
         assert!(!catches_up(|seen| seen.is_sink_idle = false));
+    }
+
+    #[test]
+    fn a_slow_fetch_that_only_the_next_lag_refresh_reveals_keeps_the_command_waiting() {
+        assert!(!catches_up(|seen| seen.is_sink_idle = seen.time_ms <= 12_000));
     }
 
     #[test]
