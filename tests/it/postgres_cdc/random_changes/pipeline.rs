@@ -13,7 +13,8 @@ use crate::support::process::{Worker, binary, holds_within, sleep_for};
 pub(super) const SOURCE: &str = "/connectors/copy-source";
 const SINK: &str = "/connectors/copy-sink";
 
-const TIMEOUT: Duration = Duration::from_secs(90);
+/// At full size, an unoptimized worker that shares its cores with other tests needs minutes for one copy.
+const TIMEOUT: Duration = Duration::from_secs(240);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Gives each page its own range, and leaves time for changes while the range is open.
