@@ -10,6 +10,7 @@ use std::process::Command;
 
 use serde_json::json;
 
+use crate::support::RUSTC_HUGE_PAGES;
 use crate::support::process::{Worker, binary};
 
 /// The dependency specifications in the example's manifest.
@@ -50,7 +51,7 @@ fn cargo(directory: &Path, arguments: &[&str]) -> Command {
     let target =
         Path::new(env!("CARGO_BIN_EXE_connect-node")).ancestors().nth(2).expect("the binary is in target/debug");
     cargo.current_dir(directory).args(arguments).env("CARGO_TARGET_DIR", target);
-    cargo.env("CARGO_PROFILE_DEV_DEBUG", "0");
+    cargo.env("CARGO_PROFILE_DEV_DEBUG", "0").envs(RUSTC_HUGE_PAGES);
     // Do not run Clippy on the dependencies, even if this test runs under it.
     cargo.env_remove("RUSTC_WORKSPACE_WRAPPER");
     cargo

@@ -28,6 +28,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::sync::Mutex;
 
+use crate::support::RUSTC_HUGE_PAGES;
+
 /// A safety check in the source, with the mutation that removes it and the test that detects the mutation.
 struct Guard {
     /// The guarantee that the check provides. Must be unique.
@@ -196,7 +198,7 @@ fn build_tests(copy: &Path) -> Tests {
     cargo.args(cfg!(feature = "failpoints").then_some("--features=failpoints"));
     cargo.args(cfg!(feature = "kerberos").then_some("--features=kerberos"));
     cargo.current_dir(copy).env("CARGO_TARGET_DIR", target).env("RUSTC_WORKSPACE_WRAPPER", wrapper);
-    cargo.env_remove("CARGO_MANIFEST_DIR");
+    cargo.env_remove("CARGO_MANIFEST_DIR").envs(RUSTC_HUGE_PAGES);
     let built = cargo.stderr(Stdio::inherit()).output().expect("cannot run cargo");
     assert!(built.status.success(), "the mutated workspace failed to build");
     let messages = built.stdout.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok());

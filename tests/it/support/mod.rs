@@ -34,6 +34,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 pub use broker::broker;
 
+/// The environment for tests that run Cargo. Huge pages save rustc most of its page faults.
+pub const RUSTC_HUGE_PAGES: [(&str, &str); 1] = [("MALLOC_CONF", "thp:always,metadata_thp:always")];
+
 /// Returns `name` with a suffix that is unique across tests and test runs.
 pub fn unique(name: &str) -> String {
     static NEXT: AtomicU64 = AtomicU64::new(0);
