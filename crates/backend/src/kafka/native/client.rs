@@ -442,15 +442,18 @@ impl Client {
         &self.0.diagnostics.brokers
     }
 
-    /// Returns whether the client must be replaced. There are three causes:
+    /// Returns whether the client must be replaced. The causes are:
     ///
     /// * A coordinator request was abandoned but is still queued. Sending it late is pointless, and the client must be
     ///   destroyed before that request's own timeout expires.
     /// * The client keeps contacting a former coordinator; see [`Client::mark_stuck_if_coordinator_moved`].
     /// * The client lost all brokers. librdkafka 2.16.0 then discards them and bootstraps again, but keeps them in its
     ///   coordinator cache. The next request for each cached group would wait for a broker that never connects.
+    /// * A starting broker listed no brokers. librdkafka then discards them all, and does not bootstrap again.
     pub(in crate::kafka) fn is_stuck(&self) -> bool {
-        self.0.stuck.load(Ordering::Relaxed) || self.0.diagnostics.has_stale_coordinator.load(Ordering::Relaxed)
+        self.0.stuck.load(Ordering::Relaxed)
+            || self.0.diagnostics.has_stale_coordinator.load(Ordering::Relaxed)
+            || self.has_discarded_all_brokers()
     }
 
     /// Keeps the client from opening connections, because it holds a write whose caller has given up. librdkafka cannot

@@ -60,6 +60,11 @@ impl Client {
         !self.brokers().connected().is_empty() && self.brokers().has_discarded(&self.known_brokers())
     }
 
+    pub(in crate::kafka) fn has_discarded_all_brokers(&self) -> bool {
+        // In the other order, a new client could learn its first broker between the two checks.
+        self.brokers().has_discarded(&[]) && self.known_brokers().is_empty()
+    }
+
     /// Completes when a request to a coordinator should be repeated on a new client.
     pub(super) async fn coordinator_lost(&self) {
         sleep(COORDINATOR_PATIENCE).await;
@@ -155,7 +160,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn cluster_id_is_read_from_a_broker_that_lists_no_brokers() {
+    async fn admin_client_recovers_from_a_broker_that_lists_no_brokers() {
         openssl::init();
         let owner: BaseProducer = rdkafka::ClientConfig::new().set("test.mock.num.brokers", "1").create().unwrap();
         let servers = owner.client().mock_cluster().unwrap().bootstrap_servers();
@@ -170,6 +175,14 @@ mod tests {
 
         // SAFETY: as above.
         unsafe { rd::rd_kafka_mock_broker_remove_from_metadata(cluster, 1) };
+
+        assert_eq!(admin.cluster_id().await.unwrap(), id);
+
+        // SAFETY: as above.
+        unsafe {
+            rd::rd_kafka_mock_broker_add(cluster, 2);
+            rd::rd_kafka_mock_set_controller_id(cluster, 2);
+        }
 
         assert_eq!(admin.cluster_id().await.unwrap(), id);
     }
