@@ -61,7 +61,7 @@ impl Link {
         Link { admin, client, name }
     }
 
-    /// Sends the cheapest request, whose error says why the brokers are unreachable.
+    /// Sends a cheap request, whose error says why the brokers are unreachable.
     pub async fn probe(&self) -> connect_backend::Result<()> {
         match timeout(PROBE_TIMEOUT, self.admin.cluster_id()).await {
             Ok(Err(BackendError::Retriable(error))) => Err(BackendError::Retriable(cause_of_timeout(&error).into())),

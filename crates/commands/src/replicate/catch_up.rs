@@ -11,8 +11,8 @@ const SETTLE_MS: i64 = 1000;
 /// How long the topics must stay unchanged before the source is taken to be idle.
 const IDLE_MS: i64 = 3000;
 
-/// How long a record that the sink has not fetched may be missing from its lag. Workers request the end offsets every
-/// 10 seconds, and the request and the health cache add to that.
+/// How long a record that the sink has not fetched may be missing from its lag. Workers reuse the end offsets for
+/// 10 seconds, and the next request and the health cache add to that.
 const SINK_LAG_DELAY_MS: i64 = 15_000;
 
 /// An offset for each topic and partition.
