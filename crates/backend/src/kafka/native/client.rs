@@ -451,9 +451,12 @@ impl Client {
     ///   coordinator cache. The next request for each cached group would wait for a broker that never connects.
     /// * A starting broker listed no brokers. librdkafka then discards them all, and does not bootstrap again.
     pub(in crate::kafka) fn is_stuck(&self) -> bool {
-        self.0.stuck.load(Ordering::Relaxed)
-            || self.0.diagnostics.has_stale_coordinator.load(Ordering::Relaxed)
-            || self.has_discarded_all_brokers()
+        // A client that has been replaced must stay stuck, even if it finds the brokers again.
+        if self.has_discarded_all_brokers() {
+            self.set_stuck();
+        }
+
+        self.0.stuck.load(Ordering::Relaxed) || self.0.diagnostics.has_stale_coordinator.load(Ordering::Relaxed)
     }
 
     /// Keeps the client from opening connections, because it holds a write whose caller has given up. librdkafka cannot
