@@ -35,6 +35,8 @@ const BOOTSTRAP_CHECKPOINT_FILE: &str = "bootstrap.checkpoint";
 /// The heap size of a single-node broker. The nodes of a cluster get less.
 const SINGLE_NODE_HEAP: &str = "-Xmx512m";
 const CLUSTER_NODE_HEAP: &str = "-Xmx256m";
+/// A shared broker collects thousands of partitions, and must not be fenced during its long garbage collections.
+const SHARED_SESSION_TIMEOUT: &str = "broker.session.timeout.ms=120000";
 /// JVM options that favor a quick start over throughput.
 const JVM_OPTIONS: [&str; 5] = [
     "-XX:+UseSerialGC",
@@ -134,8 +136,11 @@ impl Broker {
     pub async fn shared(name: &'static str, configure: fn() -> BrokerOptions) -> Broker {
         crash::install_backtrace_handler();
         let start = move || {
+            let mut options = configure();
+            options.properties.push(SHARED_SESSION_TIMEOUT.to_owned());
+
             let broker =
-                Broker::try_start(&configure()).unwrap_or_else(|error| panic!("cannot start a Kafka broker: {error}"));
+                Broker::try_start(&options).unwrap_or_else(|error| panic!("cannot start a Kafka broker: {error}"));
             let watchdog = broker.node.and_then(|node| node.watchdog.into_inner().unwrap());
             run::keep_alive(watchdog.expect("the broker was just started"));
             (broker.bootstrap, broker.listener_ports)
