@@ -31,6 +31,7 @@ impl SourceTask for TablesTask {
         if self.0.memos().await?.is_empty() {
             self.0.mark(MARKED, Difference::ExtraRows, "truncated by hunter2-planted");
             self.0.set_memo(MARKED, Some("seen".to_owned()));
+            self.0.flush().await?;
         }
 
         for number in 0..1000 {
@@ -71,7 +72,7 @@ async fn get(node: &TestNode, path: &str) -> Value {
 async fn wait_for_tables(node: &TestNode, count: usize) {
     let has_count = async || get(node, "shop/tables").await["tables"].as_array().map(Vec::len) == Some(count);
 
-    node.until("the tables are listed", has_count).await;
+    node.until(&format!("{count} tables are listed"), has_count).await;
 }
 
 async fn check_marks(setup: Setup) {
