@@ -28,6 +28,8 @@ const TOPICS: [(&str, &[(&str, &str)]); 3] = [
 ];
 /// The limit of the remote topics, which many source batches exceed.
 const REMOTE_LIMIT: (&str, &str) = ("max.message.bytes", "4000");
+/// Keeps the record path within that limit. Records that overtake a rejected batch would be written twice.
+const SMALL_BATCHES: (&str, &str) = ("producer.override.batch.size", "3000");
 const BATCHES_PER_TOPIC: usize = 15;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -184,7 +186,11 @@ async fn copy(
         ("source.consumer.isolation.level", isolation),
         ("sync.topic.configs.enabled", "false"),
     ];
-    let config = [flow.config("MirrorSourceConnector"), settings.to_vec()].concat();
+    let mut config = [flow.config("MirrorSourceConnector"), settings.to_vec()].concat();
+    if as_batches == "false" {
+        config.push(SMALL_BATCHES);
+    }
+
     worker.put_config(&connector, &config).await;
     wait_for_path(worker, &connector, if as_batches == "true" { AS_BATCHES } else { "record by record" }).await;
 
@@ -211,7 +217,13 @@ async fn copy(
 /// Checks that each source record has one equal copy, and that its offset is translated to that copy.
 async fn assert_exact(config: &[(&str, &str)], topic: &str, originals: &[ConsumerRecord], copies: &[ConsumerRecord]) {
     let content = |it: &ConsumerRecord| (it.key.clone(), it.value.clone(), it.headers.clone(), it.timestamp);
-    assert!(originals.iter().map(content).eq(copies.iter().map(content)), "{topic} differs from its copy");
+    let index_of_original = |copy| originals.iter().position(|original| content(original) == content(copy));
+    assert!(
+        originals.iter().map(content).eq(copies.iter().map(content)),
+        "{topic} has {} records, and its copy with {config:?} has these: {:?}",
+        originals.len(),
+        Vec::from_iter(copies.iter().map(index_of_original))
+    );
 
     let config = config.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
     let offsets: Vec<_> = originals.iter().map(|record| (TopicPartition::new(topic, 0), record.offset)).collect();
