@@ -1,7 +1,7 @@
 // Measures the overview of a cluster with 2,000 running connectors. It needs a machine that is otherwise idle.
 
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Page } from 'playwright-core';
@@ -34,17 +34,30 @@ async function createConnectors({ api }: Cluster): Promise<void> {
   await waitFor('all connectors to run', allHealthy, 600_000);
 }
 
-function cpuSeconds(pid: number | undefined): number {
-  const fields = readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ')[1]?.split(' ') ?? [];
-  return (Number(fields[11]) + Number(fields[12])) / TICKS_PER_SECOND;
+/** Returns the CPU time of the threads that serve requests. The tasks use many times as much on other threads. */
+function restCpuSeconds(pid: number | undefined): number {
+  const threads = readdirSync(`/proc/${pid}/task`).map((id) => readThreadStat(`/proc/${pid}/task/${id}/stat`));
+  const fields = threads.flatMap((stat) => stat.split('(rest) ')[1] ?? []).map((text) => text.split(' '));
+  assert.ok(fields.length > 0, 'the worker has no thread named rest');
+
+  return fields.reduce((ticks, it) => ticks + Number(it[11]) + Number(it[12]), 0) / TICKS_PER_SECOND;
+}
+
+function readThreadStat(path: string): string {
+  try {
+    return readFileSync(path, 'utf8');
+  } catch {
+    // The thread has exited.
+    return '';
+  }
 }
 
 /**
- * Returns the share of one core that the workers use while a request of the page is in flight. That includes their other
- * work at those times, so it is an upper bound. Comparing times with and without the page is too noisy.
+ * Returns the share of one core that those threads use while a request of the page is in flight. Comparing times with and
+ * without the page is too noisy.
  */
 async function coreShare({ page, cluster }: Tab): Promise<{ share: number; requests: number }> {
-  const total = () => cluster.workers.reduce((sum, worker) => sum + cpuSeconds(worker.process.pid), 0);
+  const total = () => cluster.workers.reduce((sum, worker) => sum + restCpuSeconds(worker.process.pid), 0);
   let [seconds, requests] = [0, 0];
   await page.route('**/*', async (route) => {
     const before = total();
@@ -100,7 +113,7 @@ test('the overview of 2,000 connectors is quick and cheap', async (context) => {
 
   const median = [...times].sort((a, b) => a - b)[2] ?? Number.NaN;
   context.diagnostic(`usable after ${times.join(', ')} ms`);
-  context.diagnostic(`${requests} requests in a minute used at most ${(100 * share).toFixed(2)}% of a core`);
+  context.diagnostic(`${requests} requests in a minute used ${(100 * share).toFixed(2)}% of a core`);
   assert.ok(median < USABLE_MAX_MS, `the overview was usable after ${median} ms`);
   assert.ok(requests > 0 && share < CORE_SHARE_MAX, 'an open tab costs too much CPU time');
   assert.deepEqual(tab.unexpectedProblems(), []);
