@@ -447,6 +447,16 @@ mod tests {
     /// The first commit after the outage would otherwise time out, and hold up its sink meanwhile.
     #[tokio::test]
     async fn client_with_a_coordinator_is_replaced_after_losing_all_brokers() {
+        // In about one run in a hundred, librdkafka never reports that all brokers are down. Such a client needs no
+        // replacement, so the test needs another one.
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        while !outage_replaces_client().await {
+            assert!(Instant::now() < deadline, "no client noticed the outage");
+        }
+    }
+
+    /// Asserts that a group request succeeds after an outage, and returns whether that took a new client.
+    async fn outage_replaces_client() -> bool {
         let cluster = mock_cluster(1);
         cluster.create_topic("t", 1, 1).unwrap();
         let settings = ClientSettings::from([("bootstrap.servers".into(), cluster.bootstrap_servers())]);
@@ -458,21 +468,16 @@ mod tests {
         assert_eq!(admin.committed("g", &partitions).await.unwrap(), [None]);
         assert!(!first.is_stuck());
 
-        // librdkafka counts the bootstrap broker until its thread has exited. In an outage that starts before then, not
-        // all brokers are down, so the client keeps its coordinator and needs no replacement.
-        let deadline = Instant::now() + REQUEST_TIMEOUT;
-        while !first.is_stuck() {
-            assert!(Instant::now() < deadline, "the client did not notice any outage");
-
-            cluster.broker_down(1).unwrap();
-            let outage_end = Instant::now() + Duration::from_secs(5);
-            while !first.is_stuck() && Instant::now() < outage_end {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-
-            cluster.broker_up(1).unwrap();
-            assert_eq!(admin.committed("g", &partitions).await.unwrap(), [None]);
+        cluster.broker_down(1).unwrap();
+        let outage_end = Instant::now() + Duration::from_secs(5);
+        while !first.is_stuck() && Instant::now() < outage_end {
+            tokio::time::sleep(Duration::from_millis(10)).await;
         }
+
+        cluster.broker_up(1).unwrap();
+        assert_eq!(admin.committed("g", &partitions).await.unwrap(), [None]);
+
+        first.is_stuck()
     }
 
     /// Another request keeps the client alive beyond the outage.
