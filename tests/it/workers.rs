@@ -28,7 +28,9 @@ async fn new_worker_takes_its_share_and_leaving_worker_loses_nothing() {
     let loads = group.loads(&before);
     assert!(loads.iter().all(|load| (6..=9).contains(load)), "{loads:?}");
 
-    let starts = group.start_count();
+    let starts = before.keys().map(|unit| group.unit_start_count(unit)).collect::<Vec<_>>();
+    assert!(!starts.contains(&0), "every unit should have logged its start:\n{}", group.start_log_lines());
+
     let fourth = group.add().await;
     let mut after_join = Placement::new();
     group.workers[fourth]
@@ -43,12 +45,12 @@ async fn new_worker_takes_its_share_and_leaving_worker_loses_nothing() {
         "only the new worker's share of {loads:?} should move:\n{}",
         group.start_log_lines()
     );
-    assert_eq!(
-        group.start_count() - starts,
-        6,
-        "units that did not move should not restart:\n{}",
-        group.start_log_lines()
-    );
+    assert_eq!(group.start_count_on(fourth), 6, "each unit should arrive once:\n{}", group.start_log_lines());
+
+    // A unit that moves may restart on its old worker first, which reclaims it if the new one is slow.
+    for (unit, starts) in before.keys().zip(starts).filter(|(unit, _)| before[*unit] == after_join[*unit]) {
+        assert_eq!(group.unit_start_count(unit), starts, "{unit} should not restart:\n{}", group.start_log_lines());
+    }
 
     let stopped_worker_units = group.loads(&after_join)[0];
     assert_eq!(group.workers[0].terminate().await.code(), Some(0), "{}", group.workers[0].log_tail());

@@ -224,9 +224,18 @@ impl WorkerGroup {
 
     /// Returns the number of starts of one task logged by all workers.
     pub fn task_start_count(&self, connector: &str, task: u32) -> usize {
-        let span = format!("task{{connector=\"{connector}\" task={task}}}");
-        let is_task_start = |line: &&str| line.contains(&span) && is_start_line(line);
-        self.workers.iter().map(|worker| worker.log().lines().filter(is_task_start).count()).sum()
+        self.unit_start_count(&format!("{connector}/{task}"))
+    }
+
+    /// Returns the number of starts of one unit logged by all workers. `unit` is a key of a [`Placement`].
+    pub fn unit_start_count(&self, unit: &str) -> usize {
+        let span = match unit.rsplit_once('/').expect("the unit's name contains a slash") {
+            (connector, "connector") => format!("connector{{connector=\"{connector}\"}}"),
+            (connector, task) => format!("task{{connector=\"{connector}\" task={task}}}"),
+        };
+
+        let is_unit_start = |line: &&str| line.contains(&span) && is_start_line(line);
+        self.workers.iter().map(|worker| worker.log().lines().filter(is_unit_start).count()).sum()
     }
 }
 
