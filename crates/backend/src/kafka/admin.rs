@@ -447,8 +447,8 @@ mod tests {
     /// The first commit after the outage would otherwise time out, and hold up its sink meanwhile.
     #[tokio::test]
     async fn client_with_a_coordinator_is_replaced_after_losing_all_brokers() {
-        // In about one run in a hundred, librdkafka never reports that all brokers are down. Such a client needs no
-        // replacement, so the test needs another one.
+        // If the outage follows its creation this closely, a client occasionally does not bootstrap again. It then keeps
+        // its coordinator, so the test needs another one.
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         while !outage_replaces_client().await {
             assert!(Instant::now() < deadline, "no client noticed the outage");
@@ -468,16 +468,22 @@ mod tests {
         assert_eq!(admin.committed("g", &partitions).await.unwrap(), [None]);
         assert!(!first.is_stuck());
 
+        // The client stays unused during the outage. Even `is_stuck` would notice that it has no brokers.
         cluster.broker_down(1).unwrap();
         let outage_end = Instant::now() + Duration::from_secs(5);
-        while !first.is_stuck() && Instant::now() < outage_end {
+        let is_bootstrapping = || first.connection_error().is_some_and(|error| error.contains("/bootstrap: "));
+        while !is_bootstrapping() && Instant::now() < outage_end {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
 
         cluster.broker_up(1).unwrap();
-        assert_eq!(admin.committed("g", &partitions).await.unwrap(), [None]);
+        first.list_topics_blocking(REQUEST_TIMEOUT).unwrap();
+        let needs_replacement = first.is_stuck();
 
-        first.is_stuck()
+        assert_eq!(admin.committed("g", &partitions).await.unwrap(), [None]);
+        assert!(!client.get().unwrap().is_stuck());
+
+        needs_replacement
     }
 
     /// Another request keeps the client alive beyond the outage.
