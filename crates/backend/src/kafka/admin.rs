@@ -10,7 +10,6 @@ use connect_api::TopicPartition;
 use tokio::time::Instant;
 
 use super::AdminClient;
-use super::background_drop::BackgroundDrop;
 use super::group_activity;
 use super::native::Client;
 use super::producers::Producers;
@@ -122,7 +121,7 @@ impl KafkaAdmin {
 
         loop {
             let write = GroupRequest::new(self.group_admin(group))?;
-            let client = write.client();
+            let client = &write.client;
             let result = send(client.clone(), deadline.saturating_duration_since(Instant::now())).await;
 
             let may_retry = result.as_ref().is_err_and(BackendError::is_retriable) && Instant::now() < deadline;
@@ -143,7 +142,7 @@ impl KafkaAdmin {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         loop {
             let read = GroupRequest::new(self.group_admin(group))?;
-            let request = read.client().list_group_offsets(group, partitions, must_be_stable, REQUEST_TIMEOUT);
+            let request = read.client.list_group_offsets(group, partitions, must_be_stable, REQUEST_TIMEOUT);
             let offsets = self.group_admin(group).unless_login_fails(request).await;
             let offsets = offsets.and_then(|offsets| {
                 let results = offsets.into_iter().map(|(partition, offset)| Ok((partition, offset?)));
@@ -167,28 +166,22 @@ impl KafkaAdmin {
 }
 
 /// The client of a request for a group's offsets. If the request is abandoned, the client is closed at once, which is
-/// the only way to remove the request from its queue. That happens in the background, because it can hang.
+/// the only way to remove the request from its queue.
 struct GroupRequest<'a> {
     admin: &'a AdminClient,
-    /// `None` only during the drop.
-    client: Option<Client>,
+    client: Client,
 }
 
 impl GroupRequest<'_> {
     fn new(admin: &AdminClient) -> Result<GroupRequest<'_>> {
-        Ok(GroupRequest { admin, client: Some(admin.get()?) })
-    }
-
-    fn client(&self) -> &Client {
-        self.client.as_ref().expect("the client is only taken on drop")
+        Ok(GroupRequest { admin, client: admin.get()? })
     }
 }
 
 impl Drop for GroupRequest<'_> {
     fn drop(&mut self) {
-        if let Some(stuck) = self.client.take().filter(Client::is_stuck) {
+        if self.client.is_stuck() {
             self.admin.close_if_stuck(&mut self.admin.client.lock());
-            drop(BackgroundDrop::new(stuck));
         }
     }
 }

@@ -208,7 +208,6 @@ impl AdminClient {
     fn close_if_stuck(&self, current: &mut Option<Client>) {
         if let Some(stuck) = current.take_if(|client| client.is_stuck()) {
             *self.last_brokers.lock() = stuck.connected_brokers();
-            drop(BackgroundDrop::new(stuck));
         }
     }
 
@@ -219,11 +218,6 @@ impl AdminClient {
         let handle = blocking::spawn(move || call(&caller))?;
 
         let joined = client.while_refreshing(handle).await;
-        if client.is_stuck() {
-            // It may have been replaced, which makes this its last handle.
-            drop(BackgroundDrop::new(client));
-        }
-
         joined.map_err(|_| BackendError::Retriable("a Kafka client call was interrupted".into()))?
     }
 }

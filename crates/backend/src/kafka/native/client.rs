@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::fs::{self, File};
+use std::mem::ManuallyDrop;
 use std::ptr::NonNull;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,6 +25,7 @@ use super::expiry::{ConnectionExpiry, EXPIRING_CONNECTIONS_SETTING};
 use super::failures::{ClientFailures, is_auth_failure};
 use super::ffi::{self, AnyCode};
 use super::text::{ERROR_TEXT_BYTES, buffer_to_string, c_string, copy_c_string};
+use crate::kafka::background_drop::BackgroundDrop;
 use crate::kafka::cluster_pin::PINNED_SETTING;
 use crate::kafka::login::{Credentials, LOGIN_SETTING, Login};
 use crate::reports_auth_failure;
@@ -181,9 +183,24 @@ impl Drop for OwnedClient {
     }
 }
 
-/// A librdkafka client. Clones share the same client. Dropping the last clone blocks until its threads have exited.
+/// A librdkafka client. Clones share the same client. Dropping the last clone blocks until its threads have exited,
+/// unless the client [is stuck](Client::is_stuck).
 #[derive(Clone)]
-pub(in crate::kafka) struct Client(Arc<OwnedClient>);
+pub(in crate::kafka) struct Client(ManuallyDrop<Arc<OwnedClient>>);
+
+impl Drop for Client {
+    fn drop(&mut self) {
+        // SAFETY: the field is not used again.
+        let shared = unsafe { ManuallyDrop::take(&mut self.0) };
+
+        // Any request can be left with the last clone of a replaced client, and destroying such a client can hang.
+        if let Some(owned) = Arc::into_inner(shared)
+            && owned.stuck.load(Ordering::Relaxed)
+        {
+            drop(BackgroundDrop::new(owned));
+        }
+    }
+}
 
 /// Forwards a librdkafka log line to `tracing`. The lines need no redaction, because they never contain setting values.
 extern "C" fn log(client: *const rd::rd_kafka_t, level: c_int, facility: *const c_char, line: *const c_char) {
@@ -409,12 +426,12 @@ impl Client {
         })?;
         // The client now owns the configuration.
         std::mem::forget(config);
-        let client = Client(Arc::new(OwnedClient {
+        let client = Client(ManuallyDrop::new(Arc::new(OwnedClient {
             client,
             diagnostics,
             created_at: Instant::now(),
             stuck: AtomicBool::new(false),
-        }));
+        })));
         if let Some(credentials) = client.0.diagnostics.credentials().filter(|_| !uses_tickets) {
             // SAFETY: `OwnedClient::drop` removes the client before destroying it.
             unsafe { credentials.receivers().add(client.0.client) };
@@ -452,11 +469,11 @@ impl Client {
     /// * A starting broker listed no brokers. librdkafka then discards them all, and does not bootstrap again.
     pub(in crate::kafka) fn is_stuck(&self) -> bool {
         // A client that has been replaced must stay stuck, even if it finds the brokers again.
-        if self.has_discarded_all_brokers() {
+        if self.has_discarded_all_brokers() || self.0.diagnostics.has_stale_coordinator.load(Ordering::Relaxed) {
             self.set_stuck();
         }
 
-        self.0.stuck.load(Ordering::Relaxed) || self.0.diagnostics.has_stale_coordinator.load(Ordering::Relaxed)
+        self.0.stuck.load(Ordering::Relaxed)
     }
 
     /// Keeps the client from opening connections, because it holds a write whose caller has given up. librdkafka cannot
@@ -683,7 +700,32 @@ impl Drop for Queue {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::OnceLock;
+    use std::thread::{self, ThreadId};
+
     use super::*;
+
+    #[test]
+    fn stuck_client_is_destroyed_on_another_thread() {
+        static DESTROYER: OnceLock<ThreadId> = OnceLock::new();
+
+        extern "C" fn record_destroyer(_: *const rd::rd_kafka_t, _: c_int, facility: *const c_char, _: *const c_char) {
+            // SAFETY: the string is valid until this function returns.
+            if unsafe { CStr::from_ptr(facility) } == c"DESTROY" {
+                _ = DESTROYER.set(thread::current().id());
+            }
+        }
+
+        let settings = ClientSettings::from([("debug".into(), "generic".into())]);
+        let client = Client::new(ClientKind::Admin, &settings).unwrap();
+        // SAFETY: the client is valid.
+        unsafe { rd::rd_kafka_set_logger(client.ptr(), Some(record_destroyer)) };
+
+        client.set_stuck();
+        drop(client);
+
+        assert_ne!(*DESTROYER.wait(), thread::current().id());
+    }
 
     #[test]
     fn missing_file_error_includes_path() {
