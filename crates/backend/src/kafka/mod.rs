@@ -117,7 +117,7 @@ pub fn open(bootstrap_servers: &str, settings: &ClientSettings) -> Result<Arc<dy
 struct AdminClient {
     settings: ClientSettings,
     client: Mutex<Option<Client>>,
-    /// The brokers that an earlier client was last connected to. The configured ones may be those that have stopped.
+    /// The brokers that the previous client was connected to. The configured ones may be those that have stopped.
     last_brokers: Mutex<Vec<String>>,
     /// Keeps the pin alive while there is no client.
     _pin: Option<Arc<ClusterPin>>,
@@ -206,11 +206,9 @@ impl AdminClient {
     }
 
     fn close_if_stuck(&self, current: &mut Option<Client>) {
-        let Some(stuck) = current.take_if(|client| client.is_stuck()) else { return };
-
-        let brokers = stuck.connected_brokers();
-        if !brokers.is_empty() {
-            *self.last_brokers.lock() = brokers;
+        if let Some(stuck) = current.take_if(|client| client.is_stuck()) {
+            // Even an empty list replaces the old one, whose addresses may belong to another cluster by now.
+            *self.last_brokers.lock() = stuck.connected_brokers();
         }
     }
 

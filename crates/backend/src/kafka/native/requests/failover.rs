@@ -188,26 +188,6 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn known_addresses_survive_a_client_that_never_connects() {
-        let cluster = mock_cluster(2);
-        let servers = cluster.bootstrap_servers();
-        let backend = KafkaBackend::new(servers.split(',').next().unwrap(), &ClientSettings::new());
-
-        let connected = backend.admin.get().unwrap();
-        connected.await_all_brokers(TIMEOUT).await;
-        connected.set_stuck();
-        backend.admin.close_if_stuck(&mut backend.admin.client.lock());
-
-        cluster.broker_down(1).unwrap();
-        cluster.broker_down(2).unwrap();
-        backend.admin.get().unwrap().set_stuck();
-        let third = backend.admin.get().unwrap();
-
-        cluster.broker_up(2).unwrap();
-        third.list_topics_blocking(TIMEOUT).expect("the client should find the broker that is not configured");
-    }
-
-    #[tokio::test]
     async fn commit_survives_the_loss_of_its_coordinator_and_only_bootstrap_server() {
         let cluster = mock_cluster(3);
         cluster.create_topic("t", 1, 3).unwrap();
