@@ -169,6 +169,12 @@ unsafe impl Send for OwnedClient {}
 // SAFETY: as above.
 unsafe impl Sync for OwnedClient {}
 
+impl OwnedClient {
+    fn is_marked_stuck(&self) -> bool {
+        self.stuck.load(Ordering::Relaxed) || self.diagnostics.has_stale_coordinator.load(Ordering::Relaxed)
+    }
+}
+
 impl Drop for OwnedClient {
     fn drop(&mut self) {
         if let Some(guard) = &self.diagnostics.guard {
@@ -184,7 +190,7 @@ impl Drop for OwnedClient {
 }
 
 /// A librdkafka client. Clones share the same client. Dropping the last clone blocks until its threads have exited,
-/// unless the client [is stuck](Client::is_stuck).
+/// unless the client is marked as [stuck](Client::is_stuck).
 #[derive(Clone)]
 pub(in crate::kafka) struct Client(ManuallyDrop<Arc<OwnedClient>>);
 
@@ -195,7 +201,7 @@ impl Drop for Client {
 
         // Any request can be left with the last clone of a replaced client, and destroying such a client can hang.
         if let Some(owned) = Arc::into_inner(shared)
-            && owned.stuck.load(Ordering::Relaxed)
+            && owned.is_marked_stuck()
         {
             drop(BackgroundDrop::new(owned));
         }
@@ -469,11 +475,11 @@ impl Client {
     /// * A starting broker listed no brokers. librdkafka then discards them all, and does not bootstrap again.
     pub(in crate::kafka) fn is_stuck(&self) -> bool {
         // A client that has been replaced must stay stuck, even if it finds the brokers again.
-        if self.has_discarded_all_brokers() || self.0.diagnostics.has_stale_coordinator.load(Ordering::Relaxed) {
+        if self.has_discarded_all_brokers() {
             self.set_stuck();
         }
 
-        self.0.stuck.load(Ordering::Relaxed)
+        self.0.is_marked_stuck()
     }
 
     /// Keeps the client from opening connections, because it holds a write whose caller has given up. librdkafka cannot
@@ -724,7 +730,13 @@ mod tests {
         client.set_stuck();
         drop(client);
 
-        assert_ne!(*DESTROYER.wait(), thread::current().id());
+        let deadline = Instant::now() + Duration::from_secs(30);
+        while DESTROYER.get().is_none() {
+            assert!(Instant::now() < deadline, "the client was not destroyed");
+            thread::sleep(Duration::from_millis(10));
+        }
+
+        assert_ne!(DESTROYER.get(), Some(&thread::current().id()));
     }
 
     #[test]
