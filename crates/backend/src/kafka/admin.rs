@@ -440,8 +440,8 @@ mod tests {
     /// The first commit after the outage would otherwise time out, and hold up its sink meanwhile.
     #[tokio::test]
     async fn client_with_a_coordinator_is_replaced_after_losing_all_brokers() {
-        // If the outage follows its creation this closely, a client occasionally does not bootstrap again. It then keeps
-        // its coordinator, so the test needs another one.
+        // If the outage follows its creation this closely, a client occasionally does not bootstrap again. It then
+        // keeps its coordinator, so the test needs another one.
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         while !outage_replaces_client().await {
             assert!(Instant::now() < deadline, "no client noticed the outage");
