@@ -178,7 +178,19 @@ fn newest_version_added_together_is_default() {
 fn built_in_plugin_pinned_to_earlier_release_is_accepted() {
     let registry = Registry::built_in().with([connector("a.Orders").version("1.9")]);
     let datagen = registry.find_installed(PluginCategory::Connector, "DatagenSource").unwrap();
-    for pinned in ["0.1.0", "[0.1.0]", "[0.1,0.2)", "0.2.0", "[0.2.0]", "[0.2,0.3)", "0.3.0", "[0.3.0]", "[0.3,0.4)"] {
+    for pinned in [
+        "0.1.0",
+        "[0.1.0]",
+        "[0.1,0.2)",
+        "0.2.0",
+        "[0.2.0]",
+        "[0.2,0.3)",
+        "0.3.0",
+        "[0.3.0]",
+        "[0.3,0.4)",
+        "0.4.0",
+        "[0.4,0.5)",
+    ] {
         assert_eq!(version(registry.select_version(datagen, pinned)), Ok(VERSION), "{pinned}");
     }
     assert!(registry.select_version(datagen, "0.0.9").is_err());
