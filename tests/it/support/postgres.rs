@@ -1,4 +1,4 @@
-//! Runs a PostgreSQL server from Debian's packages on loopback, with logical decoding enabled, shared by all tests.
+//! Runs a PostgreSQL server on loopback, with logical decoding enabled, shared by all tests.
 
 use std::fs;
 use std::path::PathBuf;
@@ -9,6 +9,8 @@ use super::debian::ServerDir;
 use super::process::free_port;
 use super::run;
 
+/// The variable that names the `bin` directory of the version to test.
+const BIN_DIR_VARIABLE: &str = "CONNECT_NODE_TEST_POSTGRES";
 /// The directory in which Debian installs the binaries of each version.
 const INSTALL_DIR: &str = "/usr/lib/postgresql";
 /// The system user created by Debian's package, also used as the database user.
@@ -44,8 +46,12 @@ fn require_bin_dir() -> PathBuf {
     bin_dir().expect("PostgreSQL is not installed; on Debian: apt install postgresql")
 }
 
-/// Returns the `bin` directory of the newest installed version.
+/// Returns the `bin` directory of the selected version, or else of the newest one from Debian.
 fn bin_dir() -> Option<PathBuf> {
+    if let Some(selected) = std::env::var_os(BIN_DIR_VARIABLE) {
+        return Some(selected.into());
+    }
+
     let versions = fs::read_dir(INSTALL_DIR).ok()?.filter_map(|entry| Some(entry.ok()?.path().join("bin")));
     versions.filter(|bin_dir| bin_dir.join("initdb").exists()).max()
 }
@@ -63,6 +69,13 @@ impl Postgres {
         let postgres = Postgres { port, bin_dir, watchdog: Some(watchdog) };
         dir.wait(port, || postgres.try_run("SELECT 1").is_ok())?;
         Ok(postgres)
+    }
+
+    /// Returns the major version, such as 18.
+    pub fn version(&self) -> u32 {
+        let version = self.run("SELECT current_setting('server_version_num')::int / 10000");
+
+        version.parse().expect("the version is a number")
     }
 
     /// Runs each statement in its own transaction and returns the output.

@@ -21,6 +21,9 @@ export interface Postgres {
 }
 
 function program(name: string): string {
+  const selected = process.env.CONNECT_NODE_TEST_POSTGRES;
+  if (selected) return join(selected, name);
+
   const versions = existsSync(INSTALL_DIRECTORY) ? readdirSync(INSTALL_DIRECTORY).map(Number) : [];
   if (versions.length === 0) throw new Error('PostgreSQL is not installed; on Debian: apt install postgresql');
   return join(INSTALL_DIRECTORY, String(Math.max(...versions)), 'bin', name);
