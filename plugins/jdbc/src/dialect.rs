@@ -6,6 +6,7 @@
 mod alter;
 mod ddl;
 pub(crate) mod dml;
+pub(crate) mod mysql_size;
 mod native;
 #[cfg(test)]
 mod tests;

@@ -116,6 +116,11 @@ impl SqlError {
         self.sqlstate() == "23502" || matches!(self.number, Some(1048 | 1364))
     }
 
+    /// Returns true if MySQL has rejected a table or a row for its size.
+    pub(crate) fn is_row_too_large(&self) -> bool {
+        self.number == Some(1118)
+    }
+
     /// Turns a [row error](Self::is_row_error) into a settings error, so that no record is skipped because of it. Used
     /// for steps that do not depend on any row, such as logging in.
     #[must_use]

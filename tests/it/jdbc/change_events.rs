@@ -1,5 +1,6 @@
 //! Tests for what the JDBC sink does with change events, on PostgreSQL, MariaDB and SQLite.
 
+mod mysql_limits;
 mod recopy;
 
 use connect_api::schema::{self, logical};
@@ -147,6 +148,12 @@ impl Replica {
 
     async fn run(&self, sql: &str) {
         self.database.execute(&[sql.to_owned()]).await.unwrap();
+    }
+
+    async fn column_type(&self, column: &str) -> String {
+        let table = self.database.table(&connect_node::jdbc::TableName::new(None, "t")).await.unwrap().unwrap();
+
+        table.column(column).unwrap().type_name.clone()
     }
 
     fn tables(&self) -> TableReporter {

@@ -3,7 +3,9 @@
 use connect_api::Schema;
 use connect_change_events::{FieldType, SourceColumn};
 
-use super::Product;
+use super::mysql_size::{self, CHAR_BYTES, ColumnSize, KEY_BYTES, SHORT_VARCHAR_CHARS};
+use super::{NewColumn, Product};
+use crate::table::Table;
 
 /// Built-in types of PostgreSQL that a field's schema alone does not tell from others.
 const POSTGRES_TYPES: &str = "box cidr circle datemultirange daterange inet int4multirange int4range int8multirange \
@@ -11,8 +13,8 @@ const POSTGRES_TYPES: &str = "box cidr circle datemultirange daterange inet int4
     point polygon timetz tsmultirange tsquery tsrange tstzmultirange tstzrange tsvector varbit xml";
 const POSTGRES_SHAPES: [&str; 7] = ["BOX", "CIRCLE", "LINE", "LSEG", "PATH", "POINT", "POLYGON"];
 
-/// The characters that the strings of a MySQL key share. It holds 3,072 bytes, and a character takes up to four.
-const MYSQL_KEY_CHARS: u32 = 760;
+/// The characters that the strings of a MySQL key share.
+const MYSQL_KEY_CHARS: u32 = KEY_BYTES / CHAR_BYTES;
 /// Longer strings get a `LONGTEXT`, which does not count towards MySQL's limit for the size of a row.
 const MYSQL_VARCHAR_CHARS: u32 = 255;
 
@@ -26,14 +28,53 @@ pub(crate) enum Origin {
 /// Chooses the column types of one table.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct NativeTypes<'a> {
-    pub product: Product,
-    pub origin: Origin,
-    pub key_count: usize,
+    product: Product,
+    origin: Origin,
     /// MySQL's collation that distinguishes all strings.
-    pub key_collation: &'a str,
+    key_collation: &'a str,
+    /// On MySQL, the longest string in the key.
+    key_chars: u32,
+    /// On MySQL, the longest string outside the key that gets a `VARCHAR`.
+    varchar_chars: u32,
 }
 
-impl NativeTypes<'_> {
+impl<'a> NativeTypes<'a> {
+    /// Returns the types for a table with these columns.
+    pub fn new(product: Product, origin: Origin, key_collation: &'a str, columns: &[NewColumn]) -> Self {
+        // Equal shares leave space for later key columns. A string gets more when a value needs it.
+        let key_count = columns.iter().filter(|column| column.is_key).count();
+        let key_chars = MYSQL_KEY_CHARS / key_count.max(1) as u32;
+        let mut types = NativeTypes { product, origin, key_collation, key_chars, varchar_chars: MYSQL_VARCHAR_CHARS };
+
+        if product == Product::MySql {
+            let sizes: Vec<ColumnSize> = columns.iter().map(|column| types.mysql_size(column)).collect();
+
+            if !mysql_size::row_fits(&sizes) {
+                types.varchar_chars = SHORT_VARCHAR_CHARS;
+            }
+        }
+
+        types
+    }
+
+    /// Divides all bytes that the other columns of a MySQL key leave among its long strings.
+    pub fn with_longest_key(self, columns: &[NewColumn], table: &Table) -> Self {
+        let key_bytes = |types: &Self, column: &NewColumn| {
+            let existing = table.columns.iter().find(|existing| existing.name.eq_ignore_ascii_case(&column.name));
+            let existing_bytes = existing.map_or(0, |existing| ColumnSize::of(&existing.type_name, column.is_key).key);
+
+            types.mysql_size(column).key.max(existing_bytes)
+        };
+        let fits = |types: &Self| {
+            let keys = columns.iter().filter(|column| column.is_key);
+
+            keys.map(|column| key_bytes(types, column)).sum::<u32>() <= KEY_BYTES
+        };
+
+        let mut candidates = (self.key_chars..=MYSQL_KEY_CHARS).map(|key_chars| NativeTypes { key_chars, ..self });
+        candidates.rfind(fits).unwrap_or(self)
+    }
+
     /// Returns the type for a field.
     pub fn for_schema(&self, schema: &Schema, is_key: bool) -> String {
         self.for_type(&FieldType::of(schema), SourceColumn::of(schema), is_key)
@@ -121,7 +162,7 @@ impl NativeTypes<'_> {
             FieldType::Decimal(_) => "DECIMAL(65,30)",
             FieldType::Json | FieldType::Array(_) if !is_key => "JSON",
             FieldType::Geometry if self.origin == Origin::Other => "GEOMETRY",
-            FieldType::Bytes if is_key => return format!("VARBINARY({})", self.mysql_key_chars()),
+            FieldType::Bytes if is_key => return format!("VARBINARY({})", self.key_chars),
             FieldType::Bytes | FieldType::Geometry => "LONGBLOB",
             FieldType::Bits(Some(length @ 1..=64)) => return format!("BIT({length})"),
             FieldType::Date => "DATE",
@@ -137,17 +178,17 @@ impl NativeTypes<'_> {
 
     fn mysql_text(&self, length: Option<u32>, is_key: bool) -> String {
         if is_key {
-            let length = length.unwrap_or(u32::MAX).min(self.mysql_key_chars());
+            let length = length.unwrap_or(u32::MAX).min(self.key_chars);
             return format!("VARCHAR({length}) CHARACTER SET utf8mb4 COLLATE {}", self.key_collation);
         }
 
         match length {
-            Some(length @ ..=MYSQL_VARCHAR_CHARS) => format!("VARCHAR({length}) CHARACTER SET utf8mb4"),
+            Some(length) if length <= self.varchar_chars => format!("VARCHAR({length}) CHARACTER SET utf8mb4"),
             _ => "LONGTEXT CHARACTER SET utf8mb4".to_owned(),
         }
     }
 
-    fn mysql_key_chars(&self) -> u32 {
-        MYSQL_KEY_CHARS / self.key_count.max(1) as u32
+    fn mysql_size(&self, column: &NewColumn) -> ColumnSize {
+        ColumnSize::of(&self.for_schema(&column.schema, column.is_key), column.is_key)
     }
 }

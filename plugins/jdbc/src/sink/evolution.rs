@@ -7,7 +7,7 @@ use super::capacity::Capacity;
 use super::cells::Binding;
 use super::statement::StatementRows;
 use super::targets::SinkTarget;
-use crate::dialect::{Alteration, Dialect, NativeTypes, NewColumn, Origin};
+use crate::dialect::{Alteration, Dialect, NativeTypes, NewColumn, Origin, mysql_size};
 use crate::error::Result;
 use crate::table::{Table, TableDetails, is_same_key};
 use crate::{Column, Product, WriteAction, Zone};
@@ -16,18 +16,15 @@ use crate::{Column, Product, WriteAction, Zone};
 pub(super) struct Evolution<'a> {
     pub dialect: Dialect,
     pub target: &'a SinkTarget,
-    /// See [`NativeTypes::key_collation`].
+    /// MySQL's collation that distinguishes all strings.
     pub key_collation: &'a str,
 }
 
 impl Evolution<'_> {
     fn types(&self) -> NativeTypes<'_> {
-        NativeTypes {
-            product: self.dialect.product,
-            origin: self.target.change.origin.unwrap_or(Origin::Other),
-            key_count: self.target.layout.key_count(),
-            key_collation: self.key_collation,
-        }
+        let origin = self.target.change.origin.unwrap_or(Origin::Other);
+
+        NativeTypes::new(self.dialect.product, origin, self.key_collation, &self.target.layout.new_columns())
     }
 
     fn replicates(&self) -> bool {
@@ -37,8 +34,9 @@ impl Evolution<'_> {
     /// Returns the statement that creates the table with native types. The source enforces its constraints, so only
     /// the key is repeated.
     pub fn create_table(&self, columns: &[NewColumn]) -> String {
+        let types = self.types();
         let definition = |column: &NewColumn| {
-            let type_name = self.types().for_schema(&column.schema, column.is_key);
+            let type_name = types.for_schema(&column.schema, column.is_key);
             format!("{} {type_name}{}", self.dialect.quote(&column.name), if column.is_key { " NOT NULL" } else { "" })
         };
         let keys = self.target.layout.fields.iter().filter(|field| field.is_key);
@@ -94,7 +92,7 @@ impl Evolution<'_> {
 
             let unfit = cells().find(|value| !self.fits(&binding, value));
             let unfit = unfit.or_else(|| self.is_unfit_key(&binding, new_key.is_some()).then_some(&Value::Null));
-            alterations.extend(unfit.and_then(|value| self.widen(&binding, value)));
+            alterations.extend(unfit.and_then(|value| self.widen(&rows.table, &binding, value)));
 
             if let Some(labels) = details.enum_labels.get(&binding.column.name) {
                 alterations.extend(cells().find_map(|value| new_label(binding.column, labels, value)));
@@ -187,7 +185,7 @@ impl Evolution<'_> {
         merges_keys || is_new_key && matches!(binding.capacity, Capacity::Text(_))
     }
 
-    fn widen(&self, binding: &Binding<'_>, value: &Value) -> Option<Alteration> {
+    fn widen(&self, table: &Table, binding: &Binding<'_>, value: &Value) -> Option<Alteration> {
         let Binding { product, capacity, column, field } = *binding;
 
         let wider = match is_free_text(binding) {
@@ -196,13 +194,29 @@ impl Evolution<'_> {
         };
         let source = capacity.longer_string(product, SourceColumn::of(&field.schema), value);
         let brackets = if column.is_array() { "[]" } else { "" };
-        let type_name = self.types().for_type(&wider, source, field.is_key) + brackets;
 
-        // The length of a MySQL key is limited, so there may be no type for the value.
-        let planned = Column { base_type: type_name.to_ascii_lowercase(), type_name, ..Column::default() };
-        let is_futile = capacity.is_string() && !Capacity::of(product, &planned).holds(product, value);
+        let widen_with = |types: NativeTypes<'_>| {
+            let type_name = types.for_type(&wider, source, field.is_key) + brackets;
+            let planned = Column { base_type: type_name.to_ascii_lowercase(), type_name, ..Column::default() };
 
-        (!is_futile).then(|| Alteration::Widen { column: column.clone(), type_name: planned.type_name })
+            // The length of a MySQL key is limited, so there may be no type for the value.
+            let has_length = capacity.is_string() || matches!(capacity, Capacity::Bytes(_));
+            let is_futile = has_length && !Capacity::of(product, &planned).holds(product, value);
+
+            (!is_futile).then(|| Alteration::Widen { column: column.clone(), type_name: planned.type_name })
+        };
+
+        let types = self.types();
+        widen_with(types).or_else(|| widen_with(types.with_longest_key(&self.target.layout.new_columns(), table)))
+    }
+
+    /// Returns an alteration that frees space in the rows of a MySQL table.
+    pub fn shorten_rows(&self, table: &Table) -> Option<Alteration> {
+        let column = mysql_size::costliest_varchar(table)?.clone();
+        let is_key = false;
+        let type_name = self.types().for_type(&FieldType::Text, SourceColumn::default(), is_key);
+
+        Some(Alteration::Widen { column, type_name })
     }
 }
 

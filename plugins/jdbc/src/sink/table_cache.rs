@@ -24,6 +24,8 @@ const MAX_PREPARE_ATTEMPTS: usize = 10;
 const REJECTION_DURATION: Duration = Duration::from_secs(60);
 /// PostgreSQL's error for dropping a key to which a foreign key refers.
 const HAS_DEPENDENTS: &str = "2BP01";
+const TOO_WIDE: &str = "the columns exceed the server's limit for the size of a row (error 1118). Create the table with \
+    ROW_FORMAT=DYNAMIC and smaller types, or start the copy again with some columns in the source's column.exclude.list";
 
 /// A cache of table definitions that applies `auto.create` and `auto.evolve`.
 pub(super) struct TableCache {
@@ -162,8 +164,11 @@ impl TableCache {
                 Plan::Alter(alteration) => self.alter(database, target, alteration).await,
             };
 
-            self.cached.remove(name);
+            let outdated = self.cached.remove(name);
             match ddl_result {
+                Err(error) if error.is_row_too_large() && target.change.origin.is_some() => {
+                    self.shorten_rows(database, target, outdated).await?;
+                }
                 // Another task made the same change first.
                 Err(error) if error.reason() == ErrorReason::AlreadyExists => {}
                 result => result?,
@@ -283,6 +288,20 @@ impl TableCache {
             database.change_schema(&self.evolution(database, target).add_column(column)?).await?;
         }
         Ok(())
+    }
+
+    /// Frees space in a MySQL table that has rejected a change for the size of its rows.
+    async fn shorten_rows(&self, database: &Database, target: &SinkTarget, cached: Option<CachedTable>) -> Result<()> {
+        let dialect = database.dialect();
+
+        if let Some(CachedTable { table, details: Some(details) }) = cached
+            && let Some(alteration) = self.evolution(database, target).shorten_rows(&table)
+            && dialect.alters_safely(&details, &alteration)
+        {
+            return database.change_schema(&dialect.alter(&table, &details, &alteration)).await;
+        }
+
+        Err(SqlError::new(ErrorReason::Rejected, TOO_WIDE).in_table(&target.table))
     }
 
     /// Makes an alteration, or notes that the rows have to be written without it.
