@@ -21,6 +21,10 @@ const DDL_LOGGER: &str = "connect_jdbc::sink::tables";
 /// How long a connection test waits for a table lock.
 const TEST_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How long a sink waits for a lock while it holds up others: the readers that queue behind a schema change, or the
+/// other tables in replicate mode. PostgreSQL's autovacuum gives way after one second.
+pub(crate) const SINK_LOCK_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// A database that a connector reads from or writes to.
 ///
 /// The connection is opened on the first call and reopened after it breaks. Calls do not retry: a
@@ -207,7 +211,16 @@ impl Database {
     pub async fn add_columns(&self, table: &TableName, columns: &[NewColumn]) -> Result<()> {
         let statements = self.dialect().add_columns(table, columns, &self.settings.zone);
         let add_context = |error: SqlError| error.with_context(format_args!("table {table}"));
-        self.execute(&statements.map_err(add_context)?).await.map_err(ddl_error).map_err(add_context)?;
+
+        for statement in statements.map_err(add_context)? {
+            let result = Box::pin(self.execute_ddl(statement.clone())).await;
+            let result = result.map_err(|error| match error.is_retriable() {
+                true => error.with_statement(statement),
+                false => ddl_error(error),
+            });
+
+            result.map_err(add_context)?;
+        }
 
         tracing::info!(target: DDL_LOGGER, %table, "added columns to the table");
         Ok(())
@@ -221,7 +234,7 @@ impl Database {
             Product::Sqlite => format!("PRAGMA foreign_keys = OFF; BEGIN IMMEDIATE; {statement}; COMMIT"),
         };
 
-        let result = Box::pin(self.execute(&[sql])).await;
+        let result = Box::pin(self.execute_ddl(sql)).await;
         if self.dialect().product == Product::Sqlite && !self.settings.is_replica {
             drop(self.idle.take());
         }
@@ -229,6 +242,27 @@ impl Database {
         result.map_err(|error| error.with_statement(statement))?;
         tracing::info!(target: DDL_LOGGER, statement, "changed the schema");
         Ok(())
+    }
+
+    /// Runs DDL with a lock timeout, even if the other statements have none.
+    async fn execute_ddl(&self, sql: String) -> Result<()> {
+        let seconds = SINK_LOCK_TIMEOUT.as_secs();
+
+        match self.dialect().product {
+            Product::Postgres => {
+                let limit = format!("SELECT set_config('lock_timeout', '{seconds}s', true)");
+
+                self.execute(&[format!("{limit} WHERE current_setting('lock_timeout') = '0'; {sql}")]).await
+            }
+            Product::MySql if self.settings.lock_timeout.is_none() => {
+                let result = self.execute(&[format!("SET lock_wait_timeout = {seconds}"), sql]).await;
+
+                // The next connection has the usual timeout again.
+                drop(self.idle.take());
+                result
+            }
+            Product::MySql | Product::Sqlite => self.execute(&[sql]).await,
+        }
     }
 
     /// Returns MySQL's best collation for keys in `utf8mb4`, whatever the database's character set is.

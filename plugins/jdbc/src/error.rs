@@ -121,6 +121,11 @@ impl SqlError {
         self.number == Some(1118)
     }
 
+    /// Returns true if a schema change has given up waiting for the lock on its table.
+    pub(crate) fn is_blocked_ddl(&self) -> bool {
+        self.statement.is_some() && (self.sqlstate() == "55P03" || self.number == Some(1205))
+    }
+
     /// Turns a [row error](Self::is_row_error) into a settings error, so that no record is skipped because of it. Used
     /// for steps that do not depend on any row, such as logging in.
     #[must_use]

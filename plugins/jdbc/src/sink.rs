@@ -302,6 +302,15 @@ impl RunningTask {
                     self.retries.record_unreachable(Instant::now());
                     return Err(error.into());
                 }
+                // A long query on the table must not fail the task.
+                Err(error) if error.is_blocked_ddl() => {
+                    self.retries.exempt_attempt();
+
+                    return Err(ConnectError::retriable(format!(
+                        "waiting for another session to release its lock, to run {}",
+                        error.statement().unwrap_or_default()
+                    )));
+                }
                 Err(error) if !error.is_row_error() => return Err(explain_denial(error, &self.url).into()),
                 Err(error) if chunk.len() == 1 => {
                     let error = self.writer.add_column_context(batch, row, error).await;

@@ -2,6 +2,7 @@
 
 mod mysql_limits;
 mod recopy;
+mod upsert_columns;
 
 use connect_api::schema::{self, logical};
 use connect_api::tables::{Difference, TableReporter, TableState};

@@ -115,13 +115,13 @@ impl Evolution<'_> {
     }
 
     /// Returns whether `auto.evolve` makes an alteration. Outside replicate mode, it only prevents a failed task or a
-    /// wrong value. A connector that `skips_rows` may rely on the table to reject them.
-    pub fn is_automatic(&self, table: &Table, alteration: &Alteration, skips_rows: bool) -> bool {
+    /// wrong value. It makes none if the columns `are_fixed` by a setting.
+    pub fn is_automatic(&self, table: &Table, alteration: &Alteration, are_fixed: bool) -> bool {
         let product = self.dialect.product;
 
         match alteration {
             _ if self.replicates() => true,
-            _ if skips_rows => false,
+            _ if are_fixed => false,
             // MySQL's upsert works with any key.
             Alteration::SetKey(_) if product == Product::MySql => false,
             Alteration::SetKey(keys) => table.primary_key.iter().all(|name| keys.contains(name)),

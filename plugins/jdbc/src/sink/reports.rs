@@ -12,7 +12,7 @@ use connect_change_events::{ChangeEvent, FieldType, SourceColumn, TimeUnit};
 use super::batch::Batch;
 use super::generated::GeneratedColumns;
 use super::layout::ColumnField;
-use super::settings::{INSERT_MODE, SinkSettings};
+use super::settings::{EVOLVE_EXISTING, INSERT_MODE, SinkSettings};
 use super::statement::StatementRows;
 use super::targets::SinkTarget;
 use crate::dialect::{Alteration, NewColumn, Origin};
@@ -31,6 +31,8 @@ pub(super) struct Reports {
     pub generated: GeneratedColumns,
     /// See [`SinkSettings::null_replacing_setting`].
     null_replacing_setting: Option<&'static str>,
+    /// See [`SinkSettings::accepts_rounding`].
+    accepts_rounding: bool,
     /// The marks since the last call of [`Reports::take_marks`].
     marks: HashSet<(String, Difference)>,
     /// The tables that this run has marked for lack of a key. The damage recurs with a restart, and not with each row.
@@ -48,6 +50,7 @@ impl Reports {
             health,
             generated: GeneratedColumns::new(settings),
             null_replacing_setting: settings.null_replacing_setting,
+            accepts_rounding: settings.accepts_rounding,
             marks: HashSet::new(),
             keyless: HashSet::new(),
             last_targets: HashMap::new(),
@@ -98,12 +101,26 @@ impl Reports {
         }
     }
 
+    /// Points out a changed column outside replicate mode, where it may have been meant to round.
+    pub fn altered(&self, target: &SinkTarget, alteration: &Alteration) {
+        let (Alteration::Widen { column, type_name }, None) = (alteration, target.change.origin) else { return };
+
+        let message = format!(
+            "table {}: auto.evolve changed column {} from {} to {type_name}. If columns should keep their types and \
+             round values, set {EVOLVE_EXISTING}=false",
+            target.table, column.name, column.type_name
+        );
+
+        tracing::warn!("{message}");
+        self.health.set("widened column", Condition::info(message).with_setting(EVOLVE_EXISTING));
+    }
+
     /// Reports that rows were written without an alteration that they needed.
     pub fn unmet(&mut self, table: &TableName, alteration: &Alteration, error: &SqlError) {
         let name = table.to_string();
 
         match (alteration, self.tables.status(&name)) {
-            (Alteration::Widen { .. }, _) => {
+            (Alteration::Widen { .. }, _) if !self.accepts_rounding => {
                 let message = format!("values were rounded, because {}", error.message_with_statement());
                 self.mark(table, Difference::WrongValues, message);
             }

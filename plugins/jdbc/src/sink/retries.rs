@@ -44,8 +44,13 @@ impl RetryBudget {
     /// one retry to the budget, so that the attempt does not count.
     pub fn record_unreachable(&mut self, now: Instant) {
         if now - *self.unreachable_since.get_or_insert(now) < self.outage_grace_period {
-            self.remaining = self.remaining.saturating_add(1);
+            self.exempt_attempt();
         }
+    }
+
+    /// Keeps the current attempt from counting against `max.retries`.
+    pub fn exempt_attempt(&mut self) {
+        self.remaining = self.remaining.saturating_add(1);
     }
 
     /// Requests redelivery after the backoff and returns `error`, or returns a fatal error if no retries remain.

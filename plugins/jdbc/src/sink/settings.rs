@@ -10,6 +10,7 @@ use connect_change_events::Placeholder;
 use super::layout::{KeyMode, RecordMapping};
 use super::names::TableNameMapper;
 use super::tables::DdlPolicy;
+use crate::database::SINK_LOCK_TIMEOUT;
 use crate::settings::{credentials_provider, grouped};
 use crate::url::with_parameters;
 use crate::{JdbcUrl, Settings, WriteAction, Zone};
@@ -39,6 +40,7 @@ const STRING_COLUMN: &str = "string.output.value.column.name";
 const TIMESTAMP_FIELDS: &str = "timestamp.fields.list";
 pub(super) const AUTO_CREATE: &str = "auto.create";
 pub(super) const AUTO_EVOLVE: &str = "auto.evolve";
+pub(super) const EVOLVE_EXISTING: &str = "auto.evolve.existing.columns";
 const MAX_RETRIES: &str = "max.retries";
 const RETRY_BACKOFF_MS: &str = "retry.backoff.ms";
 const PLACEHOLDER: &str = "unavailable.value.placeholder";
@@ -53,8 +55,6 @@ const REPLICATE_DEFAULTS: [(&str, &str); 6] = [
     (AUTO_EVOLVE, "true"),
     (REPLACE_NULL_WITH_DEFAULT, "false"),
 ];
-/// How long a locked table holds up the others in replicate mode. PostgreSQL's autovacuum gives way after one second.
-const REPLICATE_LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The parsed settings of a sink task.
 pub(super) struct SinkSettings {
@@ -80,8 +80,10 @@ pub(super) struct SinkSettings {
     pub null_replacing_setting: Option<&'static str>,
     /// `delete.stale.rows`, unless deletes are disabled.
     pub deletes_stale_rows: bool,
-    /// Whether `errors.tolerance` is `all`.
-    pub skips_rows: bool,
+    /// The setting that keeps `auto.evolve` from changing existing columns outside replicate mode, with its value.
+    pub columns_fixed_by: Option<&'static str>,
+    /// Whether `auto.evolve.existing.columns` is false.
+    pub accepts_rounding: bool,
     /// Whether the worker may withhold records from the task.
     pub may_miss_records: bool,
 }
@@ -110,7 +112,7 @@ impl SinkSettings {
             quote_identifiers: config.bool(AIVEN_QUOTE_IDENTIFIERS)
                 && !config.string(CONFLUENT_QUOTE_IDENTIFIERS).eq_ignore_ascii_case("never"),
             is_replica,
-            lock_timeout: is_replica.then_some(REPLICATE_LOCK_TIMEOUT),
+            lock_timeout: is_replica.then_some(SINK_LOCK_TIMEOUT),
             ..Settings::new(url(&config, props)?)
         };
         let pairs = config.opt_list(TOPICS_TO_TABLES).unwrap_or_default().iter();
@@ -136,6 +138,13 @@ impl SinkSettings {
         let skips_rows = tolerates("errors.tolerance");
         let has_transforms = props.get("transforms").is_some_and(|names| !names.trim().is_empty());
 
+        // A connector that skips rows may rely on the table to reject them.
+        let accepts_rounding = !config.bool(EVOLVE_EXISTING);
+        let columns_fixed_by = match accepts_rounding {
+            true => Some("auto.evolve.existing.columns=false"),
+            false => skips_rows.then_some("errors.tolerance=all"),
+        };
+
         Ok(SinkSettings {
             database,
             action: action(&config),
@@ -148,7 +157,8 @@ impl SinkSettings {
             placeholder: Placeholder::new(config.string(PLACEHOLDER)),
             null_replacing_setting: null_replacing_setting(&config, props),
             deletes_stale_rows: config.bool(DELETE_ENABLED) && config.bool(DELETE_STALE_ROWS),
-            skips_rows,
+            columns_fixed_by,
+            accepts_rounding,
             may_miss_records: skips_rows || has_transforms || tolerates("errors.put.tolerance"),
         })
     }
@@ -225,6 +235,11 @@ fn cross_validate(config: &ParsedConfig, props: &Props) -> Vec<(&'static str, St
             replicates(props) && key_count > 0,
             PK_FIELDS,
             "must be empty with insert.mode=replicate, which uses the whole record key",
+        ),
+        (
+            replicates(props) && !config.bool(EVOLVE_EXISTING),
+            EVOLVE_EXISTING,
+            "must be true or unset with insert.mode=replicate, which never rounds a value",
         ),
         (
             needs_key && key_mode == KeyMode::None,
@@ -427,6 +442,13 @@ fn table_keys() -> Vec<ConfigKey> {
             false,
             Importance::Medium,
             "Whether to add missing columns to the destination table and, for change events, to widen and relax them.",
+        ),
+        bool_key(
+            EVOLVE_EXISTING,
+            true,
+            Importance::Low,
+            "Whether existing columns should hold the values of change events exactly. If false, auto.evolve only adds \
+             columns, and values that a column rounds are not reported.",
         ),
     ]
 }

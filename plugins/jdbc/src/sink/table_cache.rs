@@ -35,8 +35,8 @@ pub(super) struct TableCache {
     is_refreshed: bool,
     /// Whether a `NOT NULL` constraint may have rejected a row of the current `put`.
     has_rejected_null: bool,
-    /// Whether the connector has `errors.tolerance=all`.
-    skips_rows: bool,
+    /// The setting that keeps `auto.evolve` from changing existing columns.
+    columns_fixed_by: Option<&'static str>,
     /// MySQL's collation for the keys of change events, once it is known.
     key_collation: Option<String>,
     rejections: Vec<Rejection>,
@@ -79,13 +79,13 @@ enum Plan<'a> {
 }
 
 impl TableCache {
-    pub fn new(ddl_policy: DdlPolicy, skips_rows: bool) -> Self {
+    pub fn new(ddl_policy: DdlPolicy, columns_fixed_by: Option<&'static str>) -> Self {
         TableCache {
             ddl_policy,
             cached: HashMap::new(),
             is_refreshed: false,
             has_rejected_null: false,
-            skips_rows,
+            columns_fixed_by,
             key_collation: None,
             rejections: vec![],
         }
@@ -161,7 +161,7 @@ impl TableCache {
                     reports.check_new_columns(target, &columns).await;
                     self.add_columns(database, target, &columns).await
                 }
-                Plan::Alter(alteration) => self.alter(database, target, alteration).await,
+                Plan::Alter(alteration) => self.alter(database, target, alteration, reports).await,
             };
 
             let outdated = self.cached.remove(name);
@@ -305,11 +305,18 @@ impl TableCache {
     }
 
     /// Makes an alteration, or notes that the rows have to be written without it.
-    async fn alter(&mut self, database: &Database, target: &SinkTarget, alteration: Alteration) -> Result<()> {
+    async fn alter(
+        &mut self,
+        database: &Database,
+        target: &SinkTarget,
+        alteration: Alteration,
+        reports: &mut Reports,
+    ) -> Result<()> {
         let Some(table) = self.cached.get(&target.table).map(|cached| cached.table.clone()) else { return Ok(()) };
 
         let error = match self.try_alter(database, target, &table, &alteration).await {
             Ok(()) => {
+                reports.altered(target, &alteration);
                 self.rejections.retain(|rejection| rejection.table != target.table);
                 return Ok(());
             }
@@ -342,8 +349,12 @@ impl TableCache {
         let statement = dialect.alter(table, details, alteration);
 
         let rejection = |reason: &str| SqlError::new(ErrorReason::Rejected, reason).with_statement(&*statement);
-        let result = if !self.evolution(database, target).is_automatic(table, alteration, self.skips_rows) {
-            Err(rejection("only insert.mode=replicate changes that"))
+        let are_fixed = self.columns_fixed_by.is_some();
+        let result = if !self.evolution(database, target).is_automatic(table, alteration, are_fixed) {
+            Err(match self.columns_fixed_by {
+                Some(setting) => rejection(&format!("with {setting}, the sink does not change that")),
+                None => rejection("only insert.mode=replicate changes that"),
+            })
         } else if !dialect.alters_safely(details, alteration) {
             Err(rejection("the statement may lose constraints of the table, so add them to it"))
         } else if !self.ddl_policy.auto_evolve {
@@ -380,7 +391,7 @@ mod tests {
     fn cache_is_refreshed_at_most_once_per_put() {
         let name = TableName::new(None, "t");
         let table = Arc::new(Table { name: name.clone(), columns: vec![], primary_key: vec![] });
-        let mut tables = TableCache::new(DdlPolicy { auto_create: true, auto_evolve: true }, false);
+        let mut tables = TableCache::new(DdlPolicy { auto_create: true, auto_evolve: true }, None);
 
         for _ in 0..2 {
             tables.start_put();

@@ -71,7 +71,7 @@ impl BatchWriter {
     pub fn new(settings: &SinkSettings) -> Self {
         BatchWriter {
             database: Database::new(settings.database.clone()),
-            tables: TableCache::new(settings.ddl_policy, settings.skips_rows),
+            tables: TableCache::new(settings.ddl_policy, settings.columns_fixed_by),
             moved_rows: MovedRows::default(),
             reports: Reports::new(settings),
             action: settings.action,
@@ -104,7 +104,8 @@ impl BatchWriter {
         loop {
             let Err(error) = Box::pin(self.try_write(batch, rows.clone())).await else { return Ok(()) };
             let should_retry = match error.reason() {
-                ErrorReason::Contention if retries_left > 0 => {
+                // Each attempt to change a table makes its readers wait.
+                ErrorReason::Contention if retries_left > 0 && !error.is_blocked_ddl() => {
                     retries_left -= 1;
                     true
                 }

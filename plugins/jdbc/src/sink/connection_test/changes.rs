@@ -119,14 +119,14 @@ impl SinkTest<'_> {
         let subject = format!("table {}", rows.table.name);
         let is_automatic = |alteration: &Alteration| {
             self.settings.ddl_policy.auto_evolve
-                && evolution.is_automatic(&rows.table, alteration, self.settings.skips_rows)
+                && evolution.is_automatic(&rows.table, alteration, self.settings.columns_fixed_by.is_some())
         };
         for alteration in alterations.iter().filter(|_| is_new_layout) {
             let statement = dialect.alter(&rows.table, &details, alteration);
 
             if is_automatic(alteration) {
                 self.test.passed(&subject, format!("{}, so the sink will run: {statement}", alteration.reason()));
-            } else {
+            } else if !(self.settings.accepts_rounding && matches!(alteration, Alteration::Widen { .. })) {
                 self.test.warning(&subject, AUTO_EVOLVE, alteration.reason(), format!("Run: {statement};"));
             }
         }
