@@ -178,6 +178,10 @@ impl Capacity {
         }
     }
 
+    pub fn parses_numbers(self) -> bool {
+        self.is_number() || self == Capacity::NumericAffinity
+    }
+
     fn holds_number(self, product: Product, value: &Value) -> bool {
         match (self, value) {
             (Capacity::Integer { bits, is_signed }, _) => {
@@ -260,6 +264,14 @@ impl Capacity {
             _ => SourceColumn::default(),
         }
     }
+}
+
+/// Returns whether a value is a text such as `00501` or `+4930`, whose start a number column drops.
+pub(super) fn is_numeric_code(value: &Value) -> bool {
+    let Some(text) = value.as_str().map(str::trim) else { return false };
+    let has_prefix = matches!(text.trim_start_matches('-').as_bytes(), [b'0' | b'+', b'0'..=b'9', ..]);
+
+    has_prefix && text.parse::<f64>().is_ok()
 }
 
 fn is_not_finite(value: &Value) -> bool {

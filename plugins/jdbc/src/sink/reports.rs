@@ -1,6 +1,6 @@
 //! Reports the state of each table, and the ways in which it is known to differ from its source.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -10,6 +10,7 @@ use connect_api::{Condition, HealthReporter, SchemaType, SinkRecord};
 use connect_change_events::{ChangeEvent, FieldType, SourceColumn, TimeUnit};
 
 use super::batch::Batch;
+use super::capacity::is_numeric_code;
 use super::generated::GeneratedColumns;
 use super::layout::ColumnField;
 use super::settings::{EVOLVE_EXISTING, INSERT_MODE, SinkSettings};
@@ -24,6 +25,9 @@ pub(super) const NULL_REMEDY: &str = "Set replace.null.with.default=false on the
 const NO_KEY: &str = "the source table has no key, so changes that are delivered again after a restart leave duplicate \
     rows. Add a primary key to it, or set message.key.columns on the source";
 
+/// The most columns that one condition names.
+const NAMED_COLUMNS_MAX: usize = 20;
+
 /// Reports on the tables of one task.
 pub(super) struct Reports {
     health: HealthReporter,
@@ -37,6 +41,8 @@ pub(super) struct Reports {
     marks: HashSet<(String, Difference)>,
     /// The tables that this run has marked for lack of a key. The damage recurs with a restart, and not with each row.
     keyless: HashSet<TableName>,
+    /// The number columns that were sent a text such as `00501`.
+    numeric_codes: BTreeSet<String>,
     /// The last target with all columns of each table that gets change events.
     last_targets: HashMap<TableName, Arc<SinkTarget>>,
 }
@@ -53,6 +59,7 @@ impl Reports {
             accepts_rounding: settings.accepts_rounding,
             marks: HashSet::new(),
             keyless: HashSet::new(),
+            numeric_codes: BTreeSet::new(),
             last_targets: HashMap::new(),
         }
     }
@@ -132,7 +139,7 @@ impl Reports {
         }
     }
 
-    /// Reports what the settings or the encoding do to a run of change events.
+    /// Reports what the settings or the encoding do to a run of rows.
     pub fn check_rows(
         &mut self,
         batch: Batch<'_>,
@@ -141,6 +148,10 @@ impl Reports {
         product: Product,
     ) {
         let target = batch.shared_target(rows.start);
+        if target.change.origin.is_none() && !target.is_delete {
+            self.check_numeric_codes(statement, product);
+        }
+
         if !target.change.is_captured || target.is_delete {
             return;
         }
@@ -160,6 +171,35 @@ impl Reports {
             self.last_targets.insert(target.table.clone(), target.clone());
             self.check_layout(target, statement, product);
         }
+    }
+
+    /// Names the columns that turn a text such as `00501` into 501. That is no mark, because it may be intended.
+    fn check_numeric_codes(&mut self, statement: &StatementRows<'_>, product: Product) {
+        let known_count = self.numeric_codes.len();
+
+        for (position, binding) in statement.bindings(product) {
+            if binding.field.field_type == FieldType::Text
+                && binding.capacity.parses_numbers()
+                && self.numeric_codes.len() < NAMED_COLUMNS_MAX
+                && statement.values().chunks(statement.columns.len()).any(|row| is_numeric_code(row[position]))
+            {
+                self.numeric_codes.insert(format!("column {} of table {}", binding.column.name, statement.table.name));
+            }
+        }
+
+        if self.numeric_codes.len() == known_count {
+            return;
+        }
+
+        let columns: Vec<&str> = self.numeric_codes.iter().map(String::as_str).collect();
+        let message = format!(
+            "texts lose their leading zeros or plus sign, because they are stored as numbers. To keep them, use a text \
+             type for {}",
+            columns.join(", ")
+        );
+
+        tracing::warn!("{message}");
+        self.health.set("numeric codes", Condition::info(message).with_setting(INSERT_MODE));
     }
 
     fn check_layout(&mut self, target: &SinkTarget, statement: &StatementRows<'_>, product: Product) {

@@ -60,3 +60,18 @@ async fn alteration_gives_way_to_a_long_query_without_using_up_retries() {
 
     assert!(notes(&widened).contains("column price from numeric(5,1) to numeric(20,2)"));
 }
+
+#[tokio::test]
+async fn column_that_drops_leading_zeros_is_named() {
+    for product in [Product::Postgres, Product::MySql, Product::Sqlite] {
+        let mut replica = upsert_sink(product, ("max.retries", "0")).await;
+
+        replica.put(&[unwrapped(1, &[text("zip", "10001"), text("price", "0.50")])]).await;
+        assert_eq!(notes(&replica), "", "{product:?}");
+
+        replica.put(&[unwrapped(1, &[text("zip", "00501")])]).await;
+
+        replica.assert_rows("zip", &["501"]).await;
+        assert!(notes(&replica).contains("column zip of table"), "{product:?}");
+    }
+}
