@@ -3,6 +3,8 @@
 
 export NEXTEST_VERSION=0.9.132 CARGO_DENY_VERSION=0.19.0
 export MDBOOK_VERSION=0.5.2 LYCHEE_VERSION=0.23.0
+# The oldest and the newest version that connect-node supports.
+export OLDEST_POSTGRES=10 NEWEST_POSTGRES=18
 # Tools are installed here once and shared by all clones.
 export TOOL_CACHE=${XDG_CACHE_HOME:-$HOME/.cache}/connect-node-ci
 
@@ -48,7 +50,7 @@ install_build_prerequisites() {
 
 # Installs what the tests and the script linters need.
 install_test_prerequisites() {
-    local packages=(git iproute2 mariadb-server procps prometheus python3-venv sqlite3)
+    local packages=(git iproute2 logrotate mariadb-server procps prometheus python3-venv sqlite3)
     packages+=(krb5-admin-server krb5-kdc krb5-user libsasl2-modules-gssapi-mit)
     # Any installed version of these will do.
     command -v chromium >/dev/null || packages+=(chromium fonts-liberation)
@@ -74,6 +76,27 @@ install_conda_packages() {
     fi
     micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge "${@:2}"
     touch "$prefix/installed"
+}
+
+# Makes the tests use this major version of PostgreSQL, from conda-forge.
+select_postgres() {
+    # Root's tests run the server as another user, who cannot enter root's home directory.
+    local cache=$TOOL_CACHE
+    if ((EUID == 0)); then
+        cache=/var/cache/connect-node-ci
+    fi
+
+    # The subshell keeps the package's other programs, such as kinit and openssl, off the PATH.
+    (TOOL_CACHE=$cache install_conda_packages "postgresql-$1" "postgresql=$1")
+
+    export CONNECT_NODE_TEST_POSTGRES=$cache/postgresql-$1/bin
+}
+
+# Without micromamba, the tests use Debian's version.
+prefer_newest_postgres() {
+    if [[ -z ${CONNECT_NODE_TEST_POSTGRES:-} ]] && command -v micromamba >/dev/null; then
+        select_postgres "$NEWEST_POSTGRES"
+    fi
 }
 
 # Puts a newer Node.js on the PATH if the installed one is too old for oidc-provider and Azurite, as Debian's is.
