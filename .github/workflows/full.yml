@@ -12,9 +12,27 @@ concurrency:
   group: ${{ github.workflow }}
 
 jobs:
-  test:
+  list:
     runs-on: ubuntu-latest
-    timeout-minutes: 330
+    outputs:
+      parts: ${{ steps.list.outputs.parts }}
+    steps:
+      - uses: actions/checkout@v4
+      - id: list
+        shell: bash
+        run: |
+          parts=$(.ci/full --list | jq --null-input --raw-input --compact-output '[inputs | split(" ")[0]] - ["build"]')
+          echo "parts=$parts" >>"$GITHUB_OUTPUT"
+
+  test:
+    needs: list
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(needs.list.outputs.parts) }}
+    runs-on: ubuntu-latest
+    # Each job builds first.
+    timeout-minutes: 75
     container:
       image: debian:12
       # The tests kill processes, so the container needs an init process that reaps orphans. Some of them create
@@ -39,4 +57,10 @@ jobs:
         with:
           init-shell: none
           micromamba-binary-path: /usr/local/bin/micromamba
-      - run: .ci/full
+      - run: .ci/full ${{ matrix.part }}
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: times-${{ matrix.part }}
+          path: target/full/*.xml
+          if-no-files-found: ignore

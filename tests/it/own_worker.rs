@@ -1,8 +1,8 @@
 //! Tests that a custom worker binary has every feature of connect-node, by building `examples/own-worker` outside the
 //! workspace.
 //!
-//! Each kind of dependency (path, packaged crate, Git) rebuilds connect-node, so only `.ci/full` runs these tests. The
-//! example is also a workspace member with a test of its own.
+//! A build takes minutes, so only the packaged crates are built: they can lack a file. Path and Git dependencies are
+//! only resolved. The example is also a workspace member with a test of its own.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -95,13 +95,13 @@ fn copy_example(name: &str, api_dependency: &str, node_dependency: &str, extra_m
 }
 
 /// Builds, tests and runs a copy of the example.
-async fn build_and_run(copy: &Path, cargo_flags: &[&str]) {
+async fn build_and_run(copy: &Path) {
     let name = copy.file_name().expect("the directory has a name").to_str().expect("the name is UTF-8");
 
     // With the same features as this test, librdkafka is not built again.
     let features = cfg!(feature = "kerberos").then_some("--features=connect-node/kerberos");
-    run(cargo(copy, &["build", "--bins", "--tests"]).args(features).args(cargo_flags));
-    run(cargo(copy, &["test"]).args(features).args(cargo_flags));
+    run(cargo(copy, &["build", "--bins", "--tests"]).args(features).arg("--offline"));
+    run(cargo(copy, &["test"]).args(features).arg("--offline"));
 
     let program = Path::new(env!("CARGO_BIN_EXE_connect-node")).ancestors().nth(2).unwrap().join("debug").join(name);
     let program = program.display().to_string();
@@ -135,12 +135,22 @@ async fn build_and_run(copy: &Path, cargo_flags: &[&str]) {
     assert!(line.contains("connector=\"numbers\""), "a task's log line must name its connector: {line}");
 }
 
-#[tokio::test]
+/// Asserts that the example and the worker use the same plugin API, from `source`.
+fn assert_resolves(copy: &Path, source: &str) {
+    let dependents = run(&mut cargo(copy, &["tree", "--invert", "connect-api", "--depth", "1", "--prefix", "none"]));
+
+    for package in ["connect-api ", "connect-node "] {
+        assert!(dependents.lines().any(|line| line.starts_with(package) && line.contains(source)), "{dependents}");
+    }
+}
+
+#[test]
 #[ignore = "slow: runs in .ci/full"]
-async fn custom_worker_builds_from_path_dependency() {
+fn custom_worker_resolves_path_dependency() {
     let path = |path: PathBuf| format!("{{ path = {:?} }}", path.display().to_string());
     let copy = copy_example("own-worker", &path(root().join("connect-api")), &path(root()), "");
-    build_and_run(&copy, &["--offline"]).await;
+
+    assert_resolves(&copy, &root().display().to_string());
 }
 
 #[tokio::test]
@@ -162,13 +172,14 @@ async fn custom_worker_builds_from_packaged_crates() {
         }
     }
     let version = format!("{:?}", env!("CARGO_PKG_VERSION"));
-    build_and_run(&copy_example("packed-worker", &version, &version, &patches), &["--offline"]).await;
+    build_and_run(&copy_example("packed-worker", &version, &version, &patches)).await;
 }
 
-#[tokio::test]
+#[test]
 #[ignore = "slow: runs in .ci/full"]
-async fn custom_worker_builds_from_git_dependency() {
+fn custom_worker_resolves_git_dependency() {
     let git_dependency = format!("{{ git = \"file://{}\" }}", root().display());
-    // Cargo cannot fetch even a local repository in offline mode. This builds the last commit.
-    build_and_run(&copy_example("git-worker", &git_dependency, &git_dependency, ""), &[]).await;
+    let copy = copy_example("git-worker", &git_dependency, &git_dependency, "");
+
+    assert_resolves(&copy, "file://");
 }
