@@ -17,6 +17,7 @@
 //! | `offset`, `dedup` | track the WAL position, and skip events of a resent transaction that are already in Kafka |
 //! | `replay` | verifies after a server restart that the WAL is still the one that the offset belongs to |
 //! | `watch` | detects changes to the publication, and publishes new tables |
+//! | `membership`, `write_safety` | define which tables are published, and which are safe to publish |
 //! | `table_status`, `ledger` | list the tables, and mark those whose rows have changed without events |
 //! | `commit_wait`, `reselect` | wait until a streamed commit is visible, and read the values that an update omits |
 //! | `verification` | reads the tables for a comparison with their copies |
@@ -52,6 +53,7 @@ mod incremental;
 mod lag;
 mod ledger;
 mod liveness;
+mod membership;
 mod monitor;
 mod offset;
 mod operations;
@@ -82,6 +84,7 @@ mod unsupported;
 mod uuid;
 mod verification;
 mod watch;
+mod write_safety;
 
 use connect_api::Plugin;
 

@@ -6,6 +6,7 @@ use connect_jdbc::{ErrorReason, Result, SqlError};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
+use super::membership::with_published;
 use super::plan::ReplicationSlot;
 use super::session::{SqlSession, get};
 use crate::records::{RecordFactory, TypeCatalog};
@@ -142,20 +143,30 @@ async fn published_tables(session: &SqlSession, publication: &str, oid: Option<u
 
 /// Builds the query for published tables. Since PostgreSQL 15, a publication can have column lists and row filters.
 fn published_tables_query(version: u32) -> String {
-    let columns_and_row_filter = match version {
-        18.. => "p.attnames::text[], p.rowfilter",
-        // These versions list generated columns but never send them.
-        15.. => {
-            "ARRAY(SELECT a.attname::text FROM pg_catalog.pg_attribute a WHERE a.attrelid = c.oid \
-             AND a.attgenerated = '' AND (p.attnames IS NULL OR a.attname = ANY(p.attnames))), p.rowfilter"
+    let is_sent = match version {
+        18.. => {
+            "coalesce(a.attnum = ANY(r.prattrs), \
+             a.attgenerated = '' OR a.attgenerated = 's' AND (SELECT has_generated FROM pub))"
         }
-        _ => "NULL::text[], NULL::text",
+        _ => "a.attgenerated = '' AND coalesce(a.attnum = ANY(r.prattrs), true)",
     };
+    // The server ignores the row filter of a table whose whole schema is published.
+    let columns_and_row_filter = match version {
+        15.. => format!(
+            "ARRAY(SELECT a.attname::text FROM pg_catalog.pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 \
+             AND NOT a.attisdropped AND {is_sent} ORDER BY a.attnum), \
+             CASE WHEN r.prqual IS NOT NULL AND c.oid NOT IN (SELECT id FROM implied) \
+             THEN pg_catalog.pg_get_expr(r.prqual, c.oid) END"
+        ),
+        _ => "NULL::text[], NULL::text".to_owned(),
+    };
+
     format!(
-        "SELECT c.oid, n.nspname::text, c.relname::text, c.relkind = 'p', {columns_and_row_filter} \
-         FROM pg_catalog.pg_publication_tables p JOIN pg_catalog.pg_namespace n ON n.nspname = p.schemaname \
-         JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = p.tablename \
-         WHERE p.pubname = $1 AND ($2 IS NULL OR c.oid = $2) ORDER BY 2, 3"
+        "{} SELECT c.oid, n.nspname::text, c.relname::text, c.relkind = 'p', {columns_and_row_filter} \
+         FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
+         LEFT JOIN pg_catalog.pg_publication_rel r ON r.prrelid = c.oid AND r.prpubid = (SELECT id FROM pub) \
+         WHERE c.oid = ANY(ARRAY(SELECT id FROM published WHERE $2 IS NULL OR id = $2)) ORDER BY 2, 3",
+        with_published(version)
     )
 }
 
@@ -334,8 +345,8 @@ fn key_positions(columns: &[Column], catalog_columns: &[CatalogColumn]) -> Vec<O
     if !has_outdated_column || positions.iter().flatten().count() == key_column_count {
         return positions;
     }
-    let published: Vec<&CatalogColumn> =
-        catalog_columns.iter().filter(|catalog_column| !catalog_column.is_generated).collect();
+    let is_published = |known: &&CatalogColumn| !known.is_generated || columns.iter().any(|it| it.name == known.name);
+    let published: Vec<&CatalogColumn> = catalog_columns.iter().filter(is_published).collect();
     let has_same_type =
         |(column, catalog_column): (&Column, &&CatalogColumn)| column.type_oid == catalog_column.type_oid;
     if columns.len() == published.len() && columns.iter().zip(&published).all(has_same_type) {
@@ -411,6 +422,6 @@ mod tests {
     fn queries_omit_catalog_columns_missing_on_old_servers() {
         assert!(columns_query(12).contains("attgenerated") && !columns_query(11).contains("attgenerated"));
         assert!(columns_query(11).contains("indnkeyatts") && !columns_query(10).contains("indnkeyatts"));
-        assert!(published_tables_query(15).contains("rowfilter") && !published_tables_query(14).contains("rowfilter"));
+        assert!(published_tables_query(15).contains("prqual") && !published_tables_query(14).contains("prqual"));
     }
 }

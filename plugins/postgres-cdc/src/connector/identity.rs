@@ -1,10 +1,14 @@
 //! Sets replica identities, which determine the old column values that the server sends for updates and deletes.
 
+use std::collections::HashSet;
+
 use connect_api::{ParsedConfig, Result};
 
 use super::definition::REPLICA_IDENTITY_AUTOSET_VALUES;
 use super::filter::TableFilter;
+use super::publication::{Publication, TableName};
 use super::session::{SqlSession, get};
+use super::watch::list_tables;
 use crate::records::NamePatterns;
 use crate::stream::identifier;
 
@@ -15,6 +19,10 @@ const CURRENT_IDENTITIES: &str = "\
     LEFT JOIN pg_catalog.pg_index x ON x.indrelid = c.oid AND x.indisreplident \
     LEFT JOIN pg_catalog.pg_class i ON i.oid = x.indexrelid \
     WHERE c.relkind = 'r' AND c.relpersistence = 'p' ORDER BY 1, 2";
+
+pub(super) const FULL_IS_SKIPPED: &str = "\
+    REPLICA IDENTITY FULL is not set on a table with an unpublished generated column, because the server would reject \
+    its updates and deletes";
 
 /// Parsed `replica.identity.autoset.values`: table patterns and their `REPLICA IDENTITY` clauses.
 #[derive(Debug, Default)]
@@ -46,10 +54,15 @@ impl ReplicaIdentityRules {
     }
 
     /// Sets the configured replica identity on each captured table.
-    pub async fn apply(&self, session: &SqlSession, filter: &TableFilter) -> Result<()> {
+    pub async fn apply(&self, session: &SqlSession, filter: &TableFilter, publication: &Publication) -> Result<()> {
         if self.clauses.is_empty() {
             return Ok(());
         }
+
+        let tables = list_tables(session, publication).await?.into_iter();
+        let unsafe_with_full: HashSet<TableName> =
+            tables.filter(|table| !table.identity.allows_full()).map(|table| table.name).collect();
+
         for row in session.query(CURRENT_IDENTITIES, &[]).await? {
             let (schema, name): (String, String) = (get(&row, 0)?, get(&row, 1)?);
             let (code, index): (String, Option<String>) = (get(&row, 2)?, get(&row, 3)?);
@@ -57,6 +70,12 @@ impl ReplicaIdentityRules {
                 self.clause_for(&schema, &name).filter(|desired| *desired != current_clause(&code, index.as_deref()));
             let Some(desired) = desired.filter(|_| filter.includes(&schema, &name)) else { continue };
             let table = format!("{}.{}", identifier(&schema), identifier(&name));
+
+            if desired == "FULL" && unsafe_with_full.contains(&(schema, name)) {
+                tracing::warn!(table, "{FULL_IS_SKIPPED}");
+                continue;
+            }
+
             let statement = format!("ALTER TABLE {table} REPLICA IDENTITY {desired}");
             match session.execute(&statement).await {
                 Ok(()) => tracing::info!(statement, "changed the table's replica identity"),

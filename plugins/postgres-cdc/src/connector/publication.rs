@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 
+use connect_api::tables::TableState;
 use connect_api::{ConnectError, Result};
 use connect_jdbc::ErrorReason;
 use tokio_postgres::Row;
@@ -9,10 +10,12 @@ use tokio_postgres::types::Type;
 
 use super::definition::{PUBLICATION_AUTOCREATE_MODE, PUBLICATION_NAME, TABLE_INCLUDE_LIST};
 use super::filter::TableFilter;
+use super::membership::with_published;
 use super::operations::Operations;
 use super::partitions::{PartitionHierarchy, TableSelection};
 use super::session::{SqlSession, get};
 use super::watch::{SelectedTable, list_tables};
+use super::write_safety::{GENERATED_MIN_VERSION, PUBLISH_GENERATED, WriteHazard};
 use crate::stream::identifier;
 
 /// Selects the options and the comment of publication `$1`. `pubtruncate` is read through JSON because version 10 lacks
@@ -48,22 +51,11 @@ const SCHEMAS: &str = "\
 /// The first PostgreSQL version that can publish whole schemas.
 const SCHEMAS_MIN_VERSION: u32 = 15;
 
-/// The published tables that have no usable replica identity. If `$2` is false, they are returned only if the
-/// publication publishes updates or deletes.
-const WITHOUT_IDENTITY: &str = "\
-    WITH RECURSIVE tree(id) AS (SELECT c.oid FROM pg_catalog.pg_publication_tables t \
-    JOIN pg_catalog.pg_publication p ON p.pubname = t.pubname \
-    JOIN pg_catalog.pg_namespace n ON n.nspname = t.schemaname \
-    JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename \
-    WHERE t.pubname = $1 AND ($2 OR p.pubupdate OR p.pubdelete) \
-    UNION SELECT c.oid FROM tree t JOIN pg_catalog.pg_inherits h ON h.inhparent = t.id \
-    JOIN pg_catalog.pg_class c ON c.oid = h.inhrelid AND c.relispartition) \
-    SELECT n.nspname::text, c.relname::text FROM pg_catalog.pg_class c \
-    JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
-    WHERE c.oid = ANY(ARRAY(SELECT id FROM tree)) AND c.relkind = 'r' AND c.relpersistence = 'p' \
-    AND c.relreplident <> 'f' AND NOT EXISTS (SELECT FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid \
-    AND i.indimmediate \
-    AND (c.relreplident = 'd' AND i.indisprimary OR c.relreplident = 'i' AND i.indisreplident)) ORDER BY 1, 2";
+/// Returns a row for each other logical slot of the database that may be read with the publication `$1`. The server
+/// does not record that, so only a slot with a publication of its own name is assumed not to be.
+const OTHER_READERS: &str = "\
+    SELECT FROM pg_catalog.pg_replication_slots s WHERE s.database = current_database() AND s.plugin = 'pgoutput' \
+    AND s.slot_name <> $1 AND NOT EXISTS (SELECT FROM pg_catalog.pg_publication p WHERE p.pubname = s.slot_name)";
 
 /// The ordinary tables. Partitions are omitted, because a publication may publish them under the name of their root.
 const NON_PARTITION_TABLES: &str = "\
@@ -71,14 +63,13 @@ const NON_PARTITION_TABLES: &str = "\
     JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
     WHERE c.relkind = 'r' AND NOT c.relispartition AND c.relpersistence = 'p' ORDER BY 1, 2";
 
-/// Partitions that are published under their own names, each preceded by its root table.
+/// Partitions that are published under their own names, each preceded by its root table. Follows [`with_published`].
 const PARTITIONS: &str = "\
-    SELECT rn.nspname::text, r.relname::text, p.schemaname::text, p.tablename::text \
-    FROM pg_catalog.pg_publication_tables p JOIN pg_catalog.pg_namespace n ON n.nspname = p.schemaname \
-    JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = p.tablename \
+    SELECT rn.nspname::text, r.relname::text, n.nspname::text, c.relname::text \
+    FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
     JOIN pg_catalog.pg_class r ON r.oid = pg_catalog.pg_partition_root(c.oid) \
     JOIN pg_catalog.pg_namespace rn ON rn.oid = r.relnamespace \
-    WHERE p.pubname = $1 AND c.relispartition ORDER BY 1, 2, 3, 4";
+    WHERE c.oid = ANY(ARRAY(SELECT id FROM published)) AND c.relispartition ORDER BY 1, 2, 3, 4";
 /// The first PostgreSQL version with `publish_via_partition_root`.
 const VIA_ROOT_MIN_VERSION: u32 = 13;
 
@@ -101,9 +92,13 @@ pub(super) struct Publication {
     pub via_partition_root: bool,
     /// The operations that the connector needs.
     pub operations: Operations,
-    /// Whether a new publication omits the tables without a replica identity.
+    /// Whether a new publication omits the tables that are not [safe to publish](super::write_safety).
     pub skips_keyless_tables: bool,
     pub is_named_after_slot: bool,
+    /// Whether the connector feeds a copy of the database, which `provide.table.definitions` indicates.
+    pub is_for_copy: bool,
+    /// Whether a new publication includes stored generated columns. Set by [`Publication::as_created`].
+    pub has_generated_columns: bool,
 }
 
 /// A publication that exists on the server.
@@ -117,7 +112,8 @@ pub(super) struct ExistingPublication {
     pub is_private: bool,
     /// Schemas whose tables are all published.
     schemas: Vec<String>,
-    tables: BTreeSet<TableName>,
+    /// The tables that it names.
+    pub tables: BTreeSet<TableName>,
 }
 
 /// Schema and name of a table.
@@ -164,6 +160,8 @@ impl Publication {
             operations: Operations([true, true, true, false]),
             skips_keyless_tables: false,
             is_named_after_slot: false,
+            is_for_copy: false,
+            has_generated_columns: false,
         }
     }
 
@@ -185,6 +183,18 @@ impl Publication {
         }))
     }
 
+    /// Returns whether the settings ask for a publication that holds exactly the selected, safe tables of a copy.
+    pub fn is_dedicated(&self) -> bool {
+        self.is_for_copy
+            && self.is_named_after_slot
+            && self.skips_keyless_tables
+            && self.autocreate_mode == AutocreateMode::Filtered
+    }
+
+    pub async fn may_have_other_readers(&self, session: &SqlSession) -> connect_jdbc::Result<bool> {
+        Ok(!session.query(OTHER_READERS, &[(&self.name, Type::TEXT)]).await?.is_empty())
+    }
+
     /// Returns whether a selected table is missed if it is not published. Otherwise the publication chooses the tables.
     pub fn must_contain(&self, table: &TableName, filter: &TableFilter) -> bool {
         self.autocreate_mode == AutocreateMode::Filtered || filter.selects_explicitly(&table.0, &table.1)
@@ -193,7 +203,7 @@ impl Publication {
     /// Ensures that the publication exists. Only the [watcher](super::watch) adds tables to an existing one.
     pub async fn prepare(&self, session: &SqlSession, filter: &TableFilter) -> Result<()> {
         let is_filtered = self.autocreate_mode == AutocreateMode::Filtered;
-        let mut selected = if is_filtered { list_tables(session, &self.name).await? } else { vec![] };
+        let mut selected = if is_filtered { list_tables(session, self).await? } else { vec![] };
         selected.retain(|table| filter.includes(&table.name.0, &table.name.1));
 
         match self.find(session).await? {
@@ -212,7 +222,7 @@ impl Publication {
 
     async fn create(mut self, session: &SqlSession, mut tables: Vec<SelectedTable>) -> Result<()> {
         if self.skips_keyless_tables && self.operations.needs_replica_identity() && !tables.is_empty() {
-            tables.retain(|table| table.has_identity);
+            tables.retain(SelectedTable::is_safe);
             if tables.is_empty() {
                 self.autocreate_mode = AutocreateMode::NoTables;
             }
@@ -230,6 +240,8 @@ impl Publication {
     /// Returns the publication with the options that it would be created with on this server.
     pub async fn as_created(&self, session: &SqlSession, filter: &TableFilter) -> Result<Publication> {
         let mut desired = Publication { operations: self.operations.supported_by(session.version()), ..self.clone() };
+        desired.has_generated_columns = self.is_dedicated() && session.version() >= GENERATED_MIN_VERSION;
+
         if filter.has_include_list() && session.version() >= VIA_ROOT_MIN_VERSION {
             let hierarchy = PartitionHierarchy::load(session).await?;
             desired.via_partition_root |= hierarchy.needs_root(|table| filter.selection(&table.schema, &table.name));
@@ -264,15 +276,14 @@ impl Publication {
 
     /// Fails if publishing the `missing` operations would make the server reject them on a table.
     pub async fn check_added_operations(&self, session: &SqlSession, missing: Operations) -> Result<()> {
-        let (name, for_any_operations) = (&self.name, true);
-        let keyless_tables = table_names(
-            &session.query(WITHOUT_IDENTITY, &[(name, Type::TEXT), (&for_any_operations, Type::BOOL)]).await?,
-        )?;
-        if missing.needs_replica_identity() && !keyless_tables.is_empty() {
+        let name = &self.name;
+        let tables: Vec<TableName> = self.unsafe_tables(session).await?.into_iter().map(|(table, _)| table).collect();
+
+        if missing.needs_replica_identity() && !tables.is_empty() {
             return Err(ConnectError::config(format!(
                 "{PUBLICATION_NAME}: {name} does not publish {missing}, and the server would reject these statements \
-                 on {} if it did. Give those tables a primary key, or choose another name",
-                table_list(&keyless_tables)
+                 on {} if it did. Give those tables a primary key as their replica identity, or choose another name",
+                table_list(&tables)
             ))
             .with_setting(PUBLICATION_NAME));
         }
@@ -296,21 +307,36 @@ impl Publication {
         }
     }
 
-    /// Returns the published tables on which the server rejects updates and deletes.
-    pub async fn tables_without_identity(&self, session: &SqlSession) -> connect_jdbc::Result<Vec<TableName>> {
-        let (name, for_any_operations) = (&self.name, false);
+    /// Returns the published tables and partitions on which the server rejects updates and deletes, if the publication
+    /// has those operations.
+    pub async fn unsafe_tables(&self, session: &SqlSession) -> connect_jdbc::Result<Vec<(TableName, WriteHazard)>> {
+        let tables = list_tables(session, self).await?;
+        let published = tables.into_iter().filter(SelectedTable::stores_published_rows);
 
-        table_names(&session.query(WITHOUT_IDENTITY, &[(name, Type::TEXT), (&for_any_operations, Type::BOOL)]).await?)
+        Ok(published.filter_map(|table| table.hazard).collect())
     }
 
-    /// Warns about published tables without a replica identity. The server rejects updates and deletes on them, which
-    /// breaks unrelated applications even after the connector is removed.
-    pub async fn warn_about_missing_replica_identity(&self, session: &SqlSession) -> Result<()> {
+    /// Warns about published tables on which the server rejects updates and deletes. That breaks unrelated applications
+    /// even after the connector is removed.
+    pub async fn warn_about_unsafe_tables(&self, session: &SqlSession) -> Result<()> {
+        if !self.find(session).await?.is_some_and(|existing| existing.operations.needs_replica_identity()) {
+            return Ok(());
+        }
+
         let name: &str = &self.name;
-        let tables = self.tables_without_identity(session).await?;
-        if !tables.is_empty() {
+        let mut keyless = vec![];
+        for (table, hazard) in self.unsafe_tables(session).await? {
+            if hazard == WriteHazard::NoIdentity {
+                keyless.push(table);
+            } else {
+                let remedy = hazard.statement(&table, name);
+                tracing::warn!(table = table_list(&[table]), remedy, "{}", hazard.problem(TableState::Streaming));
+            }
+        }
+
+        if !keyless.is_empty() {
             tracing::warn!(
-                tables = table_list(&tables),
+                tables = table_list(&keyless),
                 publication = name,
                 "the server rejects UPDATE and DELETE on published tables without a primary key. Add a primary key, \
                  set REPLICA IDENTITY FULL, or publish only the captured tables with \
@@ -327,7 +353,8 @@ impl Publication {
             return Ok(());
         }
         let name: &str = &self.name;
-        let partitions = session.query(PARTITIONS, &[(&name, Type::TEXT)]).await?;
+        let query = format!("{} {PARTITIONS}", with_published(session.version()));
+        let partitions = session.query(&query, &[(&name, Type::TEXT)]).await?;
         let pair = |row: &Row| Ok(((get(row, 0)?, get(row, 1)?), (get(row, 2)?, get(row, 3)?)));
         let partitions = partitions.iter().map(pair).collect::<connect_jdbc::Result<Vec<(TableName, TableName)>>>()?;
         let uncaptured = with_excluded_partitions(&partitions, filter);
@@ -383,7 +410,7 @@ impl Publication {
                 PUBLICATION_AUTOCREATE_MODE,
                 format!("the publication {name} already exists FOR ALL TABLES. Drop it, or set this to all_tables"),
             ),
-            // Tables are never removed, because another client may read them.
+            // Only the watcher removes tables, and only from the connector's own publication.
             (AutocreateMode::Filtered, Some(existing)) => {
                 let missing: Vec<TableName> =
                     desired_tables.iter().filter(|table| !existing.contains(table)).cloned().collect();
@@ -397,13 +424,19 @@ impl Publication {
     /// Returns the SQL that follows the table list in `CREATE PUBLICATION`. Publishing truncations is harmless, so the
     /// `publish` option is omitted if only truncations are skipped.
     fn options(&self) -> String {
-        let root = "publish_via_partition_root = true";
-        if self.operations.has_all_row_changes() {
-            return if self.via_partition_root { format!(" WITH ({root})") } else { String::new() };
+        let is_limited = !self.operations.has_all_row_changes();
+        let publish = format!("publish = '{}'", self.operations);
+
+        let mut options = vec![];
+        options.extend(is_limited.then_some(publish.as_str()));
+        options.extend(self.via_partition_root.then_some("publish_via_partition_root = true"));
+        options.extend(self.has_generated_columns.then_some(PUBLISH_GENERATED));
+
+        let mut sql = if options.is_empty() { String::new() } else { format!(" WITH ({})", options.join(", ")) };
+        if is_limited {
+            sql += &format!("; COMMENT ON PUBLICATION {} IS '{LIMITED_COMMENT}'", identifier(&self.name));
         }
-        let root = if self.via_partition_root { format!(", {root}") } else { String::new() };
-        let (name, operations) = (identifier(&self.name), self.operations);
-        format!(" WITH (publish = '{operations}'{root}); COMMENT ON PUBLICATION {name} IS '{LIMITED_COMMENT}'")
+        sql
     }
 }
 

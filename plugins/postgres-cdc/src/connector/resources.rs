@@ -18,12 +18,6 @@ use crate::stream::identifier;
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Returns a row for each other logical slot of the database that may be read with the publication `$1`. The server
-/// does not record that, so only a slot with a publication of its own name is assumed not to be.
-const OTHER_READERS: &str = "\
-    SELECT FROM pg_catalog.pg_replication_slots s WHERE s.database = current_database() AND s.plugin = 'pgoutput' \
-    AND s.slot_name <> $1 AND NOT EXISTS (SELECT FROM pg_catalog.pg_publication p WHERE p.pubname = s.slot_name)";
-
 /// Reads single settings, because the others may be unresolved references.
 pub(super) fn describe(props: &Props) -> Vec<String> {
     let setting = |name: &str| props.get(name).map(|value| value.trim());
@@ -50,7 +44,7 @@ pub(super) async fn drop_all(props: &Props) -> Result<()> {
 
     let publication = &settings.publication;
     let is_own = publication.is_named_after_slot && publication.find(&session).await?.is_some_and(|it| it.is_private);
-    if is_own && session.query(OTHER_READERS, &[(&publication.name, Type::TEXT)]).await?.is_empty() {
+    if is_own && !publication.may_have_other_readers(&session).await? {
         session.execute(&format!("DROP PUBLICATION {}", identifier(&publication.name))).await?;
     }
     Ok(())

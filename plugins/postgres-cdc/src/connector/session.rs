@@ -21,8 +21,10 @@ pub(super) const DISABLE_TIMEOUTS: &str = "\
     SELECT pg_catalog.set_config(name, '0', false) FROM pg_catalog.pg_settings \
     WHERE name IN ('statement_timeout', 'idle_in_transaction_session_timeout', 'transaction_timeout')";
 
-/// Keeps a check from changing anything, and from waiting for locks.
-const BEGIN_CHECK: &str = "BEGIN READ ONLY; SET LOCAL lock_timeout = '1s'";
+/// Keeps a check from changing anything, from waiting for locks, and from compiling its catalog queries.
+const BEGIN_CHECK: &str = "\
+    BEGIN READ ONLY; SET LOCAL lock_timeout = '1s'; \
+    SELECT pg_catalog.set_config(name, 'off', true) FROM pg_catalog.pg_settings WHERE name = 'jit'";
 
 const BACKEND: &str = "\
     SELECT current_setting('server_version_num')::int4 / 10000, pg_catalog.pg_backend_pid(), \

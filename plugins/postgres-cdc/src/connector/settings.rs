@@ -173,6 +173,8 @@ impl ConnectorSettings {
                 operations: needed_operations(&skipped, signals.as_ref()),
                 skips_keyless_tables: config.bool(PUBLICATION_SKIP_KEYLESS_TABLES),
                 is_named_after_slot: config.string(PUBLICATION_NAME) == config.string(SLOT_NAME),
+                is_for_copy: config.bool(PROVIDE_TABLE_DEFINITIONS),
+                has_generated_columns: false,
             },
             identities: ReplicaIdentityRules::new(config)?,
             tables,

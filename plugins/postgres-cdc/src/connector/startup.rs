@@ -99,7 +99,7 @@ impl SourceOpener {
         }
         let mut slot = self.wait_for_free_slot(&session, offset.as_ref()).await?;
         let is_resuming = offset.as_ref().is_some_and(|offset| offset.snapshot != SnapshotState::InProgress);
-        identities.apply(&session, tables).await?;
+        identities.apply(&session, tables, publication).await?;
         if prepare_publication {
             publication.prepare(&session, tables).await?;
 
@@ -109,7 +109,7 @@ impl SourceOpener {
             watch::publish_without_backfill(&session, publication, tables, wants_backfill).await?;
             publication.check_partition_names(&session, tables).await?;
         }
-        publication.warn_about_missing_replica_identity(&session).await?;
+        publication.warn_about_unsafe_tables(&session).await?;
         let mut replication_session = self.replication_session().await?;
         let system = with_response_timeout(replication_session.identify()).await?;
         let (now, is_standby) = catalog::server_state(&session).await?;

@@ -37,11 +37,11 @@ pub(super) async fn statuses(
     }
     statuses.extend(captured.iter().map(|table| ((table.schema.clone(), table.name.clone()), streaming.clone())));
 
-    for table in publication.tables_without_identity(session).await? {
-        let status = TableStatus::new(TableState::Streaming)
-            .with_problem("the server rejects every UPDATE and DELETE on it, because it is published without a key")
-            .with_statement(format!("ALTER TABLE {} REPLICA IDENTITY FULL", qualified(&table)));
-        statuses.push((table, status));
+    if state.operations.needs_replica_identity() {
+        for (table, hazard) in publication.unsafe_tables(session).await? {
+            let status = hazard.status(TableState::Streaming, &table, &publication.name);
+            statuses.push((table, status));
+        }
     }
 
     let unlogged = table_names(&session.query(UNLOGGED_TABLES, &[]).await?)?;

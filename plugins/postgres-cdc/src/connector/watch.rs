@@ -1,8 +1,8 @@
 //! Monitors the publication while the task streams.
 //!
 //! The server sends nothing for a table or an operation that is not published, and reports no error. The task therefore
-//! fails if a table or operation that it captures is removed. In `filtered` mode it also publishes new tables that
-//! match its filters.
+//! fails if a table or operation that it captures is removed, except that a copy continues with its other tables. In
+//! `filtered` mode it also publishes new tables that match its filters.
 //!
 //! The existing rows of a newly published table are read by the [backfill](super::backfill). The table is first
 //! recorded in the offset, and published only once that offset is committed. Otherwise, a crash could leave the table
@@ -20,9 +20,11 @@ use tokio_postgres::types::Type;
 
 use super::filter::TableFilter;
 use super::incremental::qualified;
+use super::membership::with_published;
 use super::operations::Operations;
 use super::publication::{AutocreateMode, ExistingPublication, Publication, TableName, table_list};
 use super::session::{SqlSession, get};
+use super::write_safety::{IdentityFacts, WriteHazard};
 use crate::stream::identifier;
 
 /// The check interval is `status.update.interval.ms`, clamped to these limits.
@@ -31,20 +33,6 @@ const INTERVAL_MAX: Duration = Duration::from_secs(10);
 /// With a huge catalog, the interval grows to this multiple of the time that a check takes.
 const INTERVAL_PER_CHECK_DURATION: u32 = 20;
 
-/// Lists each table with whether it is a partition, is published, has a replica identity, and is owned by the user, and
-/// with the table of which it is a partition.
-const TABLES: &str = "\
-    SELECT c.oid, n.nspname::text, c.relname::text, c.relispartition, p.tablename IS NOT NULL, \
-    c.relreplident = 'f' OR EXISTS (SELECT FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid \
-    AND i.indimmediate \
-    AND (c.relreplident = 'd' AND i.indisprimary OR c.relreplident = 'i' AND i.indisreplident)), \
-    pg_catalog.pg_has_role(c.relowner, 'USAGE'), \
-    (SELECT i.inhparent FROM pg_catalog.pg_inherits i WHERE i.inhrelid = c.oid AND c.relispartition) \
-    FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
-    LEFT JOIN (SELECT schemaname, tablename FROM pg_catalog.pg_publication_tables WHERE pubname = $1 OFFSET 0) p \
-    ON p.schemaname = n.nspname AND p.tablename = c.relname \
-    WHERE (c.relkind = 'r' OR c.relkind = 'p' AND $2) AND c.relpersistence = 'p' ORDER BY 2, 3";
-
 /// A table that the configuration can select.
 #[derive(Debug, Clone, Default)]
 pub(super) struct SelectedTable {
@@ -52,14 +40,14 @@ pub(super) struct SelectedTable {
     pub name: TableName,
     pub is_partition: bool,
     pub is_published: bool,
-    /// For a partitioned table, this also requires one on all of its partitions.
-    pub has_identity: bool,
+    is_partitioned: bool,
+    pub identity: IdentityFacts,
     pub is_owned: bool,
     /// Whether this is a partition whose changes are published under the name of a table above it.
     has_published_ancestor: bool,
     has_published_partition: bool,
-    /// The table or partition that lacks a replica identity.
-    keyless_part: Option<TableName>,
+    /// The table itself or one of its partitions, if that is not safe to publish.
+    pub hazard: Option<(TableName, WriteHazard)>,
 }
 
 impl SelectedTable {
@@ -68,17 +56,23 @@ impl SelectedTable {
         format!("{}.{}", self.name.0, self.name.1)
     }
 
+    pub fn is_safe(&self) -> bool {
+        self.hazard.is_none()
+    }
+
+    pub fn stores_published_rows(&self) -> bool {
+        !self.is_partitioned && (self.is_published || self.has_published_ancestor)
+    }
+
     fn is_missing_from(&self, publication: &ExistingPublication) -> bool {
         !self.is_published && !self.has_published_ancestor && !publication.contains(&self.name)
     }
 
     /// Returns why the table must not be published: the server would then reject its updates and deletes.
-    fn identity_problem(&self, publication: &ExistingPublication) -> Option<TableStatus> {
-        let part = self.keyless_part.as_ref().filter(|_| publication.operations.needs_replica_identity())?;
+    fn identity_problem(&self, publication: &Publication, existing: &ExistingPublication) -> Option<TableStatus> {
+        let (part, hazard) = self.hazard.as_ref().filter(|_| existing.operations.needs_replica_identity())?;
 
-        let problem = "it is not captured, because it has no primary key or replica identity";
-        let statement = format!("ALTER TABLE {} REPLICA IDENTITY FULL", qualified(part));
-        Some(TableStatus::new(TableState::NotCaptured).with_problem(problem).with_statement(statement))
+        Some(hazard.status(TableState::NotCaptured, part, &publication.name))
     }
 
     fn add_statement(&self, publication: &Publication) -> String {
@@ -95,7 +89,7 @@ impl SelectedTable {
     fn obstacle(&self, publication: &Publication, existing: &ExistingPublication) -> Option<TableStatus> {
         let foreign = || (!self.is_owned).then(|| self.not_captured(publication, "only its owner can publish it"));
 
-        self.identity_problem(existing).or_else(foreign)
+        self.identity_problem(publication, existing).or_else(foreign)
     }
 }
 
@@ -152,9 +146,9 @@ impl PublicationWatcher {
         committed_backfill: &[String],
     ) -> Result<Option<PublicationState>> {
         let start = Instant::now();
-        let loaded = load(session, publication, filter).await;
+        let loaded = load(session, publication).await;
         self.schedule_next_check(start);
-        let (existing, tables) = match loaded {
+        let (existing, all_tables) = match loaded {
             Ok(Some(loaded)) => loaded,
             Ok(None) => return Err(publication_changed_error(publication, "it was dropped")),
             Err(error) if error.reason() == ErrorReason::Unreachable => {
@@ -166,9 +160,12 @@ impl PublicationWatcher {
                 return Ok(None);
             }
         };
+
+        let (tables, unselected): (Vec<SelectedTable>, Vec<SelectedTable>) =
+            all_tables.into_iter().partition(|table| filter.includes(&table.name.0, &table.name.1));
         self.compare(publication, filter, &existing, &tables)?;
 
-        if self.unpublish_keyless_tables(session, publication, &existing, &tables).await {
+        if self.unpublish(session, publication, &existing, &tables, &unselected).await {
             self.next_check_at = None;
             return Ok(None);
         }
@@ -183,9 +180,10 @@ impl PublicationWatcher {
             if publication.autocreate_mode != AutocreateMode::Filtered {
                 if is_missing && !table.has_published_partition {
                     let absent = || table.not_captured(publication, "the publication does not contain it");
-                    state
-                        .unpublished
-                        .push((table.name.clone(), table.identity_problem(&existing).unwrap_or_else(absent)));
+                    state.unpublished.push((
+                        table.name.clone(),
+                        table.identity_problem(publication, &existing).unwrap_or_else(absent),
+                    ));
                 }
                 continue;
             }
@@ -212,22 +210,34 @@ impl PublicationWatcher {
         Ok(Some(state))
     }
 
-    /// Removes the tables that have lost their replica identity from the connector's own publication, because the server
-    /// rejects the application's updates and deletes on them. Returns whether any was removed.
-    async fn unpublish_keyless_tables(
+    /// Removes the unsafe tables from the connector's own publication, and the tables that a copy no longer selects.
+    /// Returns whether any was removed.
+    async fn unpublish(
         &mut self,
         session: &SqlSession,
         publication: &Publication,
         existing: &ExistingPublication,
-        tables: &[SelectedTable],
+        selected: &[SelectedTable],
+        unselected: &[SelectedTable],
     ) -> bool {
         if !(publication.skips_keyless_tables && publication.is_named_after_slot && existing.is_private) {
             return false;
         }
 
+        let is_member = |table: &&SelectedTable| existing.tables.contains(&table.name);
+        let mut unwanted: Vec<&SelectedTable> =
+            unselected.iter().filter(|table| publication.is_dedicated() && is_member(table)).collect();
+
+        // Another reader keeps a table for as long as that does the application no harm.
+        if !unwanted.is_empty() && publication.may_have_other_readers(session).await.unwrap_or(true) {
+            unwanted.retain(|table| !table.is_safe());
+        }
+        unwanted.extend(selected.iter().filter(is_member).filter(|table| !table.is_safe()));
+
         let mut has_removed = false;
 
-        for table in tables.iter().filter(|table| !table.has_identity && existing.contains(&table.name)) {
+        for table in unwanted {
+            let cause = table.hazard.as_ref().map_or("it is not selected", |(_, hazard)| hazard.cause());
             let statement = format!(
                 "ALTER PUBLICATION {} DROP TABLE ONLY {}",
                 identifier(&publication.name),
@@ -235,11 +245,11 @@ impl PublicationWatcher {
             );
 
             if let Err(error) = session.execute(&statement).await {
-                tracing::debug!(%error, statement, "cannot unpublish a table without a replica identity; will retry");
+                tracing::debug!(%error, statement, cause, "cannot unpublish a table; will retry");
                 continue;
             }
 
-            tracing::warn!(statement, "unpublished a table that has lost its replica identity");
+            tracing::warn!(statement, cause, "unpublished a table");
             self.published.remove(&(table.oid, table.name.clone()));
             has_removed = true;
         }
@@ -270,7 +280,7 @@ impl PublicationWatcher {
         let was_published =
             |table: &SelectedTable| self.had_all_tables || self.published.contains(&(table.oid, table.name.clone()));
         let removed = tables.iter().filter(|table| !table.is_published && !table.is_partition && was_published(table));
-        let is_required = |name: &TableName| publication.must_contain(name, filter);
+        let is_required = |name: &TableName| !publication.is_for_copy && publication.must_contain(name, filter);
         let (required, others): (Vec<TableName>, Vec<TableName>) =
             removed.map(|table| table.name.clone()).partition(is_required);
         if !required.is_empty() {
@@ -303,9 +313,9 @@ pub(super) async fn publish_without_backfill(
     if publication.autocreate_mode != AutocreateMode::Filtered {
         return Ok(());
     }
-    let Some((existing, tables)) = load(session, publication, filter).await? else { return Ok(()) };
+    let Some((existing, tables)) = load(session, publication).await? else { return Ok(()) };
 
-    for table in &tables {
+    for table in tables.iter().filter(|table| filter.includes(&table.name.0, &table.name.1)) {
         let needs_backfill = wants_backfill && filter.should_snapshot(&table.name.0, &table.name.1);
 
         if table.is_missing_from(&existing) && !needs_backfill && table.obstacle(publication, &existing).is_none() {
@@ -315,25 +325,40 @@ pub(super) async fn publish_without_backfill(
     Ok(())
 }
 
-/// Loads the publication and the selected tables. For a `FOR ALL TABLES` publication, the tables are not loaded.
+/// Loads the publication and all tables. For a `FOR ALL TABLES` publication, the tables are not loaded.
 async fn load(
     session: &SqlSession,
     publication: &Publication,
-    filter: &TableFilter,
 ) -> connect_jdbc::Result<Option<(ExistingPublication, Vec<SelectedTable>)>> {
     let Some(existing) = publication.find(session).await? else { return Ok(None) };
     if existing.has_all_tables {
         return Ok(Some((existing, vec![])));
     }
-    let mut tables = list_tables(session, &publication.name).await?;
-    tables.retain(|table| filter.includes(&table.name.0, &table.name.1));
-    Ok(Some((existing, tables)))
+    Ok(Some((existing, list_tables(session, publication).await?)))
+}
+
+/// Builds the query for [`list_tables`]. It locks no table, and so sees all of them as of one moment.
+fn tables_query(version: u32, publication: &Publication) -> String {
+    let kinds = if version >= 13 { "'r', 'p'" } else { "'r'" };
+
+    format!(
+        "{} SELECT c.oid, n.nspname::text, c.relname::text, c.relispartition, p.id IS NOT NULL, c.relkind = 'p', \
+         pg_catalog.pg_has_role(c.relowner, 'USAGE'), \
+         (SELECT i.inhparent FROM pg_catalog.pg_inherits i WHERE i.inhrelid = c.oid AND c.relispartition), {} \
+         FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
+         LEFT JOIN published p ON p.id = c.oid WHERE c.relkind IN ({kinds}) AND c.relpersistence = 'p' ORDER BY 2, 3",
+        with_published(version),
+        IdentityFacts::select_list(version, publication.is_dedicated())
+    )
 }
 
 /// Lists all tables that can be published, including those of the system.
-pub(super) async fn list_tables(session: &SqlSession, publication: &str) -> connect_jdbc::Result<Vec<SelectedTable>> {
-    let include_partitioned = session.version() >= 13;
-    let rows = session.query(TABLES, &[(&publication, Type::TEXT), (&include_partitioned, Type::BOOL)]).await?;
+pub(super) async fn list_tables(
+    session: &SqlSession,
+    publication: &Publication,
+) -> connect_jdbc::Result<Vec<SelectedTable>> {
+    let query = tables_query(session.version(), publication);
+    let rows = session.query(&query, &[(&publication.name, Type::TEXT)]).await?;
 
     let (mut tables, mut parents) = (Vec::with_capacity(rows.len()), HashMap::new());
     for row in &rows {
@@ -342,11 +367,17 @@ pub(super) async fn list_tables(session: &SqlSession, publication: &str) -> conn
             name: (get(row, 1)?, get(row, 2)?),
             is_partition: get(row, 3)?,
             is_published: get(row, 4)?,
-            has_identity: get(row, 5)?,
+            is_partitioned: get(row, 5)?,
             is_owned: get(row, 6)?,
+            identity: IdentityFacts {
+                is_full: get(row, 8)?,
+                index_has_stored_column: get(row, 9)?,
+                has_stored_column: get(row, 10)?,
+                has_virtual_column: get(row, 11)?,
+            },
             ..SelectedTable::default()
         };
-        table.keyless_part = (!table.has_identity).then(|| table.name.clone());
+        table.hazard = table.identity.hazard().map(|hazard| (table.name.clone(), hazard));
 
         parents.extend(get::<Option<u32>>(row, 7)?.map(|parent| (table.oid, parent)));
         tables.push(table);
@@ -367,9 +398,8 @@ fn link_partitions(tables: &mut [SelectedTable], parents: &HashMap<u32, u32>) {
             tables[index].has_published_ancestor |= tables[ancestor].is_published;
             tables[ancestor].has_published_partition |= tables[index].is_published;
 
-            if tables[ancestor].has_identity && !tables[index].has_identity {
-                tables[ancestor].has_identity = false;
-                tables[ancestor].keyless_part = tables[index].keyless_part.clone();
+            if tables[ancestor].is_safe() {
+                tables[ancestor].hazard = tables[index].hazard.clone();
             }
         }
     }

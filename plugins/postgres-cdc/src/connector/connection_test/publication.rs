@@ -1,15 +1,18 @@
 //! Checks that the publication has the tables to capture, or that the user may create it or add them.
 
+use connect_api::tables::TableState;
 use connect_api::{ErrorKind, Result};
 use tokio_postgres::types::Type;
 
 use super::Checks;
-use super::tables::{Tables, names};
+use super::tables::{NAMES_MAX, Tables, names};
 use crate::connector::definition::{
     PUBLICATION_AUTOCREATE_MODE, PUBLICATION_NAME, PUBLICATION_SKIP_KEYLESS_TABLES, REPLICA_IDENTITY_AUTOSET_VALUES,
 };
+use crate::connector::identity::FULL_IS_SKIPPED;
 use crate::connector::publication::{AutocreateMode, ExistingPublication, Publication, TableName, table_list};
 use crate::connector::watch::SelectedTable;
+use crate::connector::write_safety::WriteHazard;
 use crate::stream::identifier;
 
 /// The maximum number of tables in a statement that is suggested as a remedy.
@@ -154,7 +157,7 @@ impl Checks<'_> {
     /// Checks the tables that `filtered` mode adds. Returns whether there are none.
     async fn check_additions(&self, existing: &ExistingPublication, tables: &Tables) -> Result<bool> {
         let (publication, name) = (&self.settings.publication, &self.settings.publication.name);
-        let is_safe = |table: &&SelectedTable| table.has_identity || !existing.operations.needs_replica_identity();
+        let is_safe = |table: &&SelectedTable| table.is_safe() || !existing.operations.needs_replica_identity();
         let intended: Vec<TableName> = tables.intended().filter(is_safe).map(|table| table.name.clone()).collect();
 
         let statement = match publication.statement(Some(existing), &intended) {
@@ -223,6 +226,19 @@ impl Checks<'_> {
         Ok(!self.session.query(IS_OWNER, &[(&self.settings.publication.name, Type::TEXT)]).await?.is_empty())
     }
 
+    fn report_hazard(&self, table: &SelectedTable, state: TableState) {
+        let Some((part, hazard)) = &table.hazard else { return };
+
+        let message = format!("table {}: {}", table.qualified_name(), hazard.problem(state));
+        let remedy = match hazard.statement(part, &self.settings.publication.name) {
+            Some(statement) => {
+                format!("Change its replica identity, or run this once the publication exists: {statement};")
+            }
+            None => "Change its replica identity.".to_owned(),
+        };
+        self.test.warning("replica identity", PUBLICATION_NAME, message, remedy);
+    }
+
     /// Warns about the tables on which the server will reject the updates and deletes of all applications.
     fn check_replica_identities(&self, existing: Option<&ExistingPublication>, tables: &Tables) {
         let (publication, filter) = (&self.settings.publication, &self.settings.tables);
@@ -233,21 +249,50 @@ impl Checks<'_> {
         let publishes_all = existing.is_none()
             && publication.autocreate_mode == AutocreateMode::AllTables
             && self.creation_obstacles(AutocreateMode::AllTables, tables).is_empty();
+        let is_denied_full = |table: &SelectedTable| {
+            !table.identity.allows_full() && self.settings.identities.sets_full_identity(&table.name.0, &table.name.1)
+        };
         let is_at_risk = |table: &&SelectedTable| {
             let (schema, name) = &table.name;
             let is_captured =
                 filter.includes(schema, name) || tables.misnamed.iter().any(|meant| meant.oid == table.oid);
             let is_added =
                 is_captured && (existing.is_none() || publication.autocreate_mode == AutocreateMode::Filtered);
-            let gets_identity = is_captured && table.is_owned && self.settings.identities.sets_identity(schema, name);
+            let gets_identity = is_captured
+                && table.is_owned
+                && self.settings.identities.sets_identity(schema, name)
+                && !is_denied_full(table);
 
-            !table.has_identity && !gets_identity && (table.is_published || publishes_all || is_added)
+            !table.is_safe() && !gets_identity && (table.is_published || publishes_all || is_added)
         };
 
         let skips_keyless = publication.autocreate_mode == AutocreateMode::Filtered
             && (existing.is_some() || publication.skips_keyless_tables);
-        let (skipped, keyless): (Vec<&SelectedTable>, Vec<&SelectedTable>) =
-            tables.all.iter().filter(is_at_risk).partition(|table| skips_keyless && !table.is_published);
+        let mut skipped = vec![];
+        let mut keyless = vec![];
+        let mut with_generated_column = vec![];
+
+        for table in tables.all.iter().filter(is_at_risk) {
+            let is_skipped = skips_keyless && !table.is_published;
+
+            match table.hazard {
+                Some((_, WriteHazard::NoIdentity)) if is_skipped => skipped.push(table),
+                Some((_, WriteHazard::NoIdentity)) => keyless.push(table),
+                _ if is_skipped => with_generated_column.push((table, TableState::NotCaptured)),
+                _ => with_generated_column.push((table, TableState::Streaming)),
+            }
+        }
+
+        for (table, state) in with_generated_column.into_iter().take(NAMES_MAX) {
+            self.report_hazard(table, state);
+        }
+
+        let denied = names(tables.intended().filter(|table| is_denied_full(table)));
+        if !denied.is_empty() {
+            let message = format!("{FULL_IS_SKIPPED}: {denied}");
+            let remedy = "Publish their generated columns, or leave them out of this setting.";
+            self.test.warning("replica identity", REPLICA_IDENTITY_AUTOSET_VALUES, message, remedy);
+        }
 
         if let Some(first) = skipped.first() {
             let table = table_list(std::slice::from_ref(&first.name));
@@ -276,14 +321,14 @@ impl Checks<'_> {
 
 /// Returns the sentence that has to precede the advice to publish these tables, or an empty string.
 fn identity_caution(publication: &Publication, mut tables: Vec<&SelectedTable>) -> String {
-    tables.retain(|table| !table.has_identity);
+    tables.retain(|table| !table.is_safe());
     if tables.is_empty() || !publication.operations.needs_replica_identity() {
         return String::new();
     }
 
     format!(
-        "First give {} a primary key or a replica identity: once a table without one is published, the server \
-         rejects every application's UPDATE and DELETE on it. ",
+        "First give {} a primary key or a replica identity, with no unpublished generated column: once a table without \
+         one is published, the server rejects every application's UPDATE and DELETE on it. ",
         names(tables)
     )
 }

@@ -17,7 +17,7 @@ use crate::records::NamePatterns;
 use crate::stream::identifier;
 
 /// The maximum number of tables or list entries that a message names.
-const NAMES_MAX: usize = 20;
+pub(super) const NAMES_MAX: usize = 20;
 
 const TABLES: &str = "tables";
 const SNAPSHOT: &str = "snapshot";
@@ -44,7 +44,7 @@ impl Checks<'_> {
     pub(super) async fn check_table_filters(&self, include_list: &str) -> Result<Tables> {
         let filter = &self.settings.tables;
 
-        let mut all = list_tables(self.session, &self.settings.publication.name).await?;
+        let mut all = list_tables(self.session, &self.settings.publication).await?;
         all.retain(|table| TableFilter::default().includes(&table.name.0, &table.name.1));
         let matching = all.iter().filter(|table| filter.includes(&table.name.0, &table.name.1)).cloned().collect();
 
