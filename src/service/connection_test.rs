@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use connect_api::{ConnectionTest, Converter, Props, SinkRecord, TestFinding};
+use connect_config::connector::ConfigWarning;
 use connect_config::providers::{ResolveErrors, ResolvedConfig};
 use connect_java_host::KillHandle;
 use connect_pipeline::Converters;
@@ -71,6 +72,8 @@ struct ValidConfig {
     has_java_chain: bool,
     /// Whether a source has committed offsets, if that is known.
     has_offsets: Option<bool>,
+    /// The settings that nothing reads, such as misspelled ones.
+    unused: Vec<ConfigWarning>,
 }
 
 impl ValidConfig {
@@ -121,7 +124,11 @@ impl RequestContext {
         let (of_plugin, of_converters) = match valid {
             Some(mut valid) => {
                 valid.has_offsets = run.has_offsets(&valid).await;
-                tokio::try_join!(run.test_plugin(&valid), run.test_converters(&valid))?
+                let (of_plugin, of_converters) =
+                    tokio::try_join!(run.test_plugin(&valid), run.test_converters(&valid))?;
+
+                run.report_unused(&valid.unused, &of_plugin);
+                (of_plugin, of_converters)
             }
             None => Default::default(),
         };
@@ -182,6 +189,15 @@ impl TestRun<'_> {
             self.findings.failed(CONFIGURATION, setting, &message, remedy);
         }
         Ok(None)
+    }
+
+    /// Warns about the unused settings that the plugin has not named itself.
+    fn report_unused(&self, unused: &[ConfigWarning], of_plugin: &[TestFinding]) {
+        for ConfigWarning { setting, message, .. } in unused {
+            if of_plugin.iter().all(|finding| finding.setting.as_ref() != Some(setting)) {
+                self.findings.warning(CONFIGURATION, setting, message, "Correct or remove it.");
+            }
+        }
     }
 
     async fn has_offsets(&self, config: &ValidConfig) -> Option<bool> {
@@ -310,7 +326,7 @@ fn validate_blocking(
 ) -> HerderResult<Result<ValidConfig, Vec<SettingError>>> {
     deps.registry().redact_secrets_of(&non_null_settings(config));
 
-    let (errors, _) = errors_and_unused_settings(deps, config, values)?;
+    let (errors, unused) = errors_and_unused_settings(deps, config, values)?;
     if !errors.is_empty() {
         return Ok(Err(errors));
     }
@@ -328,5 +344,5 @@ fn validate_blocking(
     settings.extend(crate::runtime::null_defaults::hint(&deps.config, selected.plugin, &settings));
 
     let (plugin, has_java_chain) = (selected.plugin.clone(), selected.java_chain.is_some());
-    Ok(Ok(ValidConfig { settings, plugin, has_java_chain, has_offsets: None }))
+    Ok(Ok(ValidConfig { settings, plugin, has_java_chain, has_offsets: None, unused }))
 }
