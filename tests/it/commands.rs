@@ -2,6 +2,7 @@
 
 #[cfg(feature = "slow-tests")]
 mod java_worker;
+mod masks;
 mod placement;
 mod replicate;
 mod terminal;

@@ -9,10 +9,12 @@ mod incremental;
 mod offsets;
 #[cfg(feature = "slow-tests")]
 mod outages;
+mod own_publication;
 mod publications;
 mod random_changes;
 mod recorded;
 mod rows;
+mod rules;
 mod slots;
 mod tables;
 
@@ -114,6 +116,31 @@ impl CdcDatabase {
         let configs = task_configs(PostgresConnector::default(), self.props(settings), max_tasks).await.unwrap();
         assert_eq!(configs.len(), 1);
         SourceRunner::start(PostgresConnectorTask::default(), configs[0].clone(), offsets).await.unwrap()
+    }
+
+    /// Returns the settings that make a source a part of a copy, followed by `others`.
+    fn copy_settings<'a>(&'a self, others: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a str)> {
+        let settings = [
+            ("publication.autocreate.mode", "filtered"),
+            ("publication.name", self.name.as_str()),
+            ("publication.skip.keyless.tables", "true"),
+            ("provide.table.definitions", "true"),
+            ("snapshot.automatic", "true"),
+            ("column.propagate.source.type", ".*"),
+        ];
+        [&settings, others].concat()
+    }
+
+    /// Restarts the source with other settings. It keeps its memos.
+    async fn reconfigure(&self, source: Runner, settings: &[(&str, &str)], offsets: &MemoryOffsets) -> Runner {
+        let tables = source.context().health().tables();
+        source.stop().await.unwrap();
+
+        let source = self.start_source(settings, offsets).await;
+        for (name, memo) in tables.memos().await.unwrap() {
+            source.context().health().tables().set_memo(&name, Some(memo));
+        }
+        source.restart(PostgresConnectorTask::default()).await.unwrap()
     }
 
     /// Stops the source and drops its slot, because all tests share a limited number of slots.

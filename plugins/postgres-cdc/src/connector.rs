@@ -18,6 +18,7 @@
 //! | `replay` | verifies after a server restart that the WAL is still the one that the offset belongs to |
 //! | `watch` | detects changes to the publication, and publishes new tables |
 //! | `membership`, `write_safety` | define which tables are published, and which are safe to publish |
+//! | `rule_check`, `ignored` | name the exclusions, masks and settings that have no effect |
 //! | `table_status`, `ledger` | list the tables, and mark those whose rows have changed without events |
 //! | `commit_wait`, `reselect` | wait until a streamed commit is visible, and read the values that an update omits |
 //! | `verification` | reads the tables for a comparison with their copies |
@@ -49,6 +50,7 @@ mod filter;
 mod flushed;
 mod health;
 mod identity;
+mod ignored;
 mod incremental;
 mod lag;
 mod ledger;
@@ -68,6 +70,7 @@ mod reader_mark;
 mod replay;
 mod reselect;
 mod resources;
+mod rule_check;
 mod scan;
 mod server;
 mod session;

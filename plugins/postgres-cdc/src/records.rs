@@ -26,11 +26,13 @@
 //! - For an unchanged TOAST value of a type without a placeholder, Debezium sends null. This connector sends the
 //!   placeholder if the schema has a string or bytes field for it.
 
+mod audit;
 mod context;
 mod defaults;
 mod definition;
 mod format;
 mod hash;
+mod history;
 mod messages;
 mod modes;
 mod names;
@@ -53,17 +55,23 @@ use std::sync::Arc;
 
 use connect_api::{ByteString, Bytes, Header, Headers, Record, SchemaAndValue, SchemaRef, schema};
 use connect_java_compat::hash_order;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::Relation;
+use history::NameHistory;
 use messages::MessageSchemas;
 use source::{CONNECTOR, SourceBlockBuilder};
 
+pub(crate) use audit::{RuleAudit, RuleProblem};
 pub use context::{RecordContext, TransactionPosition};
 pub(crate) use defaults::TYPES_WITH_DEFAULTS;
 pub use definition::config_keys;
 pub(crate) use definition::{choice, key};
+pub(crate) use history::HISTORY_MEMO_PREFIX;
 pub(crate) use parse::{decode_hex, encode_hex};
 pub use patterns::NamePatterns;
+pub(crate) use patterns::first_names;
+pub(crate) use rules::is_transform_setting;
 pub use settings::RecordSettings;
 pub use source::{SnapshotMarker, SourcePosition};
 pub use table::{RowChange, TableRecordBuilder};
@@ -80,6 +88,7 @@ struct SharedRecordState {
     transaction: SchemaRef,
     messages: MessageSchemas,
     headers: Headers,
+    history: Mutex<NameHistory>,
 }
 
 impl RecordFactory {
@@ -89,7 +98,8 @@ impl RecordFactory {
         let transaction = context::transaction_schema();
         let messages = MessageSchemas::new(&settings, source.schema(), &transaction);
         let headers = if settings.has_headers { headers(&settings.topics.prefix, run_id) } else { Headers::new() };
-        RecordFactory(Arc::new(SharedRecordState { settings, source, transaction, messages, headers }))
+        let history = Mutex::default();
+        RecordFactory(Arc::new(SharedRecordState { settings, source, transaction, messages, headers, history }))
     }
 
     /// Creates the record builder for a table. Create a new one whenever the table's columns change.
@@ -109,8 +119,33 @@ impl RecordFactory {
     }
 
     /// Returns whether the column filters keep a column of the table `SCHEMA.TABLE`.
-    pub(crate) fn includes_column(&self, table: &str, name: &str) -> bool {
-        self.0.settings.rules.includes(rules::ColumnName { table, name, type_name: "" })
+    pub(crate) fn includes_column(&self, oid: u32, table: &str, name: &str) -> bool {
+        let history = self.history();
+        let origins = history.origins(oid, name);
+
+        self.0.settings.rules.includes(rules::ColumnName { table, name, type_name: "", origins })
+    }
+
+    pub(crate) fn has_column_rules(&self) -> bool {
+        self.0.settings.rules.lists().next().is_some()
+    }
+
+    pub(crate) fn skips_nullable_indexes(&self) -> bool {
+        self.0.settings.skips_nullable_indexes
+    }
+
+    pub(crate) fn history(&self) -> MutexGuard<'_, NameHistory> {
+        self.0.history.lock()
+    }
+
+    /// Takes note of the names that the catalog has for the table `SCHEMA.TABLE` and its column numbers. Call this
+    /// before the rules are applied to the table.
+    pub(crate) fn observe_names<'a>(&self, oid: u32, table: &str, columns: impl Iterator<Item = (i32, &'a str)>) {
+        let rules = &self.0.settings.rules;
+
+        if rules.hides_columns() {
+            self.history().observe(rules, oid, table, &columns.collect::<Vec<_>>());
+        }
     }
 
     /// Given the names of columns that the relation lacks, returns those that `message.key.columns` requires. Returns

@@ -172,6 +172,13 @@ impl RequestContext {
         let removes_extra_rows =
             setting(entry, DEFINITIONS_SETTING).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
 
-        to_copy(marks, &self.copy_request_times(name), removes_extra_rows)
+        let mut tables = to_copy(marks, &self.copy_request_times(name), removes_extra_rows);
+
+        // The mark of an excluded column has the name `TABLE.COLUMN`, and no copy removes it.
+        let memos = table_notes::cached_memos(&*self.stores.offsets, name);
+        let known: BTreeSet<String> = memos.into_keys().map(|key| key.table).collect();
+        tables
+            .retain(|marked| known.contains(marked) || !marked.rsplit_once('.').is_some_and(|it| known.contains(it.0)));
+        tables
     }
 }

@@ -51,6 +51,7 @@ const POSTGRES_SOURCE: &[(&str, &str)] = &[
     ("publication.autocreate.mode", "filtered"),
     ("provide.table.definitions", "true"),
     ("publication.skip.keyless.tables", "true"),
+    ("message.key.skip.nullable.indexes", "true"),
     ("publish.via.partition.root", "true"),
     ("include.unknown.datatypes", "true"),
     // An unconvertible value marks its table. By default, it would stop all tables.

@@ -1,5 +1,6 @@
 //! Finds the source of a sink, and builds a verification from the configurations of both.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use connect_api::{ConnectError, Props, Result};
@@ -7,6 +8,7 @@ use connect_backoff::RateLimit;
 use connect_config::providers::{SecretScope, hide};
 use connect_pipeline::{StepSettings, TopicSubscription};
 use connect_rest_model::{ConnectorType, TableView, Verification};
+use connect_storage::table_notes;
 use connect_verify::{Chain, ChainStep, Job, Source, Target, Verifier};
 use futures_util::FutureExt;
 use tracing::Instrument;
@@ -21,14 +23,16 @@ use crate::service::reads::connector_type;
 use crate::service::{HerderError, HerderResult, RequestContext};
 
 /// Creates the reader of a built-in connector from its resolved settings.
-type Open<T> = fn(&Props) -> Result<Box<T>>;
+type OpenTarget = fn(&Props) -> Result<Box<dyn Target>>;
+/// A source also gets its memos.
+type OpenSource = fn(&Props, &BTreeMap<String, String>) -> Result<Box<dyn Source>>;
 
-const SOURCES: &[(&str, Open<dyn Source>)] = &[
+const SOURCES: &[(&str, OpenSource)] = &[
     #[cfg(feature = "changes")]
     (connect_postgres_cdc::connector::PLUGIN.class, connect_postgres_cdc::connector::verification_source),
 ];
 
-const TARGETS: &[(&str, Open<dyn Target>)] = &[
+const TARGETS: &[(&str, OpenTarget)] = &[
     #[cfg(feature = "sql")]
     ("io.confluent.connect.jdbc.JdbcSinkConnector", connect_jdbc::verification_target),
     #[cfg(feature = "sql")]
@@ -138,7 +142,11 @@ impl RequestContext {
         let readers = self.reader_of(SOURCES, &source).zip(self.reader_of(TARGETS, &sink));
         let (open_source, open_target) =
             readers.ok_or_else(|| ConnectError::config("a connector class has changed"))?;
-        let source_side = (open_source(&source_config)?, self.verified_chain(&source, &source_config)?);
+
+        let memos = table_notes::cached_memos(&*self.stores.offsets, &source);
+        let memos = memos.into_iter().map(|(key, memo)| (key.table, memo.text)).collect();
+
+        let source_side = (open_source(&source_config, &memos)?, self.verified_chain(&source, &source_config)?);
         let target_side = (open_target(&sink_config)?, self.verified_chain(&sink, &sink_config)?);
 
         let rate_limit = self.resolved_rate_limit(&source_config)?.min(self.resolved_rate_limit(&sink_config)?);

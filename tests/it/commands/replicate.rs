@@ -66,7 +66,11 @@ async fn missing_generated_column_is_named_unless_it_is_excluded() {
     let exclusion = "--source-setting=column.exclude.list=public.t.unwanted";
 
     let finished = run(&node.url, &["replicate", &source, &target, "--name=sums", "--yes", exclusion]).await;
-    finished.expect(3, &["does not publish: twice. Add"]);
+    if server.version() >= 18 {
+        finished.expect(0, &["has caught up"]);
+    } else {
+        finished.expect(3, &["does not publish: twice. Add"]);
+    }
 
     run(&node.url, &["delete", "sums-*", "--yes", "--drop-resources"]).await.expect(0, &["Dropped"]);
 }

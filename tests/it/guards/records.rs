@@ -427,6 +427,13 @@ pub(super) const GUARDS: &[Guard] = &[
         test: "postgres_cdc::connector::scan::plan::tests::resumption_skips_only_pages_of_the_same_file",
     },
     Guard {
+        name: "an excluded or masked column stays hidden after a rename",
+        file: "plugins/postgres-cdc/src/records/history.rs",
+        guard: "merge(&mut self.origins, &found);",
+        removed: "merge(&mut BTreeMap::new(), &found);",
+        test: "postgres_cdc::records::history::tests::rule_follows_its_column_and_no_other",
+    },
+    Guard {
         name: "a snapshot does not read a table that was rewritten after it started",
         file: "plugins/postgres-cdc/src/connector/altered.rs",
         guard: ".is_some_and(|before| before != versions)",

@@ -16,7 +16,7 @@ const LEFT_BEHIND: &str = "\
     + (SELECT count(*) FROM pg_replication_slots WHERE database = current_database())";
 
 impl CdcDatabase {
-    async fn problems(&self, settings: &[(&str, &str)]) -> Vec<TestFinding> {
+    pub(super) async fn problems(&self, settings: &[(&str, &str)]) -> Vec<TestFinding> {
         problems(PostgresConnector::default(), &self.props(settings), ConnectionTest::default()).await
     }
 

@@ -87,15 +87,15 @@ const HARMLESS: &[Change] = &[
     ("new_part", PARTITIONED, "CREATE TABLE parts.@_3 PARTITION OF @ FOR VALUES IN (3); INSERT INTO @ VALUES (3)"),
 ];
 
-fn tables(source: &Runner) -> TableReporter {
+pub(super) fn tables(source: &Runner) -> TableReporter {
     source.context().health().tables()
 }
 
-fn marked_tables(source: &Runner) -> BTreeSet<String> {
+pub(super) fn marked_tables(source: &Runner) -> BTreeSet<String> {
     tables(source).marks().into_iter().map(|(table, ..)| table.replace("public.", "")).collect()
 }
 
-async fn poll_until(source: &mut Runner, is_done: impl Fn(&Runner) -> bool) {
+pub(super) async fn poll_until(source: &mut Runner, is_done: impl Fn(&Runner) -> bool) {
     let deadline = Instant::now() + WAIT_TIMEOUT;
 
     while !is_done(source) {
@@ -105,7 +105,7 @@ async fn poll_until(source: &mut Runner, is_done: impl Fn(&Runner) -> bool) {
     }
 }
 
-fn is_streaming(source: &Runner) -> bool {
+pub(super) fn is_streaming(source: &Runner) -> bool {
     source.metrics().iter().any(|metric| metric.name.ends_with("_Connected") && metric.value == 1.0)
 }
 

@@ -67,3 +67,22 @@ async fn invalid_utf8_is_reported_with_its_column() {
     assert_eq!(next_events(&mut source, 1).await, ["c Struct{id=1}"]);
     db.tear_down(source).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nullable_unique_index_is_the_key_unless_it_is_skipped() {
+    let tables = "CREATE TABLE one (a int UNIQUE); INSERT INTO one VALUES (1); \
+                  CREATE TABLE two (a int UNIQUE, b int NOT NULL, c int NOT NULL, UNIQUE (c, b)); \
+                  INSERT INTO two VALUES (1, 2, 3)";
+    let db = CdcDatabase::new(&[tables]).await;
+
+    for (skips, expected) in [("false", ["Struct{a=1}", "Struct{a=1}"]), ("true", ["null", "Struct{c=3,b=2}"])] {
+        let settings = [("snapshot.mode", "initial_only"), ("message.key.skip.nullable.indexes", skips)];
+        let mut source = db.start_source(&settings, &MemoryOffsets::default()).await;
+
+        let records = source.poll_until(|records| records.len() >= 2).await.unwrap();
+
+        let keys: Vec<String> = records.iter().map(|record| record.key.value.to_string()).collect();
+        assert_eq!(keys, expected);
+        source.stop().await.unwrap();
+    }
+}

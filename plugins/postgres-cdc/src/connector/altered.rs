@@ -146,6 +146,7 @@ mod tests {
             default: None,
             is_generated: false,
             key_position: None,
+            number: 1,
         };
         for (current, is_readable) in
             [("id note", true), ("id note made", true), ("id", false), ("id text", false), ("id made note", false)]

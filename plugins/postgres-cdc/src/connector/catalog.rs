@@ -1,6 +1,6 @@
 //! Queries PostgreSQL's system catalogs for replication slots, tables and types.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use connect_jdbc::{ErrorReason, Result, SqlError};
 use tokio_postgres::Row;
@@ -33,6 +33,10 @@ const WAL_END: &str = "\
 const ESTIMATED_ROWS: &str =
     "SELECT c.oid, c.reltuples::int8 FROM pg_catalog.pg_class c WHERE c.oid = ANY($1) AND c.reltuples > 0";
 
+const TABLE_NAME: &str = "\
+    SELECT n.nspname || '.' || c.relname FROM pg_catalog.pg_class c \
+    JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace WHERE c.oid = $1";
+
 const TYPES: &str = "\
     SELECT t.oid, t.typname::text, t.typtype::text, t.typbasetype, t.typtypmod, t.typelem, \
     t.typinput = 'pg_catalog.array_in'::pg_catalog.regproc, \
@@ -46,6 +50,7 @@ const HAS_COLUMN_LIST: &str =
 /// A column as currently defined in the catalog.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct CatalogColumn {
+    pub number: i32,
     pub name: String,
     pub type_oid: u32,
     pub modifier: i32,
@@ -170,11 +175,23 @@ fn published_tables_query(version: u32) -> String {
     )
 }
 
-/// Returns the columns of a table in definition order.
+/// Returns the columns of a table in definition order. Their key may be any unique index.
 pub(super) async fn columns(session: &SqlSession, table: u32) -> Result<Vec<CatalogColumn>> {
-    let rows = session.query(&columns_query(session.version()), &[(&table, Type::OID)]).await?;
+    let skips_nullable_indexes = false;
+
+    keyed_columns(session, table, skips_nullable_indexes).await
+}
+
+/// Returns the columns of a table in definition order, with the key that [`key_query`] chooses.
+pub(super) async fn keyed_columns(
+    session: &SqlSession,
+    table: u32,
+    skips_nullable_indexes: bool,
+) -> Result<Vec<CatalogColumn>> {
+    let rows = session.query(&columns_query(session.version(), skips_nullable_indexes), &[(&table, Type::OID)]).await?;
     let column = |row: &Row| {
         Ok(CatalogColumn {
+            number: get(row, 7)?,
             name: get(row, 0)?,
             type_oid: get(row, 1)?,
             modifier: get(row, 2)?,
@@ -187,26 +204,36 @@ pub(super) async fn columns(session: &SqlSession, table: u32) -> Result<Vec<Cata
     rows.iter().map(column).collect()
 }
 
-/// Builds the query for the columns of table `$1`. As in Debezium, the first unique index substitutes for a missing
-/// primary key.
-fn columns_query(version: u32) -> String {
-    let is_generated = if version >= 12 { "a.attgenerated <> ''" } else { "false" };
+/// Builds the query for the column numbers of a table's key. `table` is an expression for its OID.
+///
+/// As in Debezium, the first unique index substitutes for a missing primary key. However, several rows can have NULL in
+/// such an index. If those indexes are skipped, the replica identity comes first, because deletes have only its columns.
+pub(super) fn key_query(version: u32, table: &str, skips_nullable_indexes: bool) -> String {
     // Excludes `INCLUDE` columns, which follow the key columns of an index.
     let width = if version >= 11 { "i.indnkeyatts" } else { "i.indnatts" };
+    let numbers = format!("(i.indkey::int2[])[0:{width} - 1]");
+
+    format!(
+        "SELECT {numbers} FROM pg_catalog.pg_index i JOIN pg_catalog.pg_class x ON x.oid = i.indexrelid \
+         WHERE i.indrelid = {table} AND i.indisunique AND i.indisvalid AND i.indpred IS NULL AND i.indexprs IS NULL \
+         AND NOT ({skips_nullable_indexes} AND EXISTS (SELECT FROM pg_catalog.pg_attribute k \
+         WHERE k.attrelid = i.indrelid AND k.attnum = ANY({numbers}) AND NOT k.attnotnull)) \
+         ORDER BY i.indisprimary DESC, ({skips_nullable_indexes} AND i.indisreplident) DESC, x.relname LIMIT 1"
+    )
+}
+
+/// Builds the query for the columns of table `$1`.
+fn columns_query(version: u32, skips_nullable_indexes: bool) -> String {
+    let is_generated = if version >= 12 { "a.attgenerated <> ''" } else { "false" };
+    let key = key_query(version, "$1", skips_nullable_indexes);
+
     // `pg_get_expr` locks the table that it is given, which only a generated column needs.
     format!(
         "SELECT a.attname::text, a.atttypid, a.atttypmod, a.attnotnull OR t.typnotnull, \
          pg_catalog.pg_get_expr(d.adbin, CASE WHEN {is_generated} THEN d.adrelid ELSE 0 END), {is_generated}, \
-         (k.place - 1)::int4 \
+         pg_catalog.array_position(({key}), a.attnum) - 1, a.attnum::int4 \
          FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type t ON t.oid = a.atttypid \
          LEFT JOIN pg_catalog.pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum \
-         LEFT JOIN (SELECT u.attnum, u.place FROM \
-         (SELECT i.indkey, {width} AS width FROM pg_catalog.pg_index i \
-         JOIN pg_catalog.pg_class x ON x.oid = i.indexrelid \
-         WHERE i.indrelid = $1 AND i.indisunique AND i.indisvalid AND i.indpred IS NULL AND i.indexprs IS NULL \
-         ORDER BY i.indisprimary DESC, x.relname LIMIT 1) AS chosen \
-         CROSS JOIN LATERAL pg_catalog.unnest(chosen.indkey) WITH ORDINALITY AS u(attnum, place) \
-         WHERE u.place <= chosen.width) AS k ON k.attnum = a.attnum \
          WHERE a.attrelid = $1 AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum"
     )
 }
@@ -217,7 +244,16 @@ pub(super) async fn describe(
     relation: &Relation,
     records: &RecordFactory,
 ) -> Result<(Relation, TypeCatalog)> {
-    let catalog_columns = columns(session, relation.id).await?;
+    let catalog_columns = keyed_columns(session, relation.id, records.skips_nullable_indexes()).await?;
+
+    // The relation's own name may be out of date.
+    if records.has_column_rules()
+        && let Some(row) = session.query(TABLE_NAME, &[(&relation.id, Type::OID)]).await?.first()
+    {
+        let names = catalog_columns.iter().map(|column| (column.number, column.name.as_str()));
+        records.observe_names(relation.id, get(row, 0)?, names);
+    }
+
     let type_oids: Vec<u32> = relation.columns.iter().map(|column| column.type_oid).collect();
     let relation = with_catalog_details(relation, &catalog_columns, &type_kinds(session, &type_oids).await?);
     check_key(session, &relation, &catalog_columns, records).await?;
@@ -233,6 +269,27 @@ pub(super) async fn describe(
             types.insert(oid, name, kind);
         }
     }
+}
+
+/// Looks up these types and all that they depend on.
+pub(super) async fn types(session: &SqlSession, mut oids: HashSet<u32>) -> Result<TypeCatalog> {
+    let mut types = TypeCatalog::default();
+    let mut missing: Vec<u32> = oids.iter().copied().collect();
+
+    while !missing.is_empty() {
+        let found = type_kinds(session, &missing).await?;
+        missing.clear();
+
+        for (oid, (name, kind)) in found {
+            if let TypeKind::Domain { base_oid: inner, .. } | TypeKind::Array { element_oid: inner } = kind
+                && oids.insert(inner)
+            {
+                missing.push(inner);
+            }
+            types.insert(oid, name, kind);
+        }
+    }
+    Ok(types)
 }
 
 /// Rejects a table whose changes contain only a part of its key, because different rows would share a record key.
@@ -365,6 +422,7 @@ mod tests {
 
     fn known(name: &str) -> CatalogColumn {
         CatalogColumn {
+            number: 1,
             name: name.to_owned(),
             type_oid: INT4,
             modifier: -1,
@@ -420,8 +478,8 @@ mod tests {
 
     #[test]
     fn queries_omit_catalog_columns_missing_on_old_servers() {
-        assert!(columns_query(12).contains("attgenerated") && !columns_query(11).contains("attgenerated"));
-        assert!(columns_query(11).contains("indnkeyatts") && !columns_query(10).contains("indnkeyatts"));
+        assert!(columns_query(12, true).contains("attgenerated") && !columns_query(11, true).contains("attgenerated"));
+        assert!(columns_query(11, true).contains("indnkeyatts") && !columns_query(10, true).contains("indnkeyatts"));
         assert!(published_tables_query(15).contains("prqual") && !published_tables_query(14).contains("prqual"));
     }
 }

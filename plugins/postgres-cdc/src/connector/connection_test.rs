@@ -3,6 +3,7 @@
 
 mod publication;
 mod replication;
+mod rules;
 mod server;
 mod tables;
 mod values;
@@ -79,6 +80,7 @@ async fn check_all(
     checks.check_snapshot_privileges(&tables, is_publication_final).await?;
 
     test.begin("checking the columns", TABLE_INCLUDE_LIST);
+    checks.check_rules(records, is_publication_final).await?;
     checks.check_values(&tables, records, streams).await
 }
 

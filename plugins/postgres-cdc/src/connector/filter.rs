@@ -63,6 +63,14 @@ impl TableFilter {
         self.signal_table.as_ref()
     }
 
+    pub fn excluded_tables(&self) -> &NamePatterns {
+        &self.tables.excluded
+    }
+
+    pub fn excluded_schemas(&self) -> &NamePatterns {
+        &self.schemas.excluded
+    }
+
     /// Returns whether snapshots read this table. The signal table is captured but never snapshotted, because its rows
     /// are old signals.
     pub fn should_snapshot(&self, schema: &str, name: &str) -> bool {

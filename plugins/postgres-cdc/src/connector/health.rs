@@ -3,22 +3,30 @@
 use std::time::Duration;
 
 use connect_api::health::Waiting;
-use connect_api::{Backlog, Condition, ConnectError, HealthReporter};
+use connect_api::{Backlog, Condition, ConnectError, HealthReporter, Remedy};
 use connect_jdbc::JdbcUrl;
 use connect_jdbc::health::{CONNECTING, outage, report_connecting, waiting_for_response};
 use connect_jdbc::url::ServerConfig;
+use parking_lot::Mutex;
 
 use super::definition::SNAPSHOT_MODE;
 use super::liveness::SILENCE_SUSPICIOUS;
+use crate::records::RuleProblem;
 
 /// The keys of the conditions.
 const OUTAGE: &str = "outage";
 const SNAPSHOT: &str = "snapshot";
+const EXPOSING_RULES: &str = "exposing rules";
+const OTHER_RULES: &str = "rules";
+
+/// The number of rules that one condition describes. The log has all of them.
+const DESCRIBED_RULES_MAX: usize = 5;
 
 /// A task's handle for reporting its health. Every message names the server.
 pub(super) struct TaskHealth {
     reporter: HealthReporter,
     server: JdbcUrl,
+    logged_problems: Mutex<Vec<RuleProblem>>,
 }
 
 impl TaskHealth {
@@ -27,7 +35,7 @@ impl TaskHealth {
         let server = JdbcUrl::Postgres(server.clone());
         report_connecting(&reporter, &server);
 
-        TaskHealth { reporter, server }
+        TaskHealth { reporter, server, logged_problems: Mutex::default() }
     }
 
     /// Records a successful login. That does not end an outage, whose cause may lie in a later step.
@@ -97,6 +105,34 @@ impl TaskHealth {
             Some(condition) => self.reporter.set(SNAPSHOT, condition),
             None => self.reporter.clear(SNAPSHOT),
         }
+    }
+
+    /// Reports the rules that do not do what they say. Only those that expose values affect the health.
+    pub fn set_rule_problems(&self, problems: Vec<RuleProblem>) {
+        let describe = |problem: &RuleProblem| format!("{}. {}", problem.message, problem.remedy);
+
+        for (key, is_exposing) in [(EXPOSING_RULES, true), (OTHER_RULES, false)] {
+            let group: Vec<&RuleProblem> = problems.iter().filter(|it| it.is_exposing == is_exposing).collect();
+            let Some(first) = group.first() else {
+                self.reporter.clear(key);
+                continue;
+            };
+
+            let mut texts: Vec<String> = group.iter().copied().take(DESCRIBED_RULES_MAX).map(describe).collect();
+            if group.len() > texts.len() {
+                texts.push(format!("the log names {} more.", group.len() - texts.len()));
+            }
+
+            let message = texts.join(" Also, ");
+            let condition = if is_exposing { Condition::warning(message) } else { Condition::info(message) };
+            self.reporter.set(key, condition.with_setting(&first.setting).with_remedy(Remedy::EditConfig));
+        }
+
+        let mut logged = self.logged_problems.lock();
+        for problem in problems.iter().filter(|problem| !logged.contains(problem)) {
+            tracing::warn!("{}", describe(problem));
+        }
+        *logged = problems;
     }
 
     pub fn set_backlog(&self, backlog: Option<Backlog>) {

@@ -28,7 +28,7 @@ pub(super) use self::survey::{Survey, filled_parts};
 use super::incremental::MvccSnapshot;
 use super::reselect::{self, POST_PROCESSORS};
 use super::settings::ConnectorSettings;
-use crate::records::{RowChange, TableRecordBuilder};
+use crate::records::{HISTORY_MEMO_PREFIX, RecordFactory, RowChange, TableRecordBuilder};
 use crate::stream::{Event, Lsn};
 
 const DIFFERENCES: [Difference; 3] = [MissingRows, ExtraRows, WrongValues];
@@ -94,7 +94,7 @@ impl TableLedger {
         });
         let mut state = State::default();
 
-        for (name, json) in memos {
+        for (name, json) in memos.iter().filter(|(key, _)| !key.starts_with(HISTORY_MEMO_PREFIX)) {
             let lost = |_| Memo { is_lost: true, has_rows: true, ..Memo::default() };
             let memo: Memo = serde_json::from_str(json).unwrap_or_else(lost);
 
@@ -110,6 +110,18 @@ impl TableLedger {
 
     pub fn table_names(&self) -> Vec<String> {
         self.state.lock().tables.keys().cloned().collect()
+    }
+
+    /// Returns whether a table of this name has been captured.
+    pub fn has_captured(&self, name: &str) -> bool {
+        self.state.lock().tables.get(name).is_some_and(|table| table.memo.shape.is_some() || table.memo.has_rows)
+    }
+
+    /// Marks the columns that the last run of the task has sent, and that are now excluded.
+    pub fn mark_excluded_columns(&self, records: &RecordFactory) {
+        for table in self.state.lock().tables.values() {
+            table.mark_excluded_columns(records);
+        }
     }
 
     fn with_table<T>(&self, name: &str, action: impl FnOnce(&mut TableEntry) -> T) -> T {

@@ -19,6 +19,7 @@ use super::definition::{
 };
 use super::filter::{NameFilter, TableFilter, patterns};
 use super::identity::ReplicaIdentityRules;
+use super::ignored::{ignored_settings, without_empty_threads};
 use super::incremental::SignalSettings;
 use super::operations::Operations;
 use super::plan::{MismatchStrategy, SnapshotMode, StartupRules};
@@ -28,7 +29,7 @@ use super::reselect::Reselection;
 use super::server::server;
 use super::skipped::SkippedOperations;
 use super::unsupported::REMEDY;
-use crate::records::{NamePatterns, RecordSettings};
+use crate::records::{NamePatterns, RecordSettings, RuleProblem};
 use crate::stream::StreamOptions;
 
 /// The worker sets this if the value converter replaces null with a field's default. Its value lists the settings that
@@ -80,6 +81,8 @@ pub(super) struct ConnectorSettings {
     pub max_batch_size: usize,
     /// Maximum delay between connection attempts.
     pub retry_delay: Duration,
+    /// The settings that have no effect.
+    pub ignored: Vec<RuleProblem>,
 }
 
 /// Settings for the initial snapshot, in addition to the table filters.
@@ -109,6 +112,7 @@ pub(super) struct Heartbeat {
 
 /// Validates the configuration and returns each setting with its errors.
 pub(super) fn validate(props: &Props) -> Vec<ConfigValue> {
+    let props = &without_empty_threads(props);
     let mut values = definition().validate(props);
     // If parsing fails, the per-setting errors already explain the problem.
     if let Ok(config) = definition().parse(props)
@@ -129,8 +133,14 @@ pub(super) fn validate(props: &Props) -> Vec<ConfigValue> {
 impl ConnectorSettings {
     /// Parses the connector and record settings. An error message starts with the name of the invalid setting.
     pub fn parse(props: &Props) -> Result<(ConnectorSettings, RecordSettings)> {
-        let config = definition().parse(props)?;
-        Ok((ConnectorSettings::from_config(&config, props)?, RecordSettings::new(&config, props)?))
+        let config = definition().parse(&without_empty_threads(props))?;
+        let settings = ConnectorSettings::from_config(&config, props)?;
+
+        let mut record_settings = RecordSettings::new(&config, props)?;
+        if settings.provides_definitions {
+            record_settings.adapt_to_copy();
+        }
+        Ok((settings, record_settings))
     }
 
     fn from_config(config: &ParsedConfig, props: &Props) -> Result<ConnectorSettings> {
@@ -205,6 +215,7 @@ impl ConnectorSettings {
                 .then(|| Heartbeat { interval: heartbeat_interval, statement: text(HEARTBEAT_ACTION_QUERY) }),
             max_batch_size: count(config.int(MAX_BATCH_SIZE)),
             retry_delay: milliseconds(config.long(SLOT_RETRY_DELAY_MS)),
+            ignored: ignored_settings(props),
         })
     }
 }
@@ -355,6 +366,15 @@ mod tests {
         assert!(has_markers("org.apache.kafka.connect.transforms.RegexRouter"));
         assert!(!has_markers("org.apache.kafka.connect.transforms.Filter"));
         assert!(!has_markers("io.debezium.transforms.Filter"));
+    }
+
+    #[test]
+    fn empty_thread_count_means_the_default() {
+        let empty = [(SNAPSHOT_MAX_THREADS, " ")];
+
+        assert!(validate(&with(&empty)).iter().all(|value| value.errors.is_empty()));
+        assert_eq!(parsed(&empty).snapshot.sessions, 1);
+        assert_eq!(parsed(&empty).ignored[0].setting, SNAPSHOT_MAX_THREADS);
     }
 
     #[test]

@@ -25,12 +25,13 @@ use super::privileges;
 use super::processor::ChangeProcessor;
 use super::reader_mark;
 use super::replay::ReplayVerifier;
+use super::rule_check;
 use super::session::{BackendProcess, SqlSession, get};
 use super::settings::ConnectorSettings;
 use super::snapshot::{PendingTable, SnapshotOffsets, SnapshotPoint, SnapshotReader, SnapshotSessions};
 use super::snapshot_tables::{self, Candidates};
 use super::streaming::StreamReader;
-use super::watch;
+use super::watch::{self, SelectedTable};
 use crate::records::RecordFactory;
 use crate::stream::{self, CreatedSlot, Lsn, StreamOptions, identifier};
 
@@ -87,8 +88,11 @@ impl SourceOpener {
         let waiting = self.health.waiting_for_response();
         let session = StreamReader::open_catalog_session(&self.settings).await?;
         self.health.logged_in();
+        rule_check::identify_server(&session, &self.settings, &self.records).await?;
 
         if rules.mode == SnapshotMode::InitialOnly {
+            self.check_rules(&session, Candidates::All).await?;
+
             return match rules.plan(offset.as_ref(), None)? {
                 StartupPlan::Snapshot(base) => {
                     let history = SnapshotHistory { lineage: None, has_offset: offset.is_some(), retained_from: None };
@@ -106,10 +110,13 @@ impl SourceOpener {
             let is_in_snapshot = offset.as_ref().is_some_and(|offset| !offset.copies.initial.is_empty());
             let is_automatic = self.settings.snapshot.is_automatic && rules.mode != SnapshotMode::Never;
             let wants_backfill = is_in_snapshot || (is_resuming && is_automatic);
-            watch::publish_without_backfill(&session, publication, tables, wants_backfill).await?;
+            let excluded_as = |table: &SelectedTable| self.excluded_as(table);
+            watch::publish_without_backfill(&session, publication, tables, &excluded_as, wants_backfill).await?;
             publication.check_partition_names(&session, tables).await?;
         }
         publication.warn_about_unsafe_tables(&session).await?;
+        self.check_rules(&session, Candidates::Published).await?;
+
         let mut replication_session = self.replication_session().await?;
         let system = with_response_timeout(replication_session.identify()).await?;
         let (now, is_standby) = catalog::server_state(&session).await?;
@@ -187,6 +194,21 @@ impl SourceOpener {
                 self.snapshot(&session, base, history, waiting).await
             }
         }
+    }
+
+    pub async fn check_rules(&self, session: &SqlSession, candidates: Candidates) -> connect_jdbc::Result<()> {
+        let audit = Box::pin(rule_check::check(session, &self.settings, &self.records, candidates)).await?;
+
+        self.health.set_rule_problems(audit.problems);
+        Ok(())
+    }
+
+    /// Returns a former name of the table that is still excluded, unless the table has replaced a captured one.
+    pub fn excluded_as(&self, table: &SelectedTable) -> Option<String> {
+        let name = self.records.history().excluded_as(table.oid)?;
+        let is_excluded = name != table.qualified_name() && self.settings.tables.excluded_tables().has_literal(&name);
+
+        (is_excluded && !self.ledger.has_captured(&table.qualified_name())).then_some(name)
     }
 
     async fn must_copy_all_tables(&self) -> Result<bool> {

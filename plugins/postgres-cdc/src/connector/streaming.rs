@@ -203,6 +203,7 @@ impl StreamReader {
             if settings.provides_definitions {
                 Box::pin(self.emit_definitions(&survey, out)).await?;
             }
+            self.processor.record_factory().history().forget_dropped(survey.taken_at);
             self.backfill.on_survey(survey, settings, &mut self.processor);
         }
         Ok(())

@@ -29,7 +29,7 @@ use super::startup::{ActiveSource, SourceOpener};
 use super::streaming::StreamReader;
 use super::table_status::statuses;
 use super::uuid::new_uuid;
-use super::watch::{PublicationState, PublicationWatcher};
+use super::watch::{PublicationState, PublicationWatcher, SelectedTable};
 use crate::records::RecordFactory;
 
 /// Initial delay before a retry. It doubles up to `slot.retry.delay.ms`.
@@ -116,6 +116,12 @@ impl SourceTask for PostgresConnectorTask {
         offsets.offset(&partition).await?;
         let memos = context.health().tables().memos().await?;
         let ledger = Arc::new(TableLedger::new(context.health().clone(), &settings, &memos));
+
+        records.history().restore(&memos, ledger.reporter());
+        if settings.provides_definitions {
+            ledger.mark_excluded_columns(&records);
+        }
+
         let opener = Arc::new(SourceOpener { settings, records, partition, offsets, health, ledger });
         // With `snapshot.mode=always`, every start ignores the offset.
         let offset = opener.stored_offset().await?.filter(|_| opener.settings.rules.mode != SnapshotMode::Always);
@@ -361,7 +367,8 @@ async fn check_publication(
     let committed_backfill = stored_offset.map(|offset| offset.backfill).unwrap_or_default();
     let ConnectorSettings { publication, tables, .. } = &opener.settings;
     let Some(session) = streaming.catalog() else { return Ok(()) };
-    let Some(state) = watch.check(session, publication, tables, &committed_backfill).await? else {
+    let excluded_as = |table: &SelectedTable| opener.excluded_as(table);
+    let Some(state) = watch.check(session, publication, tables, &excluded_as, &committed_backfill).await? else {
         return Ok(());
     };
 
@@ -406,6 +413,8 @@ async fn check_tables(
 ) -> connect_jdbc::Result<()> {
     let SourceOpener { settings, records, ledger, .. } = opener;
     let Some(session) = streaming.catalog() else { return Ok(()) };
+
+    opener.check_rules(session, Candidates::Published).await?;
 
     let published = catalog::tables(session, &settings.publication.name).await?;
     let captured: Vec<&CatalogTable> =

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use connect_api::tables::TableReporter;
 use connect_api::{ConnectError, FieldMap, Props, Record, Result, async_trait};
 use connect_jdbc::{Dialect, Product, TableName, TextReader};
 use connect_verify::{EventKind, Key, Row, RowStream, Source, SourceColumn, SourceShape, SourceTable};
@@ -15,6 +16,7 @@ use tokio_postgres::types::Type;
 use super::backfill::SentChanges;
 use super::catalog::{self, CatalogTable};
 use super::offset::Offset;
+use super::rule_check;
 use super::scan::relation;
 use super::session::{SqlSession, get};
 use super::settings::ConnectorSettings;
@@ -42,12 +44,15 @@ const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The time of an [`EventKind::LaterUpdate`], in microseconds.
 const LATER_MICROS: i64 = 1_234_567_891_234_567;
 
-/// Returns the database of a source with these resolved settings. It connects on demand.
-pub fn verification_source(props: &Props) -> Result<Box<dyn Source>> {
+/// Returns the database of a source with these resolved settings and memos. It connects on demand.
+pub fn verification_source(props: &Props, memos: &BTreeMap<String, String>) -> Result<Box<dyn Source>> {
     let (settings, record_settings) = ConnectorSettings::parse(props)?;
 
+    let records = RecordFactory::new(record_settings, &settings.rules.database, "");
+    records.history().restore(memos, TableReporter::default());
+
     Ok(Box::new(SourceDatabase {
-        records: RecordFactory::new(record_settings, &settings.rules.database, ""),
+        records,
         reader: TextReader::new(settings.server.clone(), settings.statements.clone()),
         settings,
         session: Mutex::default(),
@@ -79,6 +84,8 @@ impl SourceDatabase {
         }
 
         let session = StreamReader::open_catalog_session(&self.settings).await?;
+        rule_check::identify_server(&session, &self.settings, &self.records).await?;
+
         Ok(current.insert(Arc::new(session)).clone())
     }
 

@@ -18,6 +18,7 @@ use connect_jdbc::ErrorReason;
 use tokio::time::Instant;
 use tokio_postgres::types::Type;
 
+use super::definition::TABLE_EXCLUDE_LIST;
 use super::filter::TableFilter;
 use super::incremental::qualified;
 use super::membership::with_published;
@@ -32,6 +33,9 @@ const INTERVAL_MIN: Duration = Duration::from_secs(1);
 const INTERVAL_MAX: Duration = Duration::from_secs(10);
 /// With a huge catalog, the interval grows to this multiple of the time that a check takes.
 const INTERVAL_PER_CHECK_DURATION: u32 = 20;
+
+/// Returns the former name under which a table is still excluded.
+type ExcludedAs<'a> = &'a (dyn Fn(&SelectedTable) -> Option<String> + Sync);
 
 /// A table that the configuration can select.
 #[derive(Debug, Clone, Default)]
@@ -86,7 +90,22 @@ impl SelectedTable {
     }
 
     /// Returns why the connector cannot publish the table.
-    fn obstacle(&self, publication: &Publication, existing: &ExistingPublication) -> Option<TableStatus> {
+    fn obstacle(
+        &self,
+        publication: &Publication,
+        existing: &ExistingPublication,
+        excluded_as: ExcludedAs<'_>,
+    ) -> Option<TableStatus> {
+        if let Some(name) = excluded_as(self) {
+            let problem = format!(
+                "it is not captured, because {TABLE_EXCLUDE_LIST} has its former name {name}. Change that entry to the \
+                 new name, or remove it to copy the table"
+            );
+            return Some(
+                TableStatus::new(TableState::NotCaptured).with_problem(problem).with_setting(TABLE_EXCLUDE_LIST),
+            );
+        }
+
         let foreign = || (!self.is_owned).then(|| self.not_captured(publication, "only its owner can publish it"));
 
         self.identity_problem(publication, existing).or_else(foreign)
@@ -143,6 +162,7 @@ impl PublicationWatcher {
         session: &SqlSession,
         publication: &Publication,
         filter: &TableFilter,
+        excluded_as: ExcludedAs<'_>,
         committed_backfill: &[String],
     ) -> Result<Option<PublicationState>> {
         let start = Instant::now();
@@ -192,7 +212,7 @@ impl PublicationWatcher {
             }
 
             let name = table.qualified_name();
-            let status = match table.obstacle(publication, &existing) {
+            let status = match table.obstacle(publication, &existing, excluded_as) {
                 _ if !is_missing => None,
                 None if committed_backfill.contains(&name) => publish(session, publication, table).await,
                 None => Some(TableStatus::new(TableState::Pending)),
@@ -308,6 +328,7 @@ pub(super) async fn publish_without_backfill(
     session: &SqlSession,
     publication: &Publication,
     filter: &TableFilter,
+    excluded_as: ExcludedAs<'_>,
     wants_backfill: bool,
 ) -> Result<()> {
     if publication.autocreate_mode != AutocreateMode::Filtered {
@@ -318,7 +339,10 @@ pub(super) async fn publish_without_backfill(
     for table in tables.iter().filter(|table| filter.includes(&table.name.0, &table.name.1)) {
         let needs_backfill = wants_backfill && filter.should_snapshot(&table.name.0, &table.name.1);
 
-        if table.is_missing_from(&existing) && !needs_backfill && table.obstacle(publication, &existing).is_none() {
+        if table.is_missing_from(&existing)
+            && !needs_backfill
+            && table.obstacle(publication, &existing, excluded_as).is_none()
+        {
             publish(session, publication, table).await;
         }
     }

@@ -14,6 +14,7 @@ pub(super) const SKIP_MESSAGES_WITHOUT_CHANGE: &str = "skip.messages.without.cha
 pub(super) const EXTENDED_HEADERS_ENABLED: &str = "extended.headers.enabled";
 pub(super) const COMPACT_ENVELOPE: &str = "compact.envelope";
 
+pub(super) const SKIP_NULLABLE_INDEXES: &str = "message.key.skip.nullable.indexes";
 pub(super) const COLUMN_INCLUDE_LIST: &str = "column.include.list";
 pub(super) const COLUMN_EXCLUDE_LIST: &str = "column.exclude.list";
 pub(super) const COLUMN_PROPAGATE_SOURCE_TYPE: &str = "column.propagate.source.type";
@@ -117,6 +118,13 @@ fn topics() -> Vec<ConfigKey> {
             "Whether to add headers that identify the connector and its run.",
         )
         .default_value(true),
+        key(
+            SKIP_NULLABLE_INDEXES,
+            Type::Boolean,
+            Low,
+            "Whether a unique index replaces a missing primary key only if all of its columns are NOT NULL.",
+        )
+        .default_value(false),
         key(COMPACT_ENVELOPE, Type::Boolean, Low, "Whether events omit redundant and rarely used metadata fields.")
             .default_value(false),
     ]

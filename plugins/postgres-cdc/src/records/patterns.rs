@@ -1,9 +1,14 @@
 //! Matches table and column names against lists of regular expressions.
 
+use std::collections::BTreeSet;
+
 use connect_api::java_text::rust_pattern;
 use fancy_regex::Regex;
 
 use super::prefixes::PrefixIndex;
+
+/// The maximum number of names in a message.
+const NAMES_MAX: usize = 20;
 
 /// Regular expressions that match whole names, ignoring case.
 #[derive(Debug, Clone, Default)]
@@ -11,6 +16,7 @@ pub struct NamePatterns {
     /// The compiled expressions. An entry is `None` for a literal name, which the prefix index matches without a regex.
     expressions: Vec<Option<Regex>>,
     index: PrefixIndex,
+    texts: Vec<String>,
 }
 
 impl NamePatterns {
@@ -26,7 +32,7 @@ impl NamePatterns {
 
     /// Compiles a list of expressions.
     pub fn from_expressions(expressions: &[String]) -> Result<NamePatterns, String> {
-        let mut patterns = NamePatterns::default();
+        let mut patterns = NamePatterns { texts: expressions.to_vec(), ..NamePatterns::default() };
         for (position, text) in expressions.iter().enumerate() {
             let is_literal = patterns.index.insert(text, position);
             patterns.expressions.push(if is_literal { None } else { Some(compile(text)?) });
@@ -45,12 +51,41 @@ impl NamePatterns {
 
     /// Returns the index of the first expression that matches `name`.
     pub fn first_match(&self, name: &str) -> Option<usize> {
-        let matches = |(position, covers_whole_name): &(usize, bool)| match &self.expressions[*position] {
+        self.matches(name).next()
+    }
+
+    /// Returns the expressions as they were written.
+    pub(crate) fn texts(&self) -> &[String] {
+        &self.texts
+    }
+
+    /// Returns the indexes of the expressions that match any of the names.
+    pub(crate) fn matching_entries<'a>(&self, names: impl IntoIterator<Item = &'a String>) -> BTreeSet<usize> {
+        names.into_iter().flat_map(|name| self.matches(name)).collect()
+    }
+
+    /// Returns whether an expression spells out this name.
+    pub(crate) fn has_literal(&self, name: &str) -> bool {
+        self.matches(name).any(|position| self.expressions[position].is_none())
+    }
+
+    fn matches(&self, name: &str) -> impl Iterator<Item = usize> {
+        let matches = move |(position, covers_whole_name): &(usize, bool)| match &self.expressions[*position] {
             // Matching fails if the expression exceeds its backtracking limit on this name.
             Some(expression) => expression.is_match(name).unwrap_or(false),
             None => *covers_whole_name,
         };
-        self.index.candidates(name).into_iter().find(matches).map(|(position, _)| position)
+        self.index.candidates(name).into_iter().filter(matches).map(|(position, _)| position)
+    }
+}
+
+/// Lists the first of the names for a message.
+pub(crate) fn first_names(mut names: impl Iterator<Item = String>) -> String {
+    let first: Vec<String> = names.by_ref().take(NAMES_MAX).collect();
+
+    match names.count() {
+        0 => first.join(", "),
+        omitted => format!("{} and {omitted} others", first.join(", ")),
     }
 }
 

@@ -10,7 +10,7 @@ use super::definition::{COLUMN_EXCLUDE_LIST, EVENT_CONVERTING_FAILURE_HANDLING_M
 use super::format::ValueFormat;
 use super::modes::FailureMode;
 use super::oid::ColumnSize;
-use super::rules::{ColumnName, ColumnTransform};
+use super::rules::{ColumnName, ColumnTransform, SOURCE_TYPE};
 use super::settings::RecordSettings;
 use super::types::TypeCatalog;
 use crate::{Column, ColumnDetails, Datum};
@@ -165,7 +165,7 @@ impl ColumnReader {
     pub fn new(
         settings: &RecordSettings,
         types: &TypeCatalog,
-        table: &str,
+        name: ColumnName<'_>,
         (index, column): (usize, &Column),
         is_in_key: bool,
         allows_null_elements: bool,
@@ -175,11 +175,17 @@ impl ColumnReader {
         let value_format = value_format.or_else(|| is_in_key.then_some(ValueFormat::Unknown(settings.modes.binary)));
         let Some(value_format) = value_format else { return Ok(None) };
         let details = column.details.as_ref();
-        let name = column_name(table, column);
+        let table = name.table;
         let transform = if is_in_key { None } else { settings.rules.transform(name).cloned() };
         let mut schema =
             if allows_null_elements { value_format.schema_with_null_elements() } else { value_format.schema() };
         if let Some(transform) = &transform {
+            // A mask is not valid as JSON, a UUID or a time, so the copy's column has to be text.
+            let is_string = *value_format.schema().build().schema_type() == SchemaType::String;
+            if settings.rules.is_for_copy() && transform.is_mask() && is_string {
+                schema = SchemaBuilder::new(SchemaType::String).parameter(SOURCE_TYPE, "TEXT");
+            }
+
             schema = transform.annotate_schema(schema, name, size);
         }
         let is_nullable = details.is_none_or(|details| details.is_nullable);
@@ -284,7 +290,7 @@ impl ColumnReader {
 /// Returns the names by which settings refer to a column.
 pub(super) fn column_name<'a>(table: &'a str, column: &'a Column) -> ColumnName<'a> {
     let type_name = column.details.as_ref().map_or("unknown", type_name);
-    ColumnName { table, name: &column.name, type_name }
+    ColumnName { table, name: &column.name, type_name, origins: None }
 }
 
 /// Returns the type name that the JDBC driver reports, which uses the serial types for sequence-backed integers.

@@ -8,6 +8,7 @@ use super::definition::{
     MESSAGE_KEY_COLUMNS,
 };
 use super::hash::{SALT, SaltedHash};
+use super::history::Origins;
 use super::oid::{ColumnSize, NO_MODIFIER};
 use super::patterns::NamePatterns;
 
@@ -17,6 +18,9 @@ const HASH: &str = "column.mask.hash.";
 /// The suffix of settings whose names contain a length.
 const CHARACTERS: &str = ".chars";
 
+/// The schema parameter with the type of a column.
+pub(super) const SOURCE_TYPE: &str = "__debezium.source.column.type";
+
 /// The names by which settings refer to a column.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ColumnName<'a> {
@@ -24,6 +28,8 @@ pub(super) struct ColumnName<'a> {
     pub table: &'a str,
     pub name: &'a str,
     pub type_name: &'a str,
+    /// See [`history`](super::history).
+    pub origins: Option<&'a Origins>,
 }
 
 pub(super) struct ColumnRules {
@@ -32,13 +38,24 @@ pub(super) struct ColumnRules {
     /// `message.key.columns`, with one entry per listed column.
     keys: NamePatterns,
     transforms: Vec<TransformRule>,
+    is_for_copy: bool,
 }
 
-struct TransformRule {
+/// What a setting does to the columns that it matches.
+#[derive(Clone, Copy)]
+pub(super) enum RuleKind<'a> {
+    Selection,
+    Exclusion,
+    Transform(&'a ColumnTransform),
+}
+
+pub(super) struct TransformRule {
+    /// The setting's name, without a salt.
+    pub setting: String,
     patterns: NamePatterns,
     /// Whether the patterns match type names instead of column names.
     is_for_types: bool,
-    transform: ColumnTransform,
+    pub transform: ColumnTransform,
 }
 
 /// A transformation of a column's values or schema.
@@ -76,6 +93,7 @@ impl ColumnRules {
                 continue;
             };
             transforms.push(TransformRule {
+                setting: display_name.to_owned(),
                 patterns: patterns(display_name, columns)?,
                 is_for_types: false,
                 transform,
@@ -83,6 +101,7 @@ impl ColumnRules {
         }
         for (setting, is_for_types) in [(COLUMN_PROPAGATE_SOURCE_TYPE, false), (DATATYPE_PROPAGATE_SOURCE_TYPE, true)] {
             transforms.push(TransformRule {
+                setting: setting.to_owned(),
                 patterns: listed(setting)?,
                 is_for_types,
                 transform: ColumnTransform::PropagateSourceType,
@@ -95,20 +114,72 @@ impl ColumnRules {
             excluded,
             keys: key_patterns(config.opt_string(MESSAGE_KEY_COLUMNS).unwrap_or_default())?,
             transforms,
+            is_for_copy: false,
         })
+    }
+
+    /// A copy propagates the source types of all columns, which in Debezium's order would disable every hash.
+    pub fn adapt_to_copy(&mut self) {
+        self.is_for_copy = true;
+        self.transforms.sort_by_key(|rule| rule.transform.strength() == 0);
+    }
+
+    pub fn is_for_copy(&self) -> bool {
+        self.is_for_copy
+    }
+
+    /// Returns the settings that select or change columns and have entries.
+    pub fn lists(&self) -> impl Iterator<Item = (&str, &NamePatterns, RuleKind<'_>)> {
+        let filters = [
+            (COLUMN_EXCLUDE_LIST, &self.excluded, RuleKind::Exclusion),
+            (COLUMN_INCLUDE_LIST, &self.included, RuleKind::Selection),
+            (MESSAGE_KEY_COLUMNS, &self.keys, RuleKind::Selection),
+        ];
+        let transforms = self.transforms.iter().filter(|rule| rule.transform.strength() > 0);
+        let transforms = transforms.map(|rule| (&*rule.setting, &rule.patterns, RuleKind::Transform(&rule.transform)));
+
+        filters.into_iter().chain(transforms).filter(|(_, patterns, _)| !patterns.is_empty())
+    }
+
+    fn hiding_patterns(&self) -> impl Iterator<Item = &NamePatterns> {
+        self.lists().filter(|(.., kind)| !matches!(kind, RuleKind::Selection)).map(|(_, patterns, _)| patterns)
+    }
+
+    pub fn hides_columns(&self) -> bool {
+        self.hiding_patterns().next().is_some()
+    }
+
+    /// Returns whether an exclusion, a mask or a truncation matches `SCHEMA.TABLE.COLUMN`.
+    pub fn hides(&self, name: &str) -> bool {
+        self.hiding_patterns().any(|patterns| patterns.is_match(name))
     }
 
     /// Returns whether the column is included in records.
     pub fn includes(&self, column: ColumnName<'_>) -> bool {
         let name = column.qualified();
-        if self.included.is_empty() { !self.excluded.is_match(&name) } else { self.included.is_match(&name) }
+        if !self.included.is_empty() {
+            return self.included.is_match(&name);
+        }
+
+        !column.origins.into_iter().flatten().chain([&name]).any(|name| self.excluded.is_match(name))
     }
 
     pub fn transform(&self, column: ColumnName<'_>) -> Option<&ColumnTransform> {
-        let (name, type_name) = (column.qualified(), format!("{}.{}", column.table, column.type_name));
-        let is_match =
-            |rule: &&TransformRule| rule.patterns.is_match(if rule.is_for_types { &type_name } else { &name });
-        self.transforms.iter().find(is_match).map(|rule| &rule.transform)
+        self.rule(column).map(|rule| &rule.transform)
+    }
+
+    /// Returns the first rule that matches the column, unless one of its former names has a stronger one.
+    pub fn rule(&self, column: ColumnName<'_>) -> Option<&TransformRule> {
+        let name = column.qualified();
+        let type_name = format!("{}.{}", column.table, column.type_name);
+        let first_rule = |name: &String| {
+            self.transforms
+                .iter()
+                .find(|rule| rule.patterns.is_match(if rule.is_for_types { &type_name } else { name }))
+        };
+
+        let names = column.origins.into_iter().flatten().chain([&name]);
+        names.filter_map(first_rule).max_by_key(|rule| rule.transform.strength())
     }
 
     /// Returns the positions of the `message.key.columns` columns, in the setting's order. Empty if the setting does
@@ -134,6 +205,11 @@ impl ColumnRules {
     }
 }
 
+/// Returns whether a setting's name encodes a mask or a truncation.
+pub(crate) fn is_transform_setting(name: &str) -> bool {
+    ColumnTransform::from_setting_name(name).is_some()
+}
+
 /// Removes the salt, which is a secret, from a setting's name for use in messages.
 fn without_salt(name: &str) -> &str {
     name.split_once(SALT).map_or(name, |(begin, _)| begin)
@@ -152,7 +228,7 @@ fn key_patterns(setting: &str) -> Result<NamePatterns, String> {
 }
 
 impl ColumnName<'_> {
-    fn qualified(&self) -> String {
+    pub fn qualified(&self) -> String {
         format!("{}.{}", self.table, self.name)
     }
 }
@@ -173,6 +249,19 @@ impl ColumnTransform {
         setting.strip_prefix(HASH).map(|name| SaltedHash::new(name).map(ColumnTransform::Hash))
     }
 
+    /// Ranks the transforms by how much of a value they hide. 0 hides nothing.
+    pub fn strength(&self) -> usize {
+        match self {
+            ColumnTransform::PropagateSourceType => 0,
+            ColumnTransform::Truncate(_) => 1,
+            ColumnTransform::Mask(_) | ColumnTransform::Hash(_) => 2,
+        }
+    }
+
+    pub fn is_mask(&self) -> bool {
+        matches!(self, ColumnTransform::Mask(_) | ColumnTransform::Hash(_))
+    }
+
     fn precedence(&self) -> usize {
         match self {
             ColumnTransform::Truncate(_) => 0,
@@ -191,7 +280,7 @@ impl ColumnTransform {
             ColumnTransform::Truncate(_) => schema,
             ColumnTransform::Mask(_) | ColumnTransform::Hash(_) => schema.parameter("masked", "true"),
             ColumnTransform::PropagateSourceType => {
-                let mut schema = schema.parameter("__debezium.source.column.type", column.type_name.to_uppercase());
+                let mut schema = schema.parameter(SOURCE_TYPE, column.type_name.to_uppercase());
                 if size.length != NO_MODIFIER {
                     schema = schema.parameter("__debezium.source.column.length", size.length.to_string());
                 }
@@ -236,7 +325,7 @@ fn truncated(text: &str, length: usize) -> &str {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use connect_api::ConfigDef;
     use connect_api::testing::props;
 
@@ -245,7 +334,7 @@ mod tests {
 
     const SIZE: ColumnSize = ColumnSize { length: 20, scale: 0 };
 
-    fn rules<const N: usize>(settings: [(&str, &str); N]) -> Result<ColumnRules, String> {
+    pub(in crate::records) fn rules<const N: usize>(settings: [(&str, &str); N]) -> Result<ColumnRules, String> {
         let mut props = props(settings);
         props.insert("topic.prefix".to_owned(), "shop".to_owned());
         let definition = config_keys().into_iter().fold(ConfigDef::new(), ConfigDef::define);
@@ -253,7 +342,7 @@ mod tests {
     }
 
     fn column(name: &str) -> ColumnName<'_> {
-        ColumnName { table: "public.users", name, type_name: "text" }
+        ColumnName { table: "public.users", name, type_name: "text", origins: None }
     }
 
     fn transformed(rules: &ColumnRules, name: &str, value: &str) -> Value {

@@ -6,8 +6,8 @@ use super::definition::{
     BINARY_HANDLING_MODE, COMPACT_ENVELOPE, DECIMAL_HANDLING_MODE, EVENT_CONVERTING_FAILURE_HANDLING_MODE,
     EXTENDED_HEADERS_ENABLED, FIELD_NAME_ADJUSTMENT_MODE, HSTORE_HANDLING_MODE, INCLUDE_UNKNOWN_DATATYPES,
     INTERVAL_HANDLING_MODE, MONEY_FRACTION_DIGITS, SCHEMA_NAME_ADJUSTMENT_MODE, SKIP_MESSAGES_WITHOUT_CHANGE,
-    TIME_PRECISION_MODE, TOMBSTONES_ON_DELETE, TOPIC_DELIMITER, TOPIC_HEARTBEAT_NAME, TOPIC_HEARTBEAT_PREFIX,
-    TOPIC_PREFIX, TOPIC_TRANSACTION, UNAVAILABLE_VALUE_PLACEHOLDER,
+    SKIP_NULLABLE_INDEXES, TIME_PRECISION_MODE, TOMBSTONES_ON_DELETE, TOPIC_DELIMITER, TOPIC_HEARTBEAT_NAME,
+    TOPIC_HEARTBEAT_PREFIX, TOPIC_PREFIX, TOPIC_TRANSACTION, UNAVAILABLE_VALUE_PLACEHOLDER,
 };
 use super::modes::{BinaryMode, DecimalMode, FailureMode, HstoreMode, IntervalMode, NameMode, TimeMode};
 use super::names::TopicNames;
@@ -28,6 +28,7 @@ pub struct RecordSettings {
     pub(super) has_headers: bool,
     pub(super) is_compact: bool,
     pub(super) skips_unchanged: bool,
+    pub(super) skips_nullable_indexes: bool,
 }
 
 /// Settings that control how types are represented.
@@ -49,6 +50,11 @@ impl RecordSettings {
     /// which also contains the settings that have no definition because their names include a number or a salt.
     pub fn new(config: &ParsedConfig, props: &Props) -> connect_api::Result<RecordSettings> {
         RecordSettings::parse(config, props).map_err(ConnectError::config)
+    }
+
+    /// Makes masks work in records from which a sink creates tables.
+    pub(crate) fn adapt_to_copy(&mut self) {
+        self.rules.adapt_to_copy();
     }
 
     fn parse(config: &ParsedConfig, props: &Props) -> Result<RecordSettings, String> {
@@ -77,6 +83,7 @@ impl RecordSettings {
             failure_mode: mode(config, EVENT_CONVERTING_FAILURE_HANDLING_MODE, FailureMode::parse)?,
             emits_tombstones: config.bool(TOMBSTONES_ON_DELETE),
             has_headers: config.bool(EXTENDED_HEADERS_ENABLED),
+            skips_nullable_indexes: config.bool(SKIP_NULLABLE_INDEXES),
             is_compact: config.bool(COMPACT_ENVELOPE),
             skips_unchanged: config.bool(SKIP_MESSAGES_WITHOUT_CHANGE),
         })

@@ -8,6 +8,7 @@ use connect_api::{
 use parking_lot::Mutex;
 
 use super::context::RecordContext;
+use super::history::Resolution;
 use super::row::{ColumnReader, RowReader, column_name};
 use super::rules::ColumnName;
 use super::source::{SnapshotMarker, SourcePosition};
@@ -61,6 +62,7 @@ pub struct TableRecordBuilder {
     /// Whether the server sends all key columns of the old row.
     has_full_old_keys: bool,
     omitted_columns: Vec<String>,
+    doubtful_column: Option<String>,
     /// Builds the records of rows with a null in an enum array, which the regular schema does not allow.
     with_null_elements: Option<Box<TableRecordBuilder>>,
 }
@@ -105,11 +107,15 @@ impl TableRecordBuilder {
         let named_struct =
             |part: &str| SchemaBuilder::new_struct().name(settings.schema_names.schema(&format!("{topic}.{part}")));
 
+        let Resolution { origins, doubtful_column } = shared.history.lock().resolve(&settings.rules, relation);
+
         let (mut columns, mut omitted_columns) = (vec![], vec![]);
         for (position, column) in relation.columns.iter().enumerate() {
-            if settings.rules.includes(column_name(&table, column)) {
+            let name = ColumnName { origins: origins.get(position), ..column_name(&table, column) };
+
+            if settings.rules.includes(name) {
                 let is_in_key = false;
-                match ColumnReader::new(settings, types, &table, (position, column), is_in_key, allows_null_elements)? {
+                match ColumnReader::new(settings, types, name, (position, column), is_in_key, allows_null_elements)? {
                     Some(reader) => columns.push(reader),
                     None => omitted_columns.push(column.name.clone()),
                 }
@@ -125,7 +131,7 @@ impl TableRecordBuilder {
             key_columns.extend(ColumnReader::new(
                 settings,
                 types,
-                &table,
+                column_name(&table, column),
                 (position, column),
                 is_in_key,
                 allows_null_elements,
@@ -148,6 +154,7 @@ impl TableRecordBuilder {
             snapshot_source: Mutex::default(),
             has_full_old_keys,
             omitted_columns,
+            doubtful_column,
             with_null_elements: None,
             shared,
         })
@@ -215,6 +222,11 @@ impl TableRecordBuilder {
     /// Returns the columns that are omitted because their types are unknown.
     pub fn omitted_columns(&self) -> &[String] {
         &self.omitted_columns
+    }
+
+    /// See [`Resolution::doubtful_column`].
+    pub(crate) fn doubtful_column(&self) -> Option<&str> {
+        self.doubtful_column.as_deref()
     }
 
     /// Returns whether delete events have the complete key. They do not if the server sends only some of the key

@@ -94,7 +94,7 @@ impl CopyPlan {
         let table = table.filter(|table| format!("{}.{}", table.schema, table.name) == name);
         let table = table.ok_or_else(|| SqlError::new(ErrorReason::Contention, "it was renamed or unpublished"))?;
 
-        let columns = catalog::columns(session, oid).await?;
+        let columns = catalog::keyed_columns(session, oid, factory.skips_nullable_indexes()).await?;
         let mut relation = relation(&table, &columns);
         let key = unique_key(&relation, &columns);
         key.iter().for_each(|position| relation.columns[*position].is_key = true);

@@ -13,7 +13,7 @@ use crate::connector::privileges::{self, UnreadableTable};
 use crate::connector::publication::AutocreateMode;
 use crate::connector::snapshot_tables::{self, Candidates};
 use crate::connector::watch::{SelectedTable, list_tables};
-use crate::records::NamePatterns;
+use crate::records::{NamePatterns, first_names};
 use crate::stream::identifier;
 
 /// The maximum number of tables or list entries that a message names.
@@ -183,13 +183,4 @@ fn read_problems(unreadable: &[UnreadableTable], role: &str) -> Vec<(String, Str
 /// Lists the first of the tables, as the filters see their names.
 pub(super) fn names<'a>(tables: impl IntoIterator<Item = &'a SelectedTable>) -> String {
     first_names(tables.into_iter().map(SelectedTable::qualified_name))
-}
-
-pub(super) fn first_names(mut names: impl Iterator<Item = String>) -> String {
-    let first: Vec<String> = names.by_ref().take(NAMES_MAX).collect();
-
-    match names.count() {
-        0 => first.join(", "),
-        omitted => format!("{} and {omitted} others", first.join(", ")),
-    }
 }

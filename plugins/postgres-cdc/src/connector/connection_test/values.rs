@@ -6,11 +6,11 @@ use connect_api::Result;
 use tokio_postgres::types::Type;
 
 use super::Checks;
-use super::tables::{Tables, first_names};
+use super::tables::Tables;
 use crate::connector::reselect::{self, POST_PROCESSORS};
 use crate::connector::session::get;
 use crate::connector::watch::SelectedTable;
-use crate::records::{RecordFactory, TYPES_WITH_DEFAULTS};
+use crate::records::{RecordFactory, TYPES_WITH_DEFAULTS, first_names};
 
 /// Selects the nullable columns of the tables `$1` that have a default, and an enum type or one of the types `$2`.
 const NULLABLE_WITH_DEFAULT: &str = "\
@@ -38,7 +38,7 @@ impl Checks<'_> {
 
         let captured = |row: &tokio_postgres::Row| {
             let (table, column) = (*tables.get(&get::<u32>(row, 0).ok()?)?, get::<String>(row, 1).ok()?);
-            records.includes_column(&table.qualified_name(), &column).then_some((table, column))
+            records.includes_column(table.oid, &table.qualified_name(), &column).then_some((table, column))
         };
         let name = |(table, column): (&SelectedTable, String)| format!("{}.{column}", table.qualified_name());
 

@@ -12,7 +12,7 @@ use super::samples::Samples;
 use super::shape::Shape;
 use super::{BackfillStart, DIFFERENCES};
 use crate::connector::incremental::{MvccSnapshot, is_before};
-use crate::records::TableRecordBuilder;
+use crate::records::{RecordFactory, TableRecordBuilder};
 use crate::stream::Lsn;
 use crate::{Datum, Relation, ReplicaIdentity};
 
@@ -178,6 +178,27 @@ impl TableEntry {
         self.save();
     }
 
+    /// These marks have the names of the columns, because copying or verifying the table must not remove them.
+    pub fn mark_excluded_columns(&self, records: &RecordFactory) {
+        let Some(shape) = &self.memo.shape else { return };
+
+        for column in self.memo.sent_columns.iter().filter(|column| !self.memo.omitted_columns.contains(column)) {
+            let name = format!("{}.{column}", self.name);
+            let is_included = records.includes_column(shape.oid, &self.name, column);
+
+            if is_included && self.memo.former_columns.contains(column) {
+                self.reporter.unmark(&name, WrongValues);
+            } else if !is_included && self.memo.has_rows && shape.has_column(column) {
+                let message = format!(
+                    "the column {column} is now excluded, but the copy and the topic keep its earlier values, also \
+                     after a snapshot. Drop or clear the column in the copy, and dismiss this mark"
+                );
+                tracing::warn!(table = self.name, "{message}");
+                self.reporter.mark(&name, WrongValues, message);
+            }
+        }
+    }
+
     /// Removes all marks.
     pub fn unmark(&mut self) {
         DIFFERENCES.iter().for_each(|difference| self.reporter.unmark(&self.name, *difference));
@@ -285,6 +306,13 @@ impl TableEntry {
         self.relation = Some(relation.clone());
 
         let before = self.memo.clone();
+        if let Some(column) = records.doubtful_column() {
+            self.mark(
+                WrongValues,
+                &format!("the column {column} was hidden, because it may have been an excluded or masked one"),
+            );
+        }
+
         // A backfill has announced its columns when it began, so its earlier rows lack any new one.
         let is_repairing = self.memo.repairs.contains(WrongValues.name()) && !self.memo.has_begun_copy;
         self.check_new_columns(records, transaction.is_none() && is_repairing);

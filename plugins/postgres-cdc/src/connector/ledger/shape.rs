@@ -177,11 +177,15 @@ pub(in crate::connector) async fn load_shapes(
         (shape.schema, shape.name) = (table.schema.clone(), table.name.clone());
 
         let name = shape.table_name();
+        records.observe_names(table.oid, &name, shape.columns.iter().map(|it| (it.number, it.name.as_str())));
+
         let is_published = |column: &String| table.columns.as_ref().is_none_or(|names| names.contains(column));
-        shape.columns.retain(|column| is_published(&column.name) && records.includes_column(&name, &column.name));
+        shape
+            .columns
+            .retain(|column| is_published(&column.name) && records.includes_column(table.oid, &name, &column.name));
 
         let is_sent = |column: &String| table.columns.as_ref().is_some_and(|names| names.contains(column));
-        shape.generated_columns.retain(|column| !is_sent(column) && records.includes_column(&name, column));
+        shape.generated_columns.retain(|column| !is_sent(column) && records.includes_column(table.oid, &name, column));
         shapes.push(shape);
     }
     Ok(shapes)

@@ -323,6 +323,7 @@ mod tests {
             default: None,
             is_generated,
             key_position: None,
+            number: 1,
         };
         let columns = [column("id", false), column("sum", true), column("secret", false)];
         let names = |table: &CatalogTable| -> Vec<String> {

@@ -1,0 +1,99 @@
+//! Tests that a copy's publication holds exactly the selected tables that are safe to publish.
+
+use connect_api::tables::TableState;
+use connect_api::testing::MemoryOffsets;
+
+use super::copies::{is_streaming, poll_until, tables};
+use super::{CdcDatabase, ORDERS, Runner};
+use crate::support::postgres::postgres;
+
+const USERS: &str = "CREATE TABLE users (id int PRIMARY KEY)";
+const MEMBERS: &str = "SELECT string_agg(tablename, ' ' ORDER BY tablename) FROM pg_publication_tables";
+
+pub(super) async fn await_state(source: &mut Runner, table: &str, state: TableState) {
+    poll_until(source, |it| tables(it).status(table).is_some_and(|status| status.state == state)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn deselected_table_is_unpublished_unless_another_slot_may_read_it() {
+    let db = CdcDatabase::new(&[ORDERS, USERS]).await;
+    let offsets = MemoryOffsets::default();
+    let mut source = db.start_source(&db.copy_settings(&[]), &offsets).await;
+    poll_until(&mut source, is_streaming).await;
+
+    let only_orders = db.copy_settings(&[("table.include.list", "public.orders")]);
+    for (call, expected) in [
+        (format!("pg_create_logical_replication_slot('{}_2', 'pgoutput')", db.name), "orders users"),
+        (format!("pg_drop_replication_slot('{}_2')", db.name), "orders"),
+    ] {
+        db.run(&[&format!("SELECT {call}")]).await;
+        source = db.reconfigure(source, &only_orders, &offsets).await;
+        poll_until(&mut source, is_streaming).await;
+
+        assert_eq!(db.query_string(MEMBERS).await, expected);
+    }
+    db.tear_down(source).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn publication_of_a_user_keeps_unselected_tables() {
+    let db = CdcDatabase::new(&[ORDERS, USERS]).await;
+    db.run(&[&format!("CREATE PUBLICATION {} FOR TABLE users", db.name)]).await;
+
+    let settings = db.copy_settings(&[("table.include.list", "public.orders")]);
+    let mut source = db.start_source(&settings, &MemoryOffsets::default()).await;
+    poll_until(&mut source, is_streaming).await;
+
+    assert_eq!(db.query_string(MEMBERS).await, "orders users");
+    db.tear_down(source).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn removed_table_is_published_again_while_a_migration_drops_another() {
+    let db = CdcDatabase::new(&[ORDERS, USERS]).await;
+    let mut source = db.start_source(&db.copy_settings(&[]), &MemoryOffsets::default()).await;
+    poll_until(&mut source, is_streaming).await;
+
+    db.run(&[&format!("ALTER PUBLICATION {} DROP TABLE orders", db.name)]).await;
+    let migration = db.new_session();
+    migration.run(&["BEGIN", "DROP TABLE users"]).await;
+    await_state(&mut source, "public.orders", TableState::Pending).await;
+
+    migration.run(&["COMMIT"]).await;
+    await_state(&mut source, "public.orders", TableState::Streaming).await;
+
+    assert_eq!(db.query_string(MEMBERS).await, "orders");
+    db.tear_down(source).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn generated_columns_never_block_the_application() {
+    let db = CdcDatabase::new(&[]).await;
+    if postgres().version() < 18 {
+        return;
+    }
+
+    db.run(&["CREATE TABLE whole (id int PRIMARY KEY, n int GENERATED ALWAYS AS (id) STORED); \
+              CREATE TABLE keyed (id int, n int GENERATED ALWAYS AS (id) STORED PRIMARY KEY); \
+              CREATE TABLE computed (id int PRIMARY KEY, n int GENERATED ALWAYS AS (id) VIRTUAL); \
+              CREATE TABLE safe (LIKE computed INCLUDING ALL); \
+              ALTER TABLE whole REPLICA IDENTITY FULL; ALTER TABLE computed REPLICA IDENTITY FULL"])
+        .await;
+    let writes = ["DELETE FROM whole; DELETE FROM keyed; DELETE FROM computed; DELETE FROM safe"];
+    assert_eq!(db.verdicts(&[], false).await, ["Warning publication.name"; 3]);
+    assert_eq!(db.verdicts(&db.copy_settings(&[]), false).await, ["Warning publication.name"]);
+
+    let settings = db.copy_settings(&[("replica.identity.autoset.values", "public.safe:FULL")]);
+    let mut source = db.start_source(&settings, &MemoryOffsets::default()).await;
+    await_state(&mut source, "public.computed", TableState::NotCaptured).await;
+    assert_eq!(db.query_string(MEMBERS).await, "keyed safe whole");
+    db.run(&writes).await;
+
+    db.run(&[&format!("ALTER PUBLICATION {} SET (publish_generated_columns = none)", db.name)]).await;
+    await_state(&mut source, "public.whole", TableState::NotCaptured).await;
+    db.run(&writes).await;
+
+    db.run(&[&tables(&source).status("public.whole").unwrap().statement.unwrap()]).await;
+    await_state(&mut source, "public.whole", TableState::Streaming).await;
+    db.tear_down(source).await;
+}

@@ -1,0 +1,96 @@
+//! Tests that exclusions and masks hide their columns, or are named.
+
+use connect_api::Severity;
+use connect_api::tables::TableState;
+use connect_api::testing::MemoryOffsets;
+use connect_node::postgres_cdc::connector::PostgresConnectorTask;
+
+use super::copies::{is_streaming, marked_tables, poll_until};
+use super::own_publication::await_state;
+use super::{CdcDatabase, ORDERS, Runner, next_events};
+
+const PEOPLE: &str = "\
+    CREATE TABLE people (id int PRIMARY KEY, ssn text, pin text, age int); \
+    INSERT INTO people VALUES (1, 'private', 'private', 30)";
+const EXCLUDE_SSN: (&str, &str) = ("column.exclude.list", "public.people.ssn");
+const MASK: &str = "column.mask.with.3.chars";
+
+fn severity_of(source: &Runner, text: &str) -> Option<Severity> {
+    let conditions = source.context().health().report().conditions;
+
+    conditions.iter().find(|(condition, _)| condition.message.contains(text)).map(|(condition, _)| condition.severity)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rules_follow_renames_until_they_are_removed() {
+    let db = CdcDatabase::new(&[PEOPLE]).await;
+    let offsets = MemoryOffsets::default();
+    let mask = (MASK, "public.people.pin");
+    let mut source = db.start_source(&[EXCLUDE_SSN, mask], &offsets).await;
+    poll_until(&mut source, is_streaming).await;
+
+    db.run(&["ALTER TABLE people RENAME ssn TO a; UPDATE people SET age = 31"]).await;
+    assert_eq!(next_events(&mut source, 1).await, ["u Struct{id=1,pin=***,age=31}"]);
+
+    db.run(&[
+        "ALTER TABLE people RENAME a TO b; ALTER TABLE people RENAME pin TO c; ALTER TABLE people RENAME TO brief",
+        "UPDATE brief SET age = 32",
+        "ALTER TABLE brief RENAME b TO tax; ALTER TABLE brief RENAME c TO code; ALTER TABLE brief RENAME TO staff",
+    ])
+    .await;
+    let mut source = source.restart(PostgresConnectorTask::default()).await.unwrap();
+    assert_eq!(next_events(&mut source, 1).await, ["u Struct{id=1,c=***,age=32}"]);
+    assert_eq!(severity_of(&source, "still applies to public.staff.tax"), Some(Severity::Info));
+
+    let always = ("snapshot.mode", "always");
+    let mut source = db.reconfigure(source, &[EXCLUDE_SSN, mask, always], &offsets).await;
+    assert_eq!(next_events(&mut source, 1).await, ["r Struct{id=1,code=***,age=32}"]);
+
+    let mut source = db.reconfigure(source, &[mask, always], &offsets).await;
+    assert_eq!(next_events(&mut source, 1).await, ["r Struct{id=1,tax=private,code=***,age=32}"]);
+    db.tear_down(source).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rule_without_an_effect_is_named_by_the_test_and_the_task() {
+    let db = CdcDatabase::new(&[PEOPLE]).await;
+    assert_eq!(db.problems(&[EXCLUDE_SSN, (MASK, "public.people.pin")]).await, []);
+
+    for (rule, text, severity) in [
+        (("column.exclude.list", "people.ssn"), "people.ssn", Severity::Warning),
+        (("column.exclude.list", "public.people.snn"), "snn", Severity::Info),
+        (("column.exclude", "public.people.ssn"), "not a setting", Severity::Info),
+        (("table.exclude.list", "people"), "matches no table", Severity::Warning),
+        (("schema.exclude.list", "pubic"), "excludes no table", Severity::Info),
+        ((MASK, "public.people.age"), "not strings", Severity::Warning),
+        ((MASK, "public.people.(age|pin)"), "not strings", Severity::Info),
+        ((MASK, "public.people.id"), "record keys", Severity::Warning),
+        (("snapshot.max.threads", ""), "is empty", Severity::Info),
+    ] {
+        let settings = db.copy_settings(&[rule, ("snapshot.mode", "initial_only")]);
+
+        let found = db.problems(&settings).await;
+        assert!(found.len() == 1 && found[0].message.contains(text), "{rule:?}: {found:#?}");
+
+        let mut source = db.start_source(&settings, &MemoryOffsets::default()).await;
+        next_events(&mut source, 1).await;
+        assert_eq!(severity_of(&source, text), Some(severity), "{rule:?}");
+        source.stop().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn copy_names_a_column_that_is_excluded_later_and_withholds_a_renamed_table() {
+    let db = CdcDatabase::new(&[PEOPLE, ORDERS]).await;
+    let offsets = MemoryOffsets::default();
+    let exclude_orders = ("table.exclude.list", "public.orders");
+    let mut source = db.start_source(&db.copy_settings(&[exclude_orders]), &offsets).await;
+    poll_until(&mut source, is_streaming).await;
+
+    db.run(&["ALTER TABLE orders RENAME TO sales"]).await;
+    let mut source = db.reconfigure(source, &db.copy_settings(&[exclude_orders, EXCLUDE_SSN]), &offsets).await;
+
+    await_state(&mut source, "public.sales", TableState::NotCaptured).await;
+    assert_eq!(Vec::from_iter(marked_tables(&source)), ["people.ssn"]);
+    db.tear_down(source).await;
+}
