@@ -48,8 +48,12 @@ async fn new_worker_takes_its_share_and_leaving_worker_loses_nothing() {
     assert_eq!(group.start_count_on(fourth), 6, "each unit should arrive once:\n{}", group.start_log_lines());
 
     // A unit that moves may restart on its old worker first, which reclaims it if the new one is slow.
-    for (unit, starts) in before.keys().zip(starts).filter(|(unit, _)| before[*unit] == after_join[*unit]) {
-        assert_eq!(group.unit_start_count(unit), starts, "{unit} should not restart:\n{}", group.start_log_lines());
+    for (unit, earlier_starts) in before.keys().zip(starts) {
+        let has_moved = before[unit] != after_join[unit];
+        let allowed = if has_moved { 1 + group.unit_reclaim_count(unit) } else { 0 };
+
+        let starts = group.unit_start_count(unit) - earlier_starts;
+        assert!(starts <= allowed, "{unit} started {starts} times instead of {allowed}:\n{}", group.start_log_lines());
     }
 
     let stopped_worker_units = group.loads(&after_join)[0];

@@ -98,7 +98,14 @@ impl Herder {
                 self.evict_member(token, worker, incarnation, context);
             }
             Action::Joined { incarnation } => self.on_joined(incarnation, context),
-            Action::WriteClaim { token, unit, fields, .. } => self.write_ownership_record(token, &unit, fields),
+            Action::WriteClaim { token, unit, fields, .. } => {
+                if self.plane.is_reclaiming(&unit) {
+                    let unit = wanted::parse_unit_name(&unit);
+                    tracing::info!(%unit, connector = unit.connector(), "reclaiming: the new worker was not ready");
+                }
+
+                self.write_ownership_record(token, &unit, fields);
+            }
             Action::WriteRelease { token, unit, fields, .. } => self.write_ownership_record(token, &unit, fields),
             Action::WriteTombstone { token, unit, .. } => {
                 let unit = wanted::parse_unit_name(&unit);

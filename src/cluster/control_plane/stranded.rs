@@ -62,6 +62,11 @@ impl ControlPlane {
         }
     }
 
+    /// Returns whether this worker is taking the unit back from the member that it was handed over to.
+    pub fn is_reclaiming(&self, unit: &str) -> bool {
+        self.hand_over.reclaimed.contains(unit)
+    }
+
     fn may_reclaim(&self, state: &UnitState) -> bool {
         let own = self.membership.incarnation();
         let has_same_task_set = state.last_holder(own).is_some();

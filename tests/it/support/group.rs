@@ -237,6 +237,15 @@ impl WorkerGroup {
         let is_unit_start = |line: &&str| line.contains(&span) && is_start_line(line);
         self.workers.iter().map(|worker| worker.log().lines().filter(is_unit_start).count()).sum()
     }
+
+    /// Returns how often workers have logged that they take a unit back. `unit` is a key of a [`Placement`].
+    pub fn unit_reclaim_count(&self, unit: &str) -> usize {
+        let name = unit.trim_end_matches("/connector").replace('/', "-");
+        let field = format!(" unit={name} ");
+
+        let is_reclaim = |line: &&str| line.contains(" reclaiming: ") && line.contains(&field);
+        self.workers.iter().map(|worker| worker.log().lines().filter(is_reclaim).count()).sum()
+    }
 }
 
 /// Returns whether a log line reports that a unit has started running.
