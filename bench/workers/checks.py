@@ -1,8 +1,5 @@
 """Checks large groups, and the pauses during joins and failover, against fixed limits. Exits with 1 if one is missed."""
 
-# The shared modules of the benchmarks have no annotations, and `common` is found through PYTHONPATH.
-# mypy: allow-untyped-calls, disable-error-code="import-not-found,misc"
-
 import argparse
 import contextlib
 import pathlib
@@ -17,6 +14,7 @@ from typing import Any
 
 import common
 import oracle
+import overview_cost
 import scaling
 from group import Group
 from harness import (
@@ -200,6 +198,11 @@ def parse_options() -> argparse.Namespace:
     grow.set_defaults(check=scaling.check_growth)
     grow.add_argument("--initial-workers", type=int, default=10, help="the size of the group before it grows")
     grow.add_argument("--start-interval", type=float, default=0, help="seconds between the starts of new workers")
+
+    overview = checks.add_parser("overview", help="the cost of the health overview", **style)
+    overview.set_defaults(check=overview_cost.check_overview)
+    overview.add_argument("--workers", type=int, default=3, help="the size of the group")
+    overview.add_argument("--connectors", type=int, default=2000, help="idle connectors with one task each")
 
     slow = checks.add_parser("slow-join", help="pauses when a worker with a slow link joins", **style)
     slow.set_defaults(check=scaling.check_slow_join)

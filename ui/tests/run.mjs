@@ -1,7 +1,7 @@
 // Builds the UI, bundles TypeScript tests or scripts with esbuild, and runs them in one Node process.
 //
 //   node tests/run.mjs quick|full [FILE_FILTER...] [--test-name-pattern=REGEX]
-//   node tests/run.mjs demo|screenshot [OPTION...]
+//   node tests/run.mjs bench|demo|screenshot [OPTION...]
 //
 // With UI_EMBEDDED=1, the tests use the UI in the worker binary instead of building it from the sources.
 import { execFileSync, spawn } from 'node:child_process';
@@ -43,10 +43,10 @@ function testEntry(files) {
 }
 
 function plan(mode, options) {
-  if (mode === 'demo' || mode === 'screenshot') {
+  if (['bench', 'demo', 'screenshot'].includes(mode)) {
     return { entry: `import './tests/${mode}';`, needsPage: true, nodeOptions: [], scriptOptions: options };
   }
-  if (!(mode in TEST_DIRECTORIES)) throw new Error(`unknown mode ${mode}; use quick, full, demo or screenshot`);
+  if (!(mode in TEST_DIRECTORIES)) throw new Error(`unknown mode ${mode}; use quick, full, bench, demo or screenshot`);
   const filters = options.filter((option) => !option.startsWith('--'));
   const files = TEST_DIRECTORIES[mode]
     .flatMap(findTests)
