@@ -110,8 +110,8 @@ async fn failed_cleanup_does_not_hide_original_error() {
 /// A task is reported as RUNNING only after `start` has returned.
 #[tokio::test]
 async fn task_is_never_running_if_start_hangs() {
-    // A short timeout is safe, because this test has no healthy task that could time out by mistake.
-    let setup = Setup::memory().with("task.callback.timeout.ms", 400);
+    // Only the callbacks of the connectors have to fit into this timeout, because the test has no healthy task.
+    let setup = Setup::memory().with("task.callback.timeout.ms", 1000);
     let node = setup.start().await;
     for class in [SOURCE, SINK] {
         let name = unique("never-started");

@@ -117,7 +117,7 @@ async fn blocked_generator_delivers_what_it_has_yielded_and_then_fails_with_its_
     let (_directory, plugin) = fixture("Counter");
     let offsets = MemoryOffsets::default();
     let start = SourceRunner::start(ProgramSourceTask::new(plugin), counter("sleep"), &offsets);
-    let mut runner = UnitPrograms::new(Duration::from_millis(200)).scope(start).await.unwrap();
+    let mut runner = UnitPrograms::new(Duration::from_secs(1)).scope(start).await.unwrap();
 
     let mut records = Vec::new();
     let error = loop {

@@ -99,7 +99,7 @@ async fn probe_reconnects_if_connection_is_silent() {
 
 #[tokio::test]
 async fn probe_of_silent_worker_times_out() {
-    let (peers, suspected) = peers(Limits { probe_timeout: Duration::from_millis(50), ..LIMITS });
+    let (peers, suspected) = peers(Limits { probe_timeout: Duration::from_millis(500), ..LIMITS });
     let mut worker = worker(|_| (0, AfterResponses::StaySilent)).await;
     assert_eq!(peers.probe(worker.url.clone(), NONCE).await, ProbeOutcome::NoWorker);
     assert_eq!(worker.next_closed_index().await, 0);

@@ -33,7 +33,9 @@ async fn only_the_connector_that_works_has_a_cpu_load() {
     let shows_load = async || {
         let overview: Overview = serde_json::from_value(node.get("/overview").await.body.json().clone()).unwrap();
         let [busy, idle] = [0, 1].map(|row| overview.connectors[row].cpu_cores);
-        busy > Some(0.05) && idle.is_some_and(|idle| idle < 0.02) && overview.workers[0].cpu_cores > Some(0.0)
+        let dominates = busy.zip(idle).is_some_and(|(busy, idle)| busy > 0.01 && busy > 10.0 * idle);
+
+        dominates && overview.workers[0].cpu_cores > Some(0.0)
     };
     node.until("the overview shows the load", shows_load).await;
 

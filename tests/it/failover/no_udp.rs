@@ -10,7 +10,9 @@ use crate::support::udp_relay::UdpRelays;
 use super::FAST_COMMITS;
 use super::pairs::{PAIRS, PipelineGroup, UNITS, busiest_worker, check_single_writer, numbers, sink, source};
 
-const FAILOVER_TIME_MAX: Duration = Duration::from_secs(3);
+/// Less than the session timeout, which a failover takes in addition if the workers cannot reach each other.
+/// `bench/workers/run-checks failover` checks the speed of a failover.
+const FAILOVER_TIME_MAX: Duration = Duration::from_secs(8);
 
 /// Starts three workers, none of which receives datagrams from the workers in `blocked`, and waits for full gossip.
 async fn start_group(blocked: &[usize]) -> WorkerGroup {
@@ -36,7 +38,7 @@ async fn gossip_uses_the_rest_port_when_udp_is_blocked_in_one_direction() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: runs in .ci/full"]
-async fn killed_worker_is_replaced_within_three_seconds_without_warnings() {
+async fn killed_worker_is_replaced_before_the_session_timeout_without_warnings() {
     let (mut pairs, before) = PipelineGroup::start(start_group(&[0, 1, 2]).await).await;
     for worker in &pairs.group.workers {
         let notices = async || worker.log().matches("gossip with it uses the REST port").count() == 2;

@@ -12,8 +12,8 @@ use crate::support::process::Worker;
 #[tokio::test]
 async fn single_record_is_published_within_the_interval() {
     const MAX_AGE: Duration = Duration::from_secs(1);
-    /// For reading the record and committing the file on a busy machine.
-    const MARGIN: Duration = Duration::from_secs(4);
+    /// For reading the record and committing the file on a busy machine. The next offset commit is much later.
+    const MARGIN: Duration = Duration::from_secs(20);
     let archive = Archive::new(Destination::local().await, 1).await;
     // With the default of one offset commit a minute, only the sink's own timer can end the file.
     let mut worker = Worker::new(broker().await.bootstrap(), &[]);

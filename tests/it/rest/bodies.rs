@@ -10,6 +10,22 @@ use crate::support::node::WAIT_TIMEOUT;
 const REQUEST_HEAD: &str =
     "POST /connectors HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nConnection: close\r\n";
 
+/// Calls `send` with a tenth of `size` and with all of it, and compares the CPU times.
+async fn assert_linear_cost(size: usize, send: impl AsyncFn(usize)) {
+    /// Shorter times are too noisy for a ratio.
+    const BASELINE_MIN: Duration = Duration::from_millis(100);
+
+    let mut times = Vec::new();
+    for size in [size / 10, size] {
+        let before = thread_cpu_time();
+        send(size).await;
+        times.push(thread_cpu_time() - before);
+    }
+
+    // Linear growth gives a factor of 10, and quadratic growth 100.
+    assert!(times[1] < 40 * times[0].max(BASELINE_MIN), "{times:?}");
+}
+
 #[tokio::test]
 async fn malformed_json_error_reports_position() {
     let server = server().await;
@@ -44,15 +60,17 @@ async fn byte_order_mark_is_accepted() {
 
 #[tokio::test]
 #[ignore = "slow: runs in .ci/full"]
-async fn deep_json_is_rejected_quickly() {
+async fn deep_json_is_rejected_in_linear_time() {
     let server = server().await;
-    let before = thread_cpu_time();
-    for opening_token in ["[", "{\"a\":"] {
-        for prefix in ["", r#"{"name":"a","config":"#, r#"{"name":"a","config":{"x":"#] {
-            server.json("POST", "/connectors", format!("{prefix}{}", opening_token.repeat(180_000))).await.error(400);
+    let send = async |depth: usize| {
+        for opening_token in ["[", "{\"a\":"] {
+            for prefix in ["", r#"{"name":"a","config":"#, r#"{"name":"a","config":{"x":"#] {
+                server.json("POST", "/connectors", format!("{prefix}{}", opening_token.repeat(depth))).await.error(400);
+            }
         }
-    }
-    assert!(thread_cpu_time() - before < Duration::from_secs(5), "{:?}", thread_cpu_time() - before);
+    };
+
+    assert_linear_cost(180_000, send).await;
 }
 
 #[tokio::test]
@@ -69,17 +87,19 @@ async fn body_size_limit_is_exact() {
 async fn client_receives_error_after_sending_fifty_megabytes() {
     let server =
         server_with(Limits { body_read_timeout: WAIT_TIMEOUT, ..Limits::default() }, FakeService::default()).await;
-    let before = thread_cpu_time();
-    let head_with_length = format!("{REQUEST_HEAD}Content-Length: {}\r\n\r\n", 50 << 20);
-    let with_content_length = [head_with_length.clone().into_bytes(), vec![b' '; 50 << 20]];
-    server.send_then_read(with_content_length.concat()).await.error(413);
-    let chunk = [format!("{:x}\r\n", 1 << 20).as_bytes(), &vec![b' '; 1 << 20], b"\r\n"].concat();
-    let head = format!("{REQUEST_HEAD}Transfer-Encoding: chunked\r\n\r\n").into_bytes();
-    server.send_then_read([head, chunk.repeat(50), b"0\r\n\r\n".to_vec()].concat()).await.error(413);
-    // The body is also drained when the path is unknown.
-    let unknown_path = [head_with_length.replace("/connectors", "/nope").into_bytes(), vec![0; 50 << 20]];
-    server.send_then_read(unknown_path.concat()).await.error(404);
-    assert!(thread_cpu_time() - before < Duration::from_secs(10), "{:?}", thread_cpu_time() - before);
+    let send = async |megabytes: usize| {
+        let head_with_length = format!("{REQUEST_HEAD}Content-Length: {}\r\n\r\n", megabytes << 20);
+        let with_content_length = [head_with_length.clone().into_bytes(), vec![b' '; megabytes << 20]];
+        server.send_then_read(with_content_length.concat()).await.error(413);
+        let chunk = [format!("{:x}\r\n", 1 << 20).as_bytes(), &vec![b' '; 1 << 20], b"\r\n"].concat();
+        let head = format!("{REQUEST_HEAD}Transfer-Encoding: chunked\r\n\r\n").into_bytes();
+        server.send_then_read([head, chunk.repeat(megabytes), b"0\r\n\r\n".to_vec()].concat()).await.error(413);
+        // The body is also drained when the path is unknown.
+        let unknown_path = [head_with_length.replace("/connectors", "/nope").into_bytes(), vec![0; megabytes << 20]];
+        server.send_then_read(unknown_path.concat()).await.error(404);
+    };
+
+    assert_linear_cost(50, send).await;
     assert_eq!(server.get("/connectors").await.status, 200);
 }
 

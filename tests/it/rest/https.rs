@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use connect_api::testing::props;
 use connect_node::config::WorkerConfig;
-use connect_node::rest::{HANDSHAKE_TIMEOUT, Limits};
+use connect_node::rest::Limits;
 use connect_node::tls::{Certificates, TlsClient};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -44,13 +44,13 @@ async fn send_https(server: &Server, method: &str, target: &str, headers: &str, 
 
 #[tokio::test]
 async fn stalled_handshake_does_not_block_other_clients() {
-    let default_server = server(Limits::default()).await;
-    let (started_at, silent_client) = (Instant::now(), TcpStream::connect(default_server.address).await.unwrap());
-    assert_eq!(send_https(&default_server, "GET", "/connectors", "", "").await.status, 200);
-    assert!(started_at.elapsed() < HANDSHAKE_TIMEOUT, "{:?}", started_at.elapsed());
+    let patient_server = server(Limits { handshake_timeout: 2 * WAIT_TIMEOUT, ..Limits::default() }).await;
+    let silent_client = TcpStream::connect(patient_server.address).await.unwrap();
+    assert_eq!(send_https(&patient_server, "GET", "/connectors", "", "").await.status, 200);
     drop(silent_client);
 
-    let limits = Limits { connections: 1, handshake_timeout: Duration::from_millis(200), ..Limits::default() };
+    // The second client's handshake has to fit into this timeout too.
+    let limits = Limits { connections: 1, handshake_timeout: Duration::from_secs(2), ..Limits::default() };
     let single_slot_server = server(limits).await;
     let (started_at, silent_client) = (Instant::now(), TcpStream::connect(single_slot_server.address).await.unwrap());
     assert_eq!(

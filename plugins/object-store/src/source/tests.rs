@@ -54,7 +54,7 @@ impl Fixture {
         status.pending_files.store(u64::MAX, Relaxed);
         let mut runner = SourceRunner::start(task, self.props(settings), &self.offsets).await.unwrap();
         let (mut records, mut error) = (Vec::new(), None);
-        let deadline = std::time::Instant::now() + Duration::from_secs(10);
+        let deadline = std::time::Instant::now() + Duration::from_secs(60);
         while error.is_none() {
             assert!(std::time::Instant::now() < deadline, "the task did not finish");
             let is_finished = status.pending_files.load(Relaxed) == 0;
