@@ -12,14 +12,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from common import ROOT, Broker, Process, expect, patience, request  # type: ignore[import-not-found]
+from common import ROOT, Broker, Process, expect, patience, request
 from confluent_kafka import Consumer, KafkaException, TopicPartition  # type: ignore[import-not-found]
 from confluent_kafka.admin import AdminClient, NewTopic  # type: ignore[import-not-found]
-from orders import COLUMNS, ROWS, converters  # type: ignore[import-not-found]
-from postgres import Postgres  # type: ignore[import-not-found]
-from relay import Relay, Rule  # type: ignore[import-not-found]
-from rounds import workplace  # type: ignore[import-not-found]
-from worker import BOUND, Worker  # type: ignore[import-not-found]
+from orders import COLUMNS, ROWS, converters
+from postgres import Postgres
+from relay import Relay, Rule
+from rounds import workplace
+from worker import BOUND, Worker
 
 TIMEOUT_SECONDS = 900
 POLL_SECONDS = 0.05
@@ -33,7 +33,7 @@ TICK_LOOP = "LOOP INSERT INTO ticks DEFAULT VALUES; COMMIT; PERFORM pg_sleep(0.0
 Result = tuple[str, bool]
 
 
-class BoundBroker(Broker):  # type: ignore[misc]
+class BoundBroker(Broker):
     def __init__(self, work: Path) -> None:
         super().__init__(work)
         self.java: list[str] = [*BOUND, *self.java]

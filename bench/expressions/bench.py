@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from common import ROOT, Broker, patience  # type: ignore[import-not-found]
-from rounds import workplace  # type: ignore[import-not-found]
-from worker import BOUND, PHASE_SECONDS, Worker  # type: ignore[import-not-found]
+from common import ROOT, Broker, patience
+from rounds import workplace
+from worker import BOUND, PHASE_SECONDS, Worker
 
 TOPIC = "orders"
 POLL_SECONDS = 0.05
@@ -37,7 +37,7 @@ class Bench:
     broker: Any
 
 
-class OrdersBroker(Broker):  # type: ignore[misc]
+class OrdersBroker(Broker):
     """Creates topics with the worker's binary, so that the benchmark needs no other build."""
 
     def __init__(self, work: Path, node: str) -> None:

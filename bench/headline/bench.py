@@ -17,9 +17,9 @@ import database
 import generate
 import jars
 import results
-import rounds  # type: ignore[import-not-found]
+import rounds
 import streams
-from common import ROOT, plugin_folder, raise_open_files  # type: ignore[import-not-found]
+from common import ROOT, plugin_folder, raise_open_files
 from context import Context, RoundTooShort, Workload
 from kafka_client import Kafka
 from results import BASELINE, JAVA, NODE, SUBSCRIPTION, Results, Run, Sample

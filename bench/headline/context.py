@@ -7,11 +7,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import inputs
-from common import TICKS, Broker  # type: ignore[import-not-found]
-from harness import jvm_thread_cpu  # type: ignore[import-not-found]
+from common import TICKS, Broker
+from harness import jvm_thread_cpu
 from kafka_client import Kafka, Topic
 from results import JAVA, NODE, Sample
-from worker import Worker, after_name  # type: ignore[import-not-found]
+from worker import Worker, after_name
 
 ROUND_SECONDS_MIN = 3
 PARTITIONS = 12

@@ -7,8 +7,8 @@ import subprocess
 import sys
 from collections.abc import Iterator
 
-import scenario  # type: ignore[import-not-found]
-import sides  # type: ignore[import-not-found]
+import scenario
+import sides
 from context import ROUND_SECONDS_MIN, Context, RoundTooShort, Workload, take_peak_mib, worker_cpu
 from results import BASELINE, JAVA, NODE, SUBSCRIPTION, Sample
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from context import Context, Workload
 from results import JAVA, Sample
 
-import cluster  # type: ignore[import-not-found]
+import cluster
 
 CONNECTORS = 24
 CONNECTORS_MIN = 3

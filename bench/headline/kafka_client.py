@@ -3,10 +3,10 @@
 import contextlib
 from collections.abc import Iterable, Iterator
 
-from common import patience  # type: ignore[import-not-found]
+from common import patience
 from confluent_kafka import OFFSET_END, Consumer, KafkaError, KafkaException, Producer, TopicPartition  # type: ignore[import-not-found]
 from confluent_kafka.admin import AdminClient, NewTopic  # type: ignore[import-not-found]
-from servers import wait_until  # type: ignore[import-not-found]
+from servers import wait_until
 
 TIMEOUT_SECONDS = 60
 REQUEST_SECONDS = 5

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import inputs
-import mirror  # type: ignore[import-not-found]
+import mirror
 import window
 from context import PARTITIONS, Context, Workload
 from kafka_client import Record, Topic

@@ -4,13 +4,13 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from common import expect  # type: ignore[import-not-found]
+from common import expect
 from context import ROUND_SECONDS_MIN, CpuSeconds, RoundTooShort, take_peak_mib, worker_cpu
-from harness import task_states  # type: ignore[import-not-found]
+from harness import task_states
 from inputs import FileBacklog, TopicBacklog
 from results import Sample
-from servers import wait_until  # type: ignore[import-not-found]
-from worker import Worker  # type: ignore[import-not-found]
+from servers import wait_until
+from worker import Worker
 
 SETTLE_SECONDS = 1
 WINDOW_SECONDS = ROUND_SECONDS_MIN + 0.5

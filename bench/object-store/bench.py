@@ -5,8 +5,8 @@ import contextlib
 import functools
 from pathlib import Path
 
-import rounds  # type: ignore[import-not-found]
-from common import ROOT  # type: ignore[import-not-found]
+import rounds
+from common import ROOT
 from context import Bench, create_topic
 from memory import Memory
 from seaweedfs import start_seaweedfs

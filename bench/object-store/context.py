@@ -6,11 +6,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from common import request  # type: ignore[import-not-found]
+from common import request
 from confluent_kafka import Producer  # type: ignore[import-not-found]
 from orders import Orders
 from seaweedfs import SeaweedFS
-from worker import Worker  # type: ignore[import-not-found]
+from worker import Worker
 
 # Keeps the producer's queue below its default limit.
 RECORDS_PER_FLUSH = 90_000

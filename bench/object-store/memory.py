@@ -3,11 +3,11 @@
 from dataclasses import dataclass
 from typing import ClassVar
 
-from common import patience  # type: ignore[import-not-found]
+from common import patience
 from context import Bench, Figure, Results, committed_records
 from orders import CONVERTER, CUSTOMERS, Orders
 from seaweedfs import ACCESS_KEY, SECRET_KEY
-from worker import PHASE_SECONDS  # type: ignore[import-not-found]
+from worker import PHASE_SECONDS
 
 OPEN_FILES = CUSTOMERS
 ITEM_BYTES = 1000

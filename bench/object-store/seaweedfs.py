@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from xml.etree import ElementTree
 
-from common import REQUEST_SECONDS, START_SECONDS, Process, free_port, patience  # type: ignore[import-not-found]
-from worker import BOUND  # type: ignore[import-not-found]
+from common import REQUEST_SECONDS, START_SECONDS, Process, free_port, patience
+from worker import BOUND
 
 HOST = "127.0.0.1"
 ACCESS_KEY = "bench"

@@ -4,11 +4,11 @@ import time
 from dataclasses import dataclass
 from typing import Any, ClassVar, NamedTuple
 
-from common import patience  # type: ignore[import-not-found]
+from common import patience
 from context import Bench, Figure, Results, committed_records
 from orders import CONVERTER, Orders
 from seaweedfs import ACCESS_KEY, SECRET_KEY
-from worker import PHASE_SECONDS  # type: ignore[import-not-found]
+from worker import PHASE_SECONDS
 
 FILE_RECORDS = 25_000
 ITEM_BYTES = 32

@@ -13,11 +13,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from common import ROOT, Broker, patience  # type: ignore[import-not-found]
+from common import ROOT, Broker, patience
 from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition  # type: ignore[import-not-found]
 from confluent_kafka.admin import AdminClient, NewTopic  # type: ignore[import-not-found]
-from rounds import workplace  # type: ignore[import-not-found]
-from worker import BOUND, PHASE_SECONDS, Worker  # type: ignore[import-not-found]
+from rounds import workplace
+from worker import BOUND, PHASE_SECONDS, Worker
 
 HERE = Path(__file__).resolve().parent
 LINE = "x" * 200 + "\n"
@@ -33,7 +33,7 @@ SIDES = {
 }
 
 
-class ManagedBroker(Broker):  # type: ignore[misc]
+class ManagedBroker(Broker):
     def __init__(self, work: Path) -> None:
         super().__init__(work)
         self.java: list[str] = [*BOUND, *self.java]

@@ -6,10 +6,10 @@ import jdbc_sink
 import mariadb_cdc
 import mirror
 import mirror_latency
-import rounds  # type: ignore[import-not-found]
-from common import ROOT, raise_open_files  # type: ignore[import-not-found]
+import rounds
+from common import ROOT, raise_open_files
 from harness import Bench
-from relay import Relay, Rule  # type: ignore[import-not-found]
+from relay import Relay, Rule
 
 MIRROR_SCENARIOS = {**mirror.SCENARIOS, "mirror-latency": mirror_latency}
 SCENARIOS = {**MIRROR_SCENARIOS, "mariadb-cdc": mariadb_cdc, "jdbc-sink": jdbc_sink}

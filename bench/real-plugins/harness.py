@@ -8,9 +8,9 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from common import EXAMPLES, LIB, ROOT, TICKS, Broker, floor, request  # type: ignore[import-not-found]
-from topics import Reader  # type: ignore[import-not-found]
-from worker import PHASE_SECONDS, Worker, after_name, resident_mib  # type: ignore[import-not-found]
+from common import EXAMPLES, LIB, ROOT, TICKS, Broker, floor, request
+from topics import Reader
+from worker import PHASE_SECONDS, Worker, after_name, resident_mib
 
 JSON = "org.apache.kafka.connect.json.JsonConverter"
 # The sides that run the built-in MirrorMaker, each with the connector settings that define it.
@@ -74,7 +74,7 @@ class Bench:
         return Progress([EXAMPLES / "bench_floor", "watch", self.broker.address, topic, str(self.partitions)])
 
 
-class Progress(Reader):  # type: ignore[misc]
+class Progress(Reader):
     """Follows a command that prints how many records have arrived, one number per line."""
 
     def __init__(self, command: Sequence[str | Path]) -> None:

@@ -1,11 +1,11 @@
 """Debezium's JDBC sink upserts a backlog of records into PostgreSQL."""
 
 import harness
-from common import floor  # type: ignore[import-not-found]
+from common import floor
 from harness import JSON, Bench, Contender, Progress, Samples, measure, verify
-from postgres import USER, Postgres  # type: ignore[import-not-found]
-from topics import delete  # type: ignore[import-not-found]
-from worker import PHASE_SECONDS  # type: ignore[import-not-found]
+from postgres import USER, Postgres
+from topics import delete
+from worker import PHASE_SECONDS
 
 RECORDS = 1_200_000
 FIGURES = harness.FIGURES

@@ -9,10 +9,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import harness
-from common import START_SECONDS, Process, expect, free_port, patience  # type: ignore[import-not-found]
+from common import START_SECONDS, Process, expect, free_port, patience
 from harness import JSON, Bench, Contender, Samples, await_records, measure, task_states, verify
-from topics import delete  # type: ignore[import-not-found]
-from worker import BOUND, PHASE_SECONDS  # type: ignore[import-not-found]
+from topics import delete
+from worker import BOUND, PHASE_SECONDS
 
 CHANGES = 1_200_000
 FIGURES = harness.FIGURES

@@ -3,10 +3,10 @@
 from dataclasses import dataclass
 
 import harness
-from common import EXAMPLES, Process, floor  # type: ignore[import-not-found]
+from common import EXAMPLES, Process, floor
 from harness import Bench, Contender, Progress, Samples, measure, verify
-from topics import delete  # type: ignore[import-not-found]
-from worker import BOUND  # type: ignore[import-not-found]
+from topics import delete
+from worker import BOUND
 
 BYTES = "org.apache.kafka.connect.converters.ByteArrayConverter"
 # The sides that the others are compared with, besides the Java worker.

@@ -1,10 +1,10 @@
 """MirrorSourceConnector copies records that arrive at a steady rate."""
 
 import mirror
-from common import floor  # type: ignore[import-not-found]
+from common import floor
 from harness import Bench, Samples, task_states
-from topics import delete  # type: ignore[import-not-found]
-from worker import PHASE_SECONDS  # type: ignore[import-not-found]
+from topics import delete
+from worker import PHASE_SECONDS
 
 # Thirty seconds at the rate of bench_floor.
 RECORDS = 6000

@@ -3,9 +3,9 @@
 import argparse
 import dataclasses
 
-import rounds  # type: ignore[import-not-found]
+import rounds
 import scenario
-from common import ROOT  # type: ignore[import-not-found]
+from common import ROOT
 from sides import SIDES, Bench
 
 

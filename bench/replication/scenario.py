@@ -6,11 +6,11 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-import orders  # type: ignore[import-not-found]
-from common import TICKS  # type: ignore[import-not-found]
-from postgres import Postgres  # type: ignore[import-not-found]
+import orders
+from common import TICKS
+from postgres import Postgres
 from sides import JAVA_PLUGINS, SIDES, TABLES, Bench, Pipeline, wait_until
-from worker import PHASE_SECONDS, Worker  # type: ignore[import-not-found]
+from worker import PHASE_SECONDS, Worker
 
 # The changes of one transaction.
 INSERTS = 800

@@ -7,11 +7,11 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-import orders  # type: ignore[import-not-found]
-import topics  # type: ignore[import-not-found]
-from common import ROOT, Broker, expect, patience, request  # type: ignore[import-not-found]
-from postgres import USER, Postgres  # type: ignore[import-not-found]
-from worker import PHASE_SECONDS, Worker  # type: ignore[import-not-found]
+import orders
+import topics
+from common import ROOT, Broker, expect, patience, request
+from postgres import USER, Postgres
+from worker import PHASE_SECONDS, Worker
 
 TABLES = ["orders", "idle"]
 JAVA_PLUGINS = f"{ROOT}/target/debezium,{ROOT}/target/real-plugins"

@@ -3,9 +3,6 @@
 Exits with 1 if connect-node loses a line, repeats more records than Java, or takes over twice its time plus a second.
 """
 
-# The shared modules of the benchmarks have no annotations, and are found through PYTHONPATH.
-# mypy: allow-untyped-calls, disable-error-code="import-not-found"
-
 import argparse
 import collections
 import contextlib

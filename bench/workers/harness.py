@@ -1,8 +1,5 @@
 """The broker, the report and the steps that the checks share."""
 
-# The shared modules of the benchmarks have no annotations, and `common` is found through PYTHONPATH.
-# mypy: allow-untyped-calls, disable-error-code="import-not-found,misc"
-
 import collections
 import concurrent.futures
 import contextlib
