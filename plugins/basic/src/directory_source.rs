@@ -16,6 +16,7 @@
 
 mod connection_test;
 mod follow;
+mod handover;
 mod scan;
 #[cfg(test)]
 mod tests;
@@ -36,10 +37,13 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::task::JoinSet;
 
 use super::file_source::follow::{FileFollower, FollowOptions, is_unreadable};
+use super::file_source::incidents::ShownIncidents;
 use super::file_source::line_batch::LineBatch;
+use super::file_source::reached::ReachedOffsets;
 use super::file_source::{FILENAME, check_changed_offsets, follow_options, with_text_settings};
 use super::file_system_of;
 use follow::FollowedFiles;
+use handover::{Handover, Owner, RemovedNames};
 use scan::{Glob, Listing, scan};
 
 pub use follow::MAX_OPEN_FILES;
@@ -62,8 +66,13 @@ const FILE_PATTERN: &str = "file.pattern";
 const TOPIC: &str = "topic";
 const BATCH_SIZE: &str = "batch.size";
 const SCAN_INTERVAL_MS: &str = "scan.interval.ms";
+const PATH_AS_KEY: &str = "path.as.key";
+/// The setting for the longest line. The worker derives its default from the producer's settings.
+pub const MAX_LINE_BYTES_SETTING: &str = "max.line.bytes";
 /// Task setting that holds the task's file names as a JSON array. Set by the connector.
 const TASK_FILES: &str = "task.files";
+/// Like [`TASK_FILES`], for files that have left the directory. It is absent if there are none.
+const TASK_REMOVED_FILES: &str = "task.removed.files";
 
 const DEFAULT_BATCH_SIZE: i32 = 2000;
 const DEFAULT_SCAN_INTERVAL_MS: i64 = 5000;
@@ -73,10 +82,13 @@ const MIN_SCAN_INTERVAL_MS: i32 = 50;
 const MAX_TASK_FILES_BYTES: usize = 768 << 10;
 /// Delay between rounds over all files when there were no new lines. Each round checks every file once.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// How long a stopping task waits for the file system in order to hand over its files.
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The keys of the conditions for a directory that cannot be listed, and for files that cannot be read.
+/// The keys of the conditions for a directory that cannot be listed, and for files that cannot be read further.
 const LISTING_CONDITION: &str = "listing";
 const UNREADABLE_CONDITION: &str = "unreadable";
+const LONG_LINE_CONDITION: &str = "long-line";
 
 fn definition() -> ConfigDef {
     let key = ConfigKey::new;
@@ -115,6 +127,25 @@ fn definition() -> ConfigDef {
             )
             .default_value(DEFAULT_SCAN_INTERVAL_MS)
             .validator(Validator::at_least(MIN_SCAN_INTERVAL_MS)),
+        )
+        .define(
+            key(
+                PATH_AS_KEY,
+                Type::Boolean,
+                Importance::Low,
+                "Whether each record has the path of its file as its key.",
+            )
+            .default_value(false),
+        )
+        .define(
+            key(
+                MAX_LINE_BYTES_SETTING,
+                Type::Long,
+                Importance::Low,
+                "A longer line stops the reading of its file, while the other files continue. The default is the \
+                 producer's max.request.size if a longer line would certainly fail the task. Use -1 for no limit.",
+            )
+            .optional(),
         );
     super::in_group("Files", &with_text_settings(definition))
 }
@@ -127,6 +158,7 @@ pub struct DirectorySourceConnector {
     names: Arc<Mutex<Vec<String>>>,
     /// The background scan task, which is aborted on drop.
     watch: JoinSet<()>,
+    removed: RemovedNames,
 }
 
 #[async_trait]
@@ -163,7 +195,21 @@ impl Connector for DirectorySourceConnector {
 
     async fn task_configs(&mut self, tasks_max: usize) -> Result<Vec<Props>> {
         let names = lock_names(&self.names).clone();
-        group_partitions(&names, tasks_max.max(1)).iter().map(|names| task_config(&self.props, names)).collect()
+        let assignment = group_partitions(&names, tasks_max.max(1));
+        self.removed.update(&assignment);
+
+        let mut configs = Vec::new();
+        for (task, names) in assignment.iter().enumerate() {
+            let mut config = task_config(&self.props, names)?;
+
+            let removed = self.removed.of_task(task);
+            if !removed.is_empty() {
+                config.insert(TASK_REMOVED_FILES.to_owned(), serde_json::Value::from(removed).to_string());
+            }
+            configs.push(config);
+        }
+
+        Ok(configs)
     }
 
     async fn stop(&mut self) -> Result<()> {
@@ -201,6 +247,20 @@ fn task_config(props: &Props, names: &[String]) -> Result<Props> {
     let mut props = props.clone();
     props.insert(TASK_FILES.to_owned(), files);
     Ok(props)
+}
+
+/// Parses the file names in a task setting.
+fn task_paths(directory: &Path, setting: &str, json: &str) -> Result<Vec<PathBuf>> {
+    let names: Vec<String> = serde_json::from_str(json).map_err(|error| {
+        ConnectError::config(format!("{setting} is not a JSON array of file names")).caused_by(error)
+    })?;
+
+    // The worker resolves a config provider reference in a file name too, and its value could be any path.
+    if names.iter().any(|name| name.contains('/')) {
+        return Err(ConnectError::config(format!("a name in {setting} contains a slash; rename that file")));
+    }
+
+    Ok(names.iter().map(|name| directory.join(name)).collect())
 }
 
 /// Locks the list of file names.
@@ -360,12 +420,21 @@ fn replace_if_changed(names: &Mutex<Vec<String>>, new_names: Vec<String>) -> boo
 pub struct DirectorySourceTask {
     context: Option<SourceTaskContext>,
     running: Option<TaskState>,
+    /// What the previous task left, while this one is starting.
+    handover: Option<Handover>,
 }
 
 struct TaskState {
-    /// The followed files. They are moved to a blocking thread during each read, and this field is `None` until the
-    /// read ends.
-    files: Option<FollowedFiles>,
+    /// The followed files, which a blocking thread locks during each read.
+    files: Arc<Mutex<FollowedFiles>>,
+    /// Whether a read has started whose lines have not been queued.
+    is_reading: bool,
+    /// Whether the last read left work that needs no change to a file.
+    has_more: bool,
+    owner: Owner,
+    reached: ReachedOffsets,
+    incidents: ShownIncidents,
+    has_path_as_key: bool,
     /// What a read waits for, as the health shows it.
     file_system: String,
     health: HealthReporter,
@@ -391,17 +460,16 @@ impl SourceTask for DirectorySourceTask {
 
     async fn start(&mut self, props: Props) -> Result<()> {
         let config = definition().parse(&props)?;
-        let names: Vec<String> =
-            serde_json::from_str(props.get(TASK_FILES).map_or("", String::as_str)).map_err(|error| {
-                ConnectError::config(format!("{TASK_FILES} is not a JSON array of file names")).caused_by(error)
-            })?;
+        let directory = Path::new(config.string(DIRECTORY));
+        let mut paths = task_paths(directory, TASK_FILES, props.get(TASK_FILES).map_or("", String::as_str))?;
+        let removed =
+            task_paths(directory, TASK_REMOVED_FILES, props.get(TASK_REMOVED_FILES).map_or("[]", String::as_str))?;
 
-        // The worker resolves a config provider reference in a file name too, and its value could be any path.
-        if names.iter().any(|name| name.contains('/')) {
-            return Err(ConnectError::config(format!("a name in {TASK_FILES} contains a slash; rename that file")));
-        }
+        let owner = (props.get("name").cloned().unwrap_or_default(), directory.join(config.string(FILE_PATTERN)));
+        let handover =
+            self.handover.insert(Handover::take(owner, |path| paths.iter().chain(&removed).any(|it| it == path)));
+        paths.extend(removed.into_iter().filter(|path| handover.files.iter().any(|(it, _)| it == path)));
 
-        let paths: Vec<PathBuf> = names.iter().map(|name| Path::new(config.string(DIRECTORY)).join(name)).collect();
         // Both parts of the path are valid UTF-8, so the conversion is lossless.
         let partition = |path: &PathBuf| Arc::new(FieldMap::new().with(FILENAME, &*path.to_string_lossy()));
         let partitions: Vec<SourcePartition> = paths.iter().map(partition).collect();
@@ -411,17 +479,33 @@ impl SourceTask for DirectorySourceTask {
         let offsets = context.offset_storage_reader().offsets(&partitions).await?;
         let pattern = Glob::new(config.string(FILE_PATTERN));
         let is_followed_elsewhere = Arc::new(move |name: &str| pattern.matches(name));
-        let (options, now) = (
-            FollowOptions { is_followed_elsewhere, may_be_missing: true, ..follow_options(&config, &props) },
-            Instant::now(),
-        );
+        let max_line_bytes = config.opt_long(MAX_LINE_BYTES_SETTING).and_then(|bytes| usize::try_from(bytes).ok());
+        let options = FollowOptions {
+            is_followed_elsewhere,
+            may_be_missing: true,
+            max_line_bytes,
+            ..follow_options(&config, &props)
+        };
+
+        let now = Instant::now();
         let follower = |(path, offset): (PathBuf, Option<SourceOffset>)| {
-            FileFollower::new(path, offset.as_deref(), options.clone(), now)
+            let inherited = handover.files.extract_if(.., |(it, _)| *it == path).map(|(_, file)| file).collect();
+            Ok(FileFollower::new(path, offset.as_deref(), options.clone(), now)?.inherit(inherited))
         };
         let followers = paths.into_iter().zip(offsets).map(follower).collect::<Result<Vec<_>>>()?;
+
+        let mut incidents = ShownIncidents::default();
+        incidents.update(std::mem::take(&mut handover.incidents), context.health(), now);
+
         self.running = Some(TaskState {
-            files: Some(FollowedFiles::new(followers)),
-            file_system: file_system_of(Path::new(config.string(DIRECTORY))),
+            files: Arc::new(Mutex::new(FollowedFiles::new(followers))),
+            is_reading: false,
+            has_more: false,
+            owner: handover.owner.clone(),
+            reached: ReachedOffsets::default(),
+            incidents,
+            has_path_as_key: config.bool(PATH_AS_KEY),
+            file_system: file_system_of(directory),
             health: context.health().clone(),
             partitions,
             lines: VecDeque::new(),
@@ -436,18 +520,36 @@ impl SourceTask for DirectorySourceTask {
         let Some(running) = &mut self.running else {
             return Err(ConnectError::fatal("the task was polled before it was started"));
         };
-        if running.lines.is_empty() {
+        if running.lines.is_empty() && running.reached.is_empty() {
             running.read().await?;
         }
-        Ok(running.next_batch())
+
+        Ok(if running.reached.offer_next() { Vec::new() } else { running.next_batch() })
     }
 
     fn poll_interval(&self) -> Duration {
-        POLL_INTERVAL
+        let has_more = |running: &TaskState| running.has_more || running.reached.offered().is_some();
+
+        if self.running.as_ref().is_some_and(has_more) { Duration::ZERO } else { POLL_INTERVAL }
+    }
+
+    fn reached(&mut self) -> Option<(SourcePartition, SourceOffset)> {
+        self.running.as_ref()?.reached.offered()
+    }
+
+    fn take_flush_request(&mut self) -> bool {
+        self.running.as_mut().is_some_and(|running| running.reached.take_flush_request())
     }
 
     async fn stop(&mut self) -> Result<()> {
-        self.running = None;
+        if let Some(running) = self.running.take() {
+            let collect = tokio::task::spawn_blocking(move || running.into_handover());
+            self.handover = tokio::time::timeout(STOP_TIMEOUT, collect).await.ok().and_then(|result| result.ok());
+        }
+        if let Some(handover) = self.handover.take() {
+            handover.leave();
+        }
+
         Ok(())
     }
 }
@@ -455,19 +557,39 @@ impl SourceTask for DirectorySourceTask {
 impl TaskState {
     async fn read(&mut self) -> Result<()> {
         let interrupted = || ConnectError::fatal("a previous read was interrupted; restart the task");
-        let mut files = self.files.take().ok_or_else(interrupted)?;
+        if std::mem::replace(&mut self.is_reading, true) {
+            return Err(interrupted());
+        }
 
         let _waiting = self.health.waiting_for(self.file_system.as_str());
-        let read_task = tokio::task::spawn_blocking(connect_cpu::inherit_blocking(move || {
-            let batches = files.read(Instant::now());
-            (files, batches)
-        }));
-        let (files, batches) = read_task.await.map_err(|error| interrupted().caused_by(error))?;
+        let files = self.files.clone();
+        let read_task =
+            tokio::task::spawn_blocking(connect_cpu::inherit_blocking(move || files.lock().read(Instant::now())));
+        let batches = read_task.await.map_err(|error| interrupted().caused_by(error))?;
+        self.is_reading = false;
 
+        let mut files = self.files.lock();
+        self.has_more = files.has_more();
         self.report_health(&files);
-        self.files = Some(files);
+        self.incidents.update(std::mem::take(&mut files.incidents), &self.health, Instant::now());
+
         self.lines.extend(batches?);
+        for (index, reached) in std::mem::take(&mut files.reached) {
+            self.reached.push(&self.partitions[index], reached);
+        }
         Ok(())
+    }
+
+    fn into_handover(self) -> Handover {
+        let mut handover = Handover { owner: self.owner, files: Vec::new(), incidents: self.incidents.into_vec() };
+
+        // The read of a cancelled poll may still be running, or may be stuck on an unresponsive file system.
+        if let Some(mut files) = self.files.try_lock_for(STOP_TIMEOUT) {
+            handover.incidents.append(&mut files.incidents);
+            handover.files = std::mem::replace(&mut *files, FollowedFiles::new([])).into_deleted_files();
+        }
+
+        handover
     }
 
     fn report_health(&self, files: &FollowedFiles) {
@@ -477,6 +599,17 @@ impl TaskState {
                 self.health.set(UNREADABLE_CONDITION, Condition::warning(message).with_setting(FILE_PATTERN));
             }
             None => self.health.clear(UNREADABLE_CONDITION),
+        }
+
+        match describe_unreadable(files.long_line_errors()) {
+            Some(problem) => {
+                let message = format!(
+                    "{problem}, so the file is not read further; move its offset past the line, or raise \
+                     producer.override.max.request.size and any {MAX_LINE_BYTES_SETTING}"
+                );
+                self.health.set(LONG_LINE_CONDITION, Condition::warning(message).with_setting(MAX_LINE_BYTES_SETTING));
+            }
+            None => self.health.clear(LONG_LINE_CONDITION),
         }
 
         if files.is_caught_up() {
@@ -502,10 +635,15 @@ impl TaskState {
 
     fn record(&self, index: usize, line: ByteString, source_offset: SourceOffset, timestamp: i64) -> SourceRecord {
         let value = SchemaAndValue { schema: Some(self.schema.clone()), value: Value::String(line) };
-        SourceRecord {
-            source_partition: self.partitions[index].clone(),
-            source_offset,
-            record: Record { timestamp: Some(timestamp), ..Record::new(self.topic.clone(), value) },
+        let mut record = Record { timestamp: Some(timestamp), ..Record::new(self.topic.clone(), value) };
+
+        let source_partition = self.partitions[index].clone();
+        if self.has_path_as_key
+            && let Some(path) = source_partition.get(FILENAME)
+        {
+            record.key = SchemaAndValue { schema: Some(self.schema.clone()), value: path.clone() };
         }
+
+        SourceRecord { source_partition, source_offset, record }
     }
 }

@@ -19,20 +19,24 @@
 //! non-ASCII characters are therefore too small, and some lines are read twice after a migration.
 
 mod charset;
-mod checkpoint;
+pub(crate) mod checkpoint;
 mod code_pages;
+mod compressed;
 pub(super) mod connection_test;
 pub(super) mod follow;
+pub(super) mod incidents;
 pub(super) mod line_batch;
 pub(super) mod lines;
 pub(crate) mod links;
 mod overdue;
 mod path_hints;
+pub(super) mod reached;
 pub(super) mod reader;
-pub(super) mod siblings;
+mod siblings;
 mod stdin;
 #[cfg(test)]
 mod tests;
+pub(super) mod versions;
 mod watcher;
 
 use std::sync::Arc;
@@ -49,7 +53,9 @@ use crate::{absolute_path, file_system_of};
 use charset::Charset;
 use checkpoint::{POSITION, parse_position};
 use follow::{FileFollower, FollowOptions};
+use incidents::ShownIncidents;
 use line_batch::LineBatch;
+use reached::ReachedOffsets;
 use stdin::Stdin;
 use watcher::FileWatch;
 
@@ -270,6 +276,8 @@ struct TaskState {
     schema: SchemaRef,
     /// Complete lines that have been read but not yet returned.
     lines: LineBatch,
+    reached: ReachedOffsets,
+    incidents: ShownIncidents,
 }
 
 #[async_trait]
@@ -292,19 +300,16 @@ impl SourceTask for FileStreamSourceTask {
         let filename = configured_file(&config).map(ByteString::from);
         let partition: SourcePartition = Arc::new(FieldMap::new().with(FILENAME, filename.clone()));
         let options = follow_options(&config, &props);
-        let (input, file_system, lines) = match &filename {
-            None => (Input::Stdin(Stdin::new(options.charset)), String::new(), LineBatch::default()),
+        let (input, file_system) = match &filename {
+            None => (Input::Stdin(Stdin::new(options.charset)), String::new()),
             Some(name) => {
                 let offset = context.offset_storage_reader().offset(&partition).await?;
-                let mut follower = FileFollower::new(absolute_path(name), offset.as_deref(), options, Instant::now())?;
+                let follower = FileFollower::new(absolute_path(name), offset.as_deref(), options, Instant::now())?;
                 let file_system = file_system_of(follower.path());
-
-                // Read once now so that problems with the file fail the start.
-                let lines = read_file(&mut follower, &file_system, &health)?;
-                (Input::File(Box::new(follower)), file_system, lines)
+                (Input::File(Box::new(follower)), file_system)
             }
         };
-        self.running = Some(TaskState {
+        let mut running = TaskState {
             input,
             file_system,
             health,
@@ -313,8 +318,14 @@ impl SourceTask for FileStreamSourceTask {
             partition,
             topic: config.string(TOPIC).into(),
             schema: schema::STRING.clone(),
-            lines,
-        });
+            lines: LineBatch::default(),
+            reached: ReachedOffsets::default(),
+            incidents: ShownIncidents::default(),
+        };
+
+        // Read once now so that problems with the file fail the start.
+        running.read_file()?;
+        self.running = Some(running);
         Ok(())
     }
 
@@ -322,14 +333,15 @@ impl SourceTask for FileStreamSourceTask {
         let Some(running) = &mut self.running else {
             return Err(ConnectError::fatal("the task was polled before it was started"));
         };
-        if running.lines.is_empty() {
-            running.lines = match &mut running.input {
-                Input::File(file) => read_file(file, &running.file_system, &running.health)?,
-                Input::Stdin(stdin) => LineBatch::from_stdin(stdin.read().await?),
-            };
+        if running.lines.is_empty() && running.reached.is_empty() {
+            match &mut running.input {
+                Input::File(_) => running.read_file()?,
+                Input::Stdin(stdin) => running.lines = LineBatch::from_stdin(stdin.read().await?),
+            }
         }
-        let records = running.next_batch();
-        let has_more = matches!(&running.input, Input::File(file) if file.has_more());
+
+        let records = if running.reached.offer_next() { Vec::new() } else { running.next_batch() };
+        let has_more = running.has_more();
         self.empty_polls = if records.is_empty() && !has_more { self.empty_polls.saturating_add(1) } else { 0 };
 
         let is_missing = matches!(&running.input, Input::File(file) if file.missing_file_status().is_some());
@@ -342,7 +354,19 @@ impl SourceTask for FileStreamSourceTask {
     }
 
     fn poll_interval(&self) -> Duration {
+        if self.running.as_ref().is_some_and(TaskState::has_more) {
+            return Duration::ZERO;
+        }
+
         self.watch.as_ref().map_or_else(|| poll_interval(self.empty_polls), |_| WATCHED_POLL_INTERVAL)
+    }
+
+    fn reached(&mut self) -> Option<(SourcePartition, SourceOffset)> {
+        self.running.as_ref()?.reached.offered()
+    }
+
+    fn take_flush_request(&mut self) -> bool {
+        self.running.as_mut().is_some_and(|running| running.reached.take_flush_request())
     }
 
     fn missing_input(&self) -> Option<String> {
@@ -359,6 +383,10 @@ impl SourceTask for FileStreamSourceTask {
         }
         // A watch fires only once.
         self.watch = None;
+
+        if let Some(TaskState { input: Input::File(file), .. }) = &mut self.running {
+            file.confirm_watched(Instant::now());
+        }
     }
 
     async fn stop(&mut self) -> Result<()> {
@@ -386,13 +414,26 @@ impl FileStreamSourceTask {
     }
 }
 
-fn read_file(file: &mut FileFollower, file_system: &str, health: &HealthReporter) -> Result<LineBatch> {
-    let _waiting = health.waiting_for(file_system);
-
-    Ok(file.read(Instant::now())?)
-}
-
 impl TaskState {
+    fn read_file(&mut self) -> Result<()> {
+        let Input::File(file) = &mut self.input else { return Ok(()) };
+        let _waiting = self.health.waiting_for(self.file_system.as_str());
+
+        let now = Instant::now();
+        self.lines = file.read(now)?;
+
+        if let Some(reached) = file.take_reached(&self.lines) {
+            self.reached.push(&self.partition, reached);
+        }
+        self.incidents.update(file.take_incidents(), &self.health, now);
+        Ok(())
+    }
+
+    /// Returns whether the next poll has work to do even if the file does not change.
+    fn has_more(&self) -> bool {
+        !self.lines.is_empty() || matches!(&self.input, Input::File(file) if file.has_more())
+    }
+
     fn next_batch(&mut self) -> Vec<SourceRecord> {
         if self.lines.is_empty() {
             return Vec::new();

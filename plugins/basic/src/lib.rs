@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 
 use connect_api::{ConfigDef, Plugin, Props, Width};
 
+pub use file_source::checkpoint::UNLISTED_OFFSET;
 pub use file_source::links::ALLOWED_PATHS;
 
 /// All plugins in this crate.

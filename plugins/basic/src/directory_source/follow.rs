@@ -1,17 +1,21 @@
 //! Follows many growing files while keeping only a few of them open.
 
 use std::collections::VecDeque;
+use std::fs::File;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use connect_api::{ConnectError, Result};
 use tracing::{info, warn};
 
 use crate::file_source::follow::{FileFollower, FollowError};
+use crate::file_source::incidents::Incident;
 use crate::file_source::line_batch::LineBatch;
+use crate::file_source::reached::ReachedOffset;
 use crate::file_source::reader::BLOCK_BYTES;
 
 /// Maximum number of files that a task keeps open, not counting rotated ones. The least recently visited file is closed
-/// first. However, a path whose rotated files may still receive lines is closed only if there is no other choice.
+/// first. However, a path with a rotated, deleted or compressed file is closed only if there is no other choice.
 pub const MAX_OPEN_FILES: usize = 64;
 /// Maximum size of an incomplete line that stays buffered. A longer line is dropped from memory, and read again when
 /// its file grows.
@@ -29,6 +33,10 @@ pub struct FollowedFiles {
     open_indexes: VecDeque<usize>,
     /// The number of consecutive visits that found no lines.
     idle_visits: usize,
+    /// The offsets to store before the lines of the last read, each with the index of its file.
+    pub reached: Vec<(usize, ReachedOffset)>,
+    /// The incidents that the task has not taken yet.
+    pub incidents: Vec<Incident>,
 }
 
 struct FollowedFile {
@@ -41,7 +49,14 @@ impl FollowedFiles {
     /// Creates the set. Files are indexed in iteration order.
     pub fn new(files: impl IntoIterator<Item = FileFollower>) -> FollowedFiles {
         let files = files.into_iter().map(|follower| FollowedFile { follower, error_logged: false }).collect();
-        FollowedFiles { files, next_index: 0, open_indexes: VecDeque::new(), idle_visits: 0 }
+        FollowedFiles {
+            files,
+            next_index: 0,
+            open_indexes: VecDeque::new(),
+            idle_visits: 0,
+            reached: Vec::new(),
+            incidents: Vec::new(),
+        }
     }
 
     /// Returns the next complete lines, grouped with the index of their file, or nothing if no file has new lines.
@@ -52,9 +67,14 @@ impl FollowedFiles {
             let index = self.next_index;
             self.next_index = (index + 1) % self.files.len();
             let lines = self.files[index].read(now)?;
+
+            let follower = &mut self.files[index].follower;
+            let is_idle = lines.is_empty() && !follower.has_more();
+            self.reached.extend(follower.take_reached(&lines).map(|reached| (index, reached)));
+            self.incidents.extend(follower.take_incidents());
             self.limit_open_files(index);
 
-            self.idle_visits = if lines.is_empty() { self.idle_visits.saturating_add(1) } else { 0 };
+            self.idle_visits = if is_idle { self.idle_visits.saturating_add(1) } else { 0 };
             if !lines.is_empty() {
                 bytes += lines.max_remaining();
                 batches.push((index, lines));
@@ -72,9 +92,29 @@ impl FollowedFiles {
         self.idle_visits >= self.files.len() && self.files.iter().any(|file| file.follower.exists())
     }
 
-    /// Returns the error of each file that is being skipped.
+    /// Returns whether the next read has work to do even if no file changes.
+    pub fn has_more(&self) -> bool {
+        self.open_indexes.iter().any(|index| self.files[*index].follower.has_more())
+    }
+
+    /// Returns the error of each file that is unreadable.
     pub fn read_errors(&self) -> impl Iterator<Item = &str> {
-        self.files.iter().filter_map(|file| file.follower.read_error())
+        self.files.iter().filter(|file| !file.follower.is_at_long_line()).filter_map(|file| file.follower.read_error())
+    }
+
+    /// Returns the error of each file that has stopped at a line that is too long.
+    pub fn long_line_errors(&self) -> impl Iterator<Item = &str> {
+        self.files.iter().filter(|file| file.follower.is_at_long_line()).filter_map(|file| file.follower.read_error())
+    }
+
+    /// Returns the deleted files that are still being read, each with its former path.
+    pub fn into_deleted_files(self) -> Vec<(PathBuf, File)> {
+        let with_path = |FollowedFile { follower, .. }| {
+            let path = follower.path().to_owned();
+            follower.deleted_files().into_iter().map(move |file| (path.clone(), file))
+        };
+
+        self.files.into_iter().flat_map(with_path).collect()
     }
 
     fn limit_open_files(&mut self, visited_index: usize) {
@@ -83,8 +123,14 @@ impl FollowedFiles {
             self.open_indexes.push_back(visited_index);
         }
         if self.open_indexes.len() > MAX_OPEN_FILES {
-            let has_rotated_files = |index: &usize| self.files[*index].follower.has_rotated_files();
-            let evict_position = self.open_indexes.iter().position(|index| !has_rotated_files(index)).unwrap_or(0);
+            let followers = || self.open_indexes.iter().map(|index| &self.files[*index].follower);
+            let is_cheap = |it: &FileFollower| it.exists() && !it.has_rotated_files() && !it.is_decompressing();
+
+            // If all files are compressed, the latest gives way, so that the others can finish.
+            let evict_position = followers()
+                .position(is_cheap)
+                .or_else(|| followers().position(|it| !it.is_decompressing()))
+                .unwrap_or(MAX_OPEN_FILES);
             if let Some(index) = self.open_indexes.remove(evict_position) {
                 self.files[index].follower.close();
             }
@@ -96,9 +142,20 @@ impl FollowedFile {
     /// Returns up to one block of complete lines. An unreadable file is logged and yields no lines, so that it does not
     /// affect the others.
     fn read(&mut self, now: Instant) -> Result<LineBatch> {
-        let lines = match self.follower.read(now) {
+        let mut result = self.follower.read(now);
+
+        // Finish a long line of a compressed file at once, so that only one such line is in memory.
+        while result.as_ref().is_ok_and(LineBatch::is_empty)
+            && self.follower.is_decompressing()
+            && self.follower.has_more()
+            && self.follower.pending_bytes() > MAX_PENDING_BYTES
+        {
+            result = self.follower.read(now);
+        }
+
+        let lines = match result {
             Ok(lines) => lines,
-            Err(FollowError::Unreadable(error)) => {
+            Err(FollowError::Unreadable(error) | FollowError::LongLine(error)) => {
                 self.log_error_once(&error);
                 LineBatch::default()
             }
@@ -108,7 +165,7 @@ impl FollowedFile {
             self.error_logged = false;
             info!(file = %self.follower.path().display(), "the file is readable again");
         }
-        if lines.is_empty() && self.follower.pending_bytes() > MAX_PENDING_BYTES {
+        if lines.is_empty() && self.follower.pending_bytes() > MAX_PENDING_BYTES && !self.follower.is_decompressing() {
             self.follower.close();
         }
         Ok(lines)

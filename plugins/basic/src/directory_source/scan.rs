@@ -4,7 +4,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use crate::file_source::siblings::is_version;
+use crate::file_source::versions::{is_dated, is_version};
 
 /// A shell-style file name pattern. `*` matches any characters, `?` one character, `[a-z]` one character in the set and
 /// `[!a-z]` one outside it. A backslash escapes the next character. A name that starts with a dot only matches a
@@ -132,11 +132,21 @@ impl Listing {
     /// Finds a listed file that looks like a rotated copy of another listed file, and returns the names of the copy and
     /// of the original.
     pub fn find_rotated(&self) -> Option<(&str, &str)> {
-        let is_listed = |name: &str| self.names.binary_search_by(|listed| listed.as_str().cmp(name)).is_ok();
+        let listed = |name: &str| {
+            let index = self.names.binary_search_by(|listed| listed.as_str().cmp(name)).ok()?;
+            Some(self.names[index].as_str())
+        };
+
         self.names.iter().find_map(|name| {
             let mut prefixes =
                 name.char_indices().filter(|(_, char)| !char.is_alphanumeric()).map(|(end, _)| &name[..end]);
-            let base = prefixes.find(|base| is_listed(base) && is_version(name, base))?;
+            let extension = name.rfind('.').map_or("", |dot| &name[dot..]);
+
+            // Before the extension, only a date counts: `data-1.csv` need not be a copy of `data.csv`.
+            let base = prefixes.find_map(|prefix| {
+                let dated = || listed(&format!("{prefix}{extension}")).filter(|base| is_dated(name, base));
+                listed(prefix).or_else(dated).filter(|base| is_version(name, base))
+            })?;
             Some((name.as_str(), base))
         })
     }
@@ -247,6 +257,7 @@ mod tests {
     fn finds_rotated_copies_of_listed_files() {
         for (names, found) in [
             (&["a.log", "a.log.1", "b.log"][..], Some(("a.log.1", "a.log"))),
+            (&["a-2026-12-01.log", "a.log"], Some(("a-2026-12-01.log", "a.log"))),
             (&["a.log.1", "b.log-20261221"], None),
             (&["data", "data-1.csv", "data.csv"], None),
         ] {

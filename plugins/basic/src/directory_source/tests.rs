@@ -1,7 +1,6 @@
 //! Tests for the directory source connector and its task: file assignment, reconfiguration and offsets.
 
 use std::fs;
-use std::io::Write;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use connect_api::connector::ConnectorRuntime;
@@ -215,8 +214,8 @@ async fn error_after_batch_is_returned_by_next_poll() {
     let props = props(directory.path(), &[(TASK_FILES, r#"["a"]"#)]);
     let mut task = task(props, Arc::new(StoredOffsets::default())).await.unwrap();
     assert_eq!(task.poll().await.unwrap().len(), 2);
-    let mut file = fs::OpenOptions::new().append(true).open(directory.path().join("a")).unwrap();
-    file.write_all("x".repeat((64 << 20) + 1).as_bytes()).unwrap();
+    fs::remove_file(directory.path().join("a")).unwrap();
+    std::os::unix::fs::symlink("a", directory.path().join("a")).unwrap();
     assert!(task.poll().await.is_err());
     assert!(task.stop().await.is_ok());
     assert!(task.poll().await.is_err());
@@ -328,4 +327,30 @@ async fn connection_test_lists_all_problems() {
         assert_eq!(found.len(), expected.len(), "{found:?}");
         assert!(found.iter().zip(expected).all(|(found, expected)| found.starts_with(expected)), "{found:?}");
     }
+}
+
+#[tokio::test]
+async fn first_offsets_are_flushed_before_the_first_lines() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name);
+    fs::write(path("a.log"), "one\n").unwrap();
+    fs::write(path("b.log"), "").unwrap();
+
+    let props = props(directory.path(), &[(TASK_FILES, r#"["a.log","b.log"]"#), (FILE_PATTERN, "*.log")]);
+    let mut crashing = task(props.clone(), Arc::default()).await.unwrap();
+    let offsets = MemoryOffsets::default();
+    while !crashing.take_flush_request() {
+        assert!(crashing.poll().await.unwrap().is_empty());
+        let (partition, offset) = crashing.reached().unwrap();
+        offsets.set(partition, offset);
+    }
+
+    fs::write(path("b.log"), "two\n").unwrap();
+    for name in ["a.log", "b.log"] {
+        fs::rename(path(name), path(&format!("{name}.1"))).unwrap();
+        fs::write(path(name), "").unwrap();
+    }
+
+    let mut runner = SourceRunner::start(DirectorySourceTask::default(), props, &offsets).await.unwrap();
+    runner.poll_until(|records| records.len() == 2).await.unwrap();
 }

@@ -9,6 +9,10 @@
 //! | `private.file` | the file's [fingerprint](file_fingerprint), used to recognize it after a rename |
 //! | `private.incomplete` | true if the last line was sent without its terminator |
 //! | `private.rotated` | rotated files that may still grow, each as `fingerprint@position` |
+//! | `private.modified` | when the file was last modified or seen empty, in microseconds since the epoch |
+//! | `private.previous` | at position 0, the file that was read before, as `fingerprint@position@modified` |
+//! | `private.finished` | true if the file is gone, and nothing of it is left to read or report |
+//! | `private.unlisted` | true if the path has yielded no record yet |
 //!
 //! A `+` after the position of a rotated file means that its last line was sent without its terminator.
 
@@ -19,6 +23,12 @@ pub const POSITION: &str = "position";
 const FILE: &str = "private.file";
 const INCOMPLETE: &str = "private.incomplete";
 const ROTATED: &str = "private.rotated";
+const MODIFIED: &str = "private.modified";
+const PREVIOUS: &str = "private.previous";
+const FINISHED: &str = "private.finished";
+/// The field that marks an offset as one that the REST API does not list. Scripts take a listed offset for the sign
+/// that a record has been committed.
+pub const UNLISTED_OFFSET: &str = "private.unlisted";
 
 /// Number of leading bytes that identify a file.
 pub const HEAD_BYTES: usize = 1024;
@@ -64,6 +74,12 @@ pub struct Checkpoint {
     pub head: Vec<u8>,
     /// The last bytes before `position`, if this process has read them.
     pub tail: Vec<u8>,
+    /// When the file was last modified or seen empty. It shows which versions are unread if the content does not.
+    pub modified: Option<i64>,
+    /// At position 0, the end of the file that was read before.
+    pub previous: Option<Box<Checkpoint>>,
+    /// Whether the file is gone, and nothing of it is left to read or report.
+    pub is_finished: bool,
 }
 
 impl Checkpoint {
@@ -73,6 +89,9 @@ impl Checkpoint {
             position: parse_position(offset)?.unwrap_or(0),
             fingerprint: offset.get(FILE).and_then(Value::as_i64),
             sent_unterminated: matches!(offset.get(INCOMPLETE), Some(Value::Boolean(true))),
+            modified: offset.get(MODIFIED).and_then(Value::as_i64),
+            previous: offset.get(PREVIOUS).and_then(Value::as_str).and_then(Checkpoint::parse_previous).map(Box::new),
+            is_finished: matches!(offset.get(FINISHED), Some(Value::Boolean(true))),
             ..Checkpoint::default()
         };
         let rotated = offset.get(ROTATED).and_then(Value::as_str).unwrap_or_default();
@@ -91,6 +110,35 @@ impl Checkpoint {
         })
     }
 
+    fn parse_previous(text: &str) -> Option<Checkpoint> {
+        let (checkpoint, modified) = text.rsplit_once('@')?;
+
+        Some(Checkpoint { modified: modified.parse().ok(), ..Checkpoint::parse(checkpoint)? })
+    }
+
+    /// Returns the checkpoint at the start of the next file.
+    pub fn successor(&self) -> Checkpoint {
+        let previous = match self.position {
+            0 => self.previous.clone(),
+            _ => Some(Box::new(Checkpoint { head: Vec::new(), ..self.clone() })),
+        };
+
+        Checkpoint { previous, ..Checkpoint::default() }
+    }
+
+    /// Returns whether a file with these first bytes starts like the checkpoint's.
+    pub fn matches_head(&self, head: &[u8]) -> bool {
+        match head.get(..self.position.min(HEAD_BYTES as u64) as usize) {
+            Some(consumed) => self.fingerprint.is_some_and(|own| same_content(own, file_fingerprint(0, consumed))),
+            None => !head.is_empty() && self.head.starts_with(head),
+        }
+    }
+
+    /// Builds the source offset for a path that has yielded no record yet.
+    pub fn to_first_offset(&self) -> FieldMap {
+        self.to_offset("").with(UNLISTED_OFFSET, Value::Boolean(true))
+    }
+
     /// Encodes the checkpoint as an entry of `private.rotated`.
     pub fn to_text(&self) -> String {
         let end = if self.sent_unterminated { "+" } else { "" };
@@ -106,6 +154,16 @@ impl Checkpoint {
         }
         if self.sent_unterminated {
             offset.insert(ByteString::from_static(INCOMPLETE), Value::Boolean(true));
+        }
+        if let Some(modified) = self.modified {
+            offset.insert(ByteString::from_static(MODIFIED), Value::Int64(modified));
+        }
+        if let Some(previous) = &self.previous {
+            let modified = previous.modified.map(|time| time.to_string()).unwrap_or_default();
+            offset.insert(ByteString::from_static(PREVIOUS), format!("{}@{modified}", previous.to_text()).into());
+        }
+        if self.is_finished {
+            offset.insert(ByteString::from_static(FINISHED), Value::Boolean(true));
         }
         if !rotated.is_empty() {
             set_rotated(&mut offset, rotated);

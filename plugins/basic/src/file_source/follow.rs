@@ -9,6 +9,10 @@
 //!   file.
 //! * The file at the path was truncated or rewritten. The remaining lines are read from the copy made by the rotation
 //!   tool, if there is one, and then the file is read from the start.
+//!
+//! Files that were rotated in between are read first, even if they are compressed. The `rotation` module finds them.
+
+mod rotation;
 
 use std::fs::{self, File, Metadata};
 use std::io;
@@ -22,13 +26,15 @@ use rustix::fs::Stat;
 use tracing::{info, warn};
 
 use super::charset::Charset;
-use super::checkpoint::{Checkpoint, matches_inode};
+use super::checkpoint::Checkpoint;
+use super::incidents::{Incident, IncidentKind};
 use super::line_batch::LineBatch;
 use super::lines::{Lines, MAX_LINE_BYTES, SplitError};
 use super::links;
 use super::path_hints;
-use super::reader::{ContentMatch, FileReader, ReadError, ReadOutcome, match_checkpoint};
-use super::siblings;
+use super::reached::ReachedOffset;
+use super::reader::{FileReader, ReadError, ReadOutcome};
+use super::versions::{FileTimes, microseconds};
 
 /// How long a rotated or deleted file is still read after it last grew. The program that writes the file may be slow to
 /// reopen its log, for example because it finishes long requests first.
@@ -41,6 +47,10 @@ pub const SETTLE_TIME: Duration = Duration::from_millis(500);
 /// The coarsest timestamp resolution of file systems. Two writes within this time are indistinguishable unless the file
 /// grows.
 const MTIME_RESOLUTION: Duration = Duration::from_secs(1);
+/// A running task checks its file every second. After a longer gap than this, it was paused or held up.
+const MAX_CHECK_GAP: Duration = Duration::from_secs(2);
+/// The minimum time between two attempts to get past a line that is too long. Each reads the line again.
+const LONG_LINE_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Options for reading files.
 #[derive(Clone)]
@@ -55,6 +65,8 @@ pub struct FollowOptions {
     pub may_be_missing: bool,
     /// The paths out of which no symbolic link may lead.
     pub allowed_paths: Arc<[PathBuf]>,
+    /// The length of a line above which reading stops.
+    pub max_line_bytes: Option<usize>,
 }
 
 impl Default for FollowOptions {
@@ -65,6 +77,7 @@ impl Default for FollowOptions {
             is_followed_elsewhere: Arc::new(|_: &str| false),
             may_be_missing: false,
             allowed_paths: Arc::default(),
+            max_line_bytes: None,
         }
     }
 }
@@ -74,6 +87,8 @@ impl Default for FollowOptions {
 pub enum FollowError {
     /// The file is currently unreadable or is not text. This may change, and does not affect other files.
     Unreadable(ConnectError),
+    /// The next line is too long. This does not affect other files either.
+    LongLine(ConnectError),
     /// Reading cannot continue.
     Fatal(ConnectError),
 }
@@ -81,7 +96,7 @@ pub enum FollowError {
 impl From<FollowError> for ConnectError {
     fn from(follow_error: FollowError) -> Self {
         match follow_error {
-            FollowError::Unreadable(error) | FollowError::Fatal(error) => error,
+            FollowError::Unreadable(error) | FollowError::LongLine(error) | FollowError::Fatal(error) => error,
         }
     }
 }
@@ -125,6 +140,28 @@ pub struct FileFollower {
     read_error: Option<Box<str>>,
     /// Whether the warning about invalid UTF-8 has been logged.
     invalid_utf8_logged: bool,
+    /// When reading last stopped at a line that is too long, until another attempt is made.
+    long_line_at: Option<Instant>,
+    /// When the path was last checked for changes.
+    checked_at: Instant,
+    /// Whether the path may have changed unobserved since the follower last caught up with it.
+    was_away: bool,
+    /// Whether the last read left lines in the file.
+    is_behind: bool,
+    /// Whether the file is closed only to save resources.
+    is_evicted: bool,
+    /// The versions that have been read or skipped on the way to the file at the path. Misleading timestamps must not
+    /// lead back to them.
+    passed: Vec<(u64, i64)>,
+    /// Deleted files that an earlier follower of the path had open.
+    inherited: Vec<File>,
+    /// Whether no offset is stored and no file has been opened.
+    lacks_offset: bool,
+    /// The offset at the start of the first file, until it is taken.
+    first_offset: Option<FieldMap>,
+    /// Whether the checkpoint has changed in a way that no record's offset shows.
+    is_offset_outdated: bool,
+    incidents: Vec<Incident>,
 }
 
 struct CurrentFile {
@@ -213,7 +250,75 @@ impl FileFollower {
             missing_status: None,
             read_error: None,
             invalid_utf8_logged: false,
+            long_line_at: None,
+            checked_at: now,
+            was_away: true,
+            is_behind: false,
+            is_evicted: false,
+            passed: Vec::new(),
+            inherited: Vec::new(),
+            lacks_offset: offset.is_none(),
+            first_offset: None,
+            is_offset_outdated: false,
+            incidents: Vec::new(),
         })
+    }
+
+    /// Provides the [deleted files](FileFollower::deleted_files) of a follower that has just stopped.
+    pub fn inherit(self, files: Vec<File>) -> FileFollower {
+        FileFollower { was_away: files.is_empty(), inherited: files, ..self }
+    }
+
+    /// Returns the open files that no later follower could open, and that have or may still receive unread lines.
+    pub fn deleted_files(self) -> Vec<File> {
+        let recently = microseconds(SystemTime::now() - ROTATED_FILE_WAIT);
+        let is_needed = |reader: &&FileReader| {
+            reader.metadata().is_ok_and(|metadata| {
+                let is_active = metadata.len() > reader.read_position() || FileTimes::of(&metadata).changed > recently;
+                metadata.nlink() == 0 && is_active
+            })
+        };
+
+        let mut files: Vec<File> = self.readers().filter(is_needed).filter_map(FileReader::plain_file).collect();
+        files.extend(self.inherited);
+        files
+    }
+
+    fn readers(&self) -> impl Iterator<Item = &FileReader> {
+        self.rotated.iter().map(|rotated| &rotated.reader).chain(self.current.iter().map(|current| &current.reader))
+    }
+
+    /// Returns an offset that should be stored before `lines`, the result of the last read.
+    pub fn take_reached(&mut self, lines: &LineBatch) -> Option<ReachedOffset> {
+        let has_lines = !lines.is_empty();
+        let first_offset = self.first_offset.take();
+
+        let is_due = std::mem::take(&mut self.is_offset_outdated) && !has_lines && self.unopened_rotated.is_empty();
+        let offset = match is_due {
+            true => self.current_checkpoint().to_offset(&encode_rotated(&self.rotated, None)),
+            false => first_offset?,
+        };
+
+        Some(ReachedOffset { offset, has_lines })
+    }
+
+    pub fn take_incidents(&mut self) -> Vec<Incident> {
+        std::mem::take(&mut self.incidents)
+    }
+
+    /// Records that a watcher has been checking the path until now.
+    pub fn confirm_watched(&mut self, now: Instant) {
+        self.checked_at = now;
+    }
+
+    /// Returns whether a compressed file is being read. Closing it means decompressing it from the start again.
+    pub fn is_decompressing(&self) -> bool {
+        self.readers().any(FileReader::is_decompressing)
+    }
+
+    /// Returns whether [`FileFollower::read_error`] is about a line that is too long.
+    pub fn is_at_long_line(&self) -> bool {
+        self.long_line_at.is_some()
     }
 
     pub fn path(&self) -> &Path {
@@ -240,10 +345,10 @@ impl FileFollower {
         !self.rotated.is_empty()
     }
 
-    /// Returns whether the last read stopped at its limit for scanning NUL bytes, so the next one may find lines
-    /// immediately.
+    /// Returns whether the last read stopped at its limit for scanning NUL bytes or decompressing, so the next one may
+    /// find lines immediately.
     pub fn has_more(&self) -> bool {
-        self.current.as_ref().is_some_and(|current| current.reader.has_more())
+        self.readers().any(FileReader::has_more)
     }
 
     /// Returns the file's stat if reads will find nothing until that stat changes.
@@ -255,7 +360,11 @@ impl FileFollower {
     /// Closes all files but keeps the checkpoint. Any buffered incomplete line is read again later.
     pub fn close(&mut self) {
         self.close_current();
-        self.rotated.clear();
+        self.is_evicted = true;
+
+        let unfinished = self.rotated.drain(..).filter(|rotated| rotated.reader.is_decompressing());
+        self.unopened_rotated.extend(unfinished.map(|rotated| rotated.reader.checkpoint()));
+
         // Free the buffered start of the file, since there may be many closed files and the fingerprint is enough to
         // identify them.
         self.checkpoint.head = Vec::new();
@@ -273,17 +382,40 @@ impl FileFollower {
 
     /// Returns up to one block of complete lines, or an empty batch if there are none.
     pub fn read(&mut self, now: Instant) -> Result<LineBatch, FollowError> {
+        if let Some(stopped_at) = self.long_line_at {
+            let is_due = now.saturating_duration_since(stopped_at) >= LONG_LINE_RETRY_DELAY;
+            if !is_due || FileStat::from_path(&self.path) == self.stat {
+                return Ok(LineBatch::default());
+            }
+            self.long_line_at = None;
+        }
+
         let result = self.read_if_changed(now);
 
-        if let Err(FollowError::Unreadable(error)) = &result {
+        if let Err(FollowError::Unreadable(error) | FollowError::LongLine(error)) = &result {
             self.read_error = Some(error.message().into());
+        }
+        if matches!(result, Err(FollowError::LongLine(_))) {
+            self.stop_at_long_line(now);
         }
 
         result
     }
 
+    /// Closes the files, so that the next attempt finds the line anew, or finds that it was removed.
+    fn stop_at_long_line(&mut self, now: Instant) {
+        self.unopened_rotated.extend(self.rotated.drain(..).map(|rotated| rotated.reader.checkpoint()));
+        self.close();
+
+        self.long_line_at = Some(now);
+        self.is_behind = true;
+        self.idle = false;
+    }
+
     fn read_if_changed(&mut self, now: Instant) -> Result<LineBatch, FollowError> {
-        self.reopen_rotated_files(now);
+        if self.reopen_rotated_files(now).is_err() {
+            return Ok(LineBatch::default());
+        }
         if let Some(batch) = self.read_rotated(now)? {
             return Ok(batch);
         }
@@ -317,7 +449,10 @@ impl FileFollower {
         let stat = path_metadata.as_ref().ok().and_then(Option::as_ref).map(FileStat::from_metadata);
         if stat != self.stat || path_metadata.is_err() {
             (self.stat, self.unchanged_since, self.idle) = (stat, now, false);
+            self.was_away |= now.saturating_duration_since(self.checked_at) > MAX_CHECK_GAP;
         }
+
+        self.checked_at = now;
         path_metadata
     }
 
@@ -340,6 +475,15 @@ impl FileFollower {
         is_incomplete_line_overdue: bool,
         now: Instant,
     ) -> Result<LineBatch, FollowError> {
+        // The content of a file that was empty cannot reveal a copy-and-truncate rotation, so search for one.
+        if let (Some(CurrentFile { reader, .. }), Some(metadata)) = (&self.current, path_metadata)
+            && reader.read_position() == 0
+            && reader.is_same_file(metadata)
+            && !self.is_in_place(&reader.checkpoint(), metadata)
+        {
+            self.close_current();
+        }
+
         if self.current.is_none() && !self.open(path_metadata, now)? {
             return Ok(LineBatch::default());
         }
@@ -357,6 +501,11 @@ impl FileFollower {
                 current.reader.flush_line()
             }
             Ok(ReadOutcome::End) => Lines::default(),
+            Ok(ReadOutcome::Pending) => return Ok(LineBatch::default()),
+            Ok(ReadOutcome::Damaged(path, error)) => {
+                self.report_unreadable(&path, self.position(), &error, now);
+                return Ok(LineBatch::default());
+            }
             Ok(ReadOutcome::Changed) => {
                 info!(file = %self.path.display(), position = self.position(),
                     "the file was truncated or rewritten");
@@ -387,14 +536,27 @@ impl FileFollower {
                  another encoding");
         }
         current.last_grew_at = now;
+        if let Some(metadata) = current_metadata {
+            current.reader.set_modified(metadata);
+        }
+
+        self.is_behind = current_metadata.is_none_or(|metadata| metadata.len() > current.reader.read_position());
+        self.was_away &= self.is_behind;
+        self.checkpoint.is_finished = false;
+
         let rotated = encode_rotated(&self.rotated, None);
         Ok(LineBatch::current(lines, current.reader.identity().clone(), &current.reader.checkpoint(), &rotated))
     }
 
     /// Handles the end of the current file. Returns `true` if reading has switched to another file.
     fn handle_end_of_file(&mut self, path_metadata: Option<&Metadata>, now: Instant) -> Result<bool, FollowError> {
+        self.is_behind = false;
         self.update_missing(path_metadata.is_none());
+
         let Some(path_metadata) = path_metadata else {
+            if self.handle_removed_file(now) {
+                return Ok(true);
+            }
             if self.is_deleted_and_idle(now) {
                 self.close_current();
                 self.idle = true;
@@ -404,6 +566,10 @@ impl FileFollower {
         if self.current.as_ref().is_some_and(|current| !current.reader.is_same_file(path_metadata)) {
             return self.handle_replaced_file(now);
         }
+
+        self.was_away = false;
+        self.is_offset_outdated |= std::mem::take(&mut self.checkpoint.is_finished);
+
         let has_preallocated_space =
             self.current.as_ref().is_some_and(|current| current.reader.has_preallocated_space());
         // A write to preallocated space leaves the length unchanged, so a stat reveals it only by its timestamps.
@@ -422,147 +588,6 @@ impl FileFollower {
         })
     }
 
-    /// Handles the case that the current file is fully read and the path refers to a different one. Returns `true` if
-    /// reading has switched to another file.
-    fn handle_replaced_file(&mut self, now: Instant) -> Result<bool, FollowError> {
-        let file = match self.open_file() {
-            // logrotate creates the new file with restricted permissions and relaxes them afterwards.
-            Err(FollowError::Unreadable(_)) if self.start_or_continue_settling(now) => return Ok(false),
-            file => file?,
-        };
-        let examine_error = |error: io::Error| self.follow_error("examine", error.into());
-        let (Some(current), Some(file)) = (&self.current, file) else { return Ok(false) };
-        if current.reader.is_same_file(&file.metadata().map_err(examine_error)?) {
-            return Ok(false);
-        }
-        if !current.is_copy && !siblings::was_rotated(&self.path, &current.reader) {
-            let checkpoint = current.reader.checkpoint();
-            match match_checkpoint(&file, &checkpoint).map_err(examine_error)? {
-                ContentMatch::Same => {
-                    info!(file = %self.path.display(), position = checkpoint.position,
-                        "the file was replaced by one that starts with the same lines; continuing in the new file");
-                    if current.reader.has_incomplete_line() {
-                        // The new file contains the incomplete line too.
-                        self.close_current();
-                    }
-                    return self.switch_to_original(file, &checkpoint, now);
-                }
-                ContentMatch::Shorter if self.start_or_continue_settling(now) => return Ok(false),
-                _ => {}
-            }
-        }
-        self.start_next_file(file, now)
-    }
-
-    /// Starts reading the successor of the current file: the file at the path, unless other files were rotated in
-    /// between.
-    fn start_next_file(&mut self, file_at_path: File, now: Instant) -> Result<bool, FollowError> {
-        let Some(current) = &self.current else { return Ok(false) };
-        let is_known = |metadata: &Metadata| {
-            current.reader.is_same_file(metadata)
-                || self.rotated.iter().any(|rotated| rotated.reader.is_same_file(metadata))
-        };
-        let next = siblings::next_version(&self.path, &current.reader, &is_known, &*self.options.is_followed_elsewhere);
-        let next = next.filter(|(path, _)| links::may_be_version(&self.path, path, &self.options.allowed_paths));
-        let (path, file) = next.unwrap_or_else(|| (self.path.clone(), file_at_path));
-        info!(file = %self.path.display(), position = self.position(), next = %path.display(),
-            "the file was rotated or replaced; reading the next file from the start");
-        self.switch_to_original(file, &Checkpoint::default(), now)
-    }
-
-    /// Opens the file that matches the checkpoint, under whatever name it now has. Returns `false` if there is nothing
-    /// to read yet.
-    fn open(&mut self, path_metadata: Option<&Metadata>, now: Instant) -> Result<bool, FollowError> {
-        let checkpoint = self.checkpoint.clone();
-        let file = if path_metadata.is_some() { self.open_file()? } else { None };
-        let content_match = file.as_ref().map(|file| match_checkpoint(file, &checkpoint)).transpose();
-        let content_match = content_match.map_err(|error| self.follow_error("read", error.into()))?;
-        let has_same_inode = |path_metadata: &Metadata| {
-            checkpoint.fingerprint.is_none_or(|fingerprint| matches_inode(fingerprint, path_metadata.ino()))
-        };
-        let is_same_file = content_match == Some(ContentMatch::Same) && path_metadata.is_some_and(has_same_inode);
-        // If the file at the path has the right content, it is preferred to a copy or backup.
-        let rotated_only = content_match == Some(ContentMatch::Same);
-        if !is_same_file && let Some(found) = self.find_version(&checkpoint, rotated_only) {
-            info!(file = %self.path.display(), position = checkpoint.position, found = %found.path.display(),
-                "the file was renamed or copied; continuing under the new name");
-            return self.switch_to(found.file, &checkpoint, found.is_copy, now);
-        }
-        self.update_missing(file.is_none());
-        let (Some(file), Some(content_match)) = (file, content_match) else {
-            self.idle = true;
-            return Ok(false);
-        };
-        match content_match {
-            ContentMatch::Same => return self.switch_to_original(file, &checkpoint, now),
-            // An empty file may be refilled with either the old or new content, so wait.
-            ContentMatch::Shorter if path_metadata.is_some_and(|path_metadata| path_metadata.len() == 0) => {
-                self.idle = true;
-                return Ok(false);
-            }
-            ContentMatch::Shorter if self.start_or_continue_settling(now) => return Ok(false),
-            _ => {}
-        }
-        warn!(file = %self.path.display(), position = checkpoint.position,
-            "the lines read so far are no longer in the file or in any rotated copy; reading the file from the \
-             start. Lines after this position, and files rotated in the meantime, may be lost");
-        self.switch_to_original(file, &Checkpoint::default(), now)
-    }
-
-    /// Finds the file of a checkpoint under another name.
-    fn find_version(&self, checkpoint: &Checkpoint, rotated_only: bool) -> Option<siblings::LocatedFile> {
-        let found = siblings::find(&self.path, checkpoint, rotated_only, &*self.options.is_followed_elsewhere)?;
-
-        links::may_be_version(&self.path, &found.path, &self.options.allowed_paths).then_some(found)
-    }
-
-    /// Like [`FileFollower::switch_to`], for a file that is not a rotation tool's copy.
-    fn switch_to_original(&mut self, file: File, checkpoint: &Checkpoint, now: Instant) -> Result<bool, FollowError> {
-        let is_copy = false;
-        self.switch_to(file, checkpoint, is_copy, now)
-    }
-
-    /// Switches to another file and always returns `true`. Unless the previous file is a copy, it is kept open because
-    /// it may still be written to.
-    fn switch_to(
-        &mut self,
-        file: File,
-        checkpoint: &Checkpoint,
-        is_copy: bool,
-        now: Instant,
-    ) -> Result<bool, FollowError> {
-        let reader = FileReader::new(file, checkpoint, self.options.charset);
-        let reader = reader.map_err(|failure| self.follow_error("read", failure))?;
-        if let Some(previous) = self.current.replace(CurrentFile { reader, is_copy, last_grew_at: now })
-            && !previous.is_copy
-        {
-            self.rotated.push(RotatedFile { reader: previous.reader, last_grew_at: now });
-        }
-        if self.rotated.len() > MAX_ROTATED_FILES {
-            self.rotated.remove(0);
-        }
-        self.settling_since = None;
-        Ok(true)
-    }
-
-    /// Reopens the rotated files listed in the stored offset.
-    fn reopen_rotated_files(&mut self, now: Instant) {
-        for checkpoint in std::mem::take(&mut self.unopened_rotated) {
-            let rotated_only = true;
-            let found = self.find_version(&checkpoint, rotated_only);
-            if found.is_none() {
-                info!(file = %self.path.display(), position = checkpoint.position,
-                    "a rotated file no longer exists; lines written to it after rotation may be lost");
-            }
-            if let Some(found) = found
-                && let Ok(reader) = FileReader::new(found.file, &checkpoint, self.options.charset)
-                && reader.metadata().is_ok_and(|metadata| may_grow(&metadata, &checkpoint))
-            {
-                self.rotated.push(RotatedFile { reader, last_grew_at: now });
-            }
-        }
-    }
-
     /// Reads lines that were written to a rotated file after its rotation.
     fn read_rotated(&mut self, now: Instant) -> Result<Option<LineBatch>, FollowError> {
         let mut index = 0;
@@ -571,6 +596,12 @@ impl FileFollower {
             let mut lines = match reader.read_if_grown() {
                 Ok(ReadOutcome::Lines(lines)) => lines,
                 Ok(ReadOutcome::End) => Lines::default(),
+                Ok(ReadOutcome::Pending) => return Ok(Some(LineBatch::default())),
+                Ok(ReadOutcome::Damaged(path, error)) => {
+                    let position = reader.position();
+                    self.report_unreadable(&path, position, &error, now);
+                    continue;
+                }
                 // The file was truncated, perhaps in order to erase it.
                 Ok(ReadOutcome::Changed) => {
                     self.rotated.remove(index);
@@ -598,7 +629,7 @@ impl FileFollower {
                 let (checkpoint, others) = (self.current_checkpoint(), encode_rotated(&self.rotated, Some(index)));
                 return Ok(Some(LineBatch::rotated(lines, identity, sent_unterminated, &checkpoint, others)));
             }
-            if idle_time < ROTATED_FILE_WAIT {
+            if idle_time < ROTATED_FILE_WAIT && !reader.is_compressed() {
                 index += 1;
                 continue;
             }
@@ -608,18 +639,26 @@ impl FileFollower {
                      such lines");
             }
             self.rotated.remove(index);
+            self.is_offset_outdated = true;
         }
         Ok(None)
     }
 
     fn current_checkpoint(&self) -> Checkpoint {
-        self.current.as_ref().map_or_else(|| self.checkpoint.clone(), |current| current.reader.checkpoint())
+        match &self.current {
+            Some(current) => Checkpoint { is_finished: self.checkpoint.is_finished, ..current.reader.checkpoint() },
+            None => self.checkpoint.clone(),
+        }
     }
 
     fn close_current(&mut self) {
-        if let Some(current) = self.current.take() {
-            self.checkpoint = current.reader.checkpoint();
-        }
+        self.checkpoint = self.current_checkpoint();
+        self.current = None;
+    }
+
+    fn report(&mut self, kind: IncidentKind, message: String, now: Instant) {
+        warn!(file = %self.path.display(), "{message}");
+        self.incidents.push(Incident { kind, message, at: now });
     }
 
     /// Starts the [`SETTLE_TIME`] unless it has started already. Returns `false` once it has elapsed.
@@ -669,7 +708,10 @@ impl FileFollower {
             ReadError::Split(SplitError::NotText(reason)) => {
                 FollowError::Unreadable(ConnectError::fatal(format!("cannot read lines from {file}: {reason}")))
             }
-            ReadError::Split(SplitError::TooLong { position }) => FollowError::Fatal(ConnectError::fatal(format!(
+            ReadError::Split(SplitError::OverLimit { limit }) => FollowError::LongLine(ConnectError::fatal(format!(
+                "the line at byte {position} of {file} is longer than {limit} bytes"
+            ))),
+            ReadError::Split(SplitError::TooLong { position }) => FollowError::LongLine(ConnectError::fatal(format!(
                 "the line at byte {position} of {file} is longer than {MAX_LINE_BYTES} bytes"
             ))),
         }
@@ -688,5 +730,7 @@ fn encode_rotated(rotated: &[RotatedFile], except: Option<usize>) -> String {
     others.map(|(_, rotated)| rotated.reader.checkpoint().to_text()).collect::<Vec<_>>().join(" ")
 }
 
+#[cfg(test)]
+mod rotation_tests;
 #[cfg(test)]
 mod tests;

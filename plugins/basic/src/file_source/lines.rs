@@ -38,6 +38,8 @@ pub struct LineSplitter {
     /// Whether the last line was returned without its terminator. If the terminator arrives later, it must not produce
     /// an empty line.
     sent_unterminated: bool,
+    /// The configured maximum length of a line.
+    limit: Option<usize>,
 }
 
 /// Why input cannot be split into lines.
@@ -48,6 +50,8 @@ pub enum SplitError {
         /// The position of the line in the input.
         position: u64,
     },
+    /// The next line is longer than the configured limit.
+    OverLimit { limit: usize },
     /// The input is not text. The message names the format and suggests a remedy.
     NotText(&'static str),
 }
@@ -61,6 +65,12 @@ impl LineSplitter {
     /// Sets whether the line before the start position was returned without its terminator.
     pub fn with_sent_unterminated(self, sent_unterminated: bool) -> Self {
         LineSplitter { sent_unterminated, ..self }
+    }
+
+    /// Sets the maximum length of a line. It must be at least the number of bytes that are appended at a time, because
+    /// only the first line of a buffer is checked.
+    pub fn with_limit(self, limit: Option<usize>) -> Self {
+        LineSplitter { limit, ..self }
     }
 
     /// Returns the position after the last line returned, which is where an incomplete line starts.
@@ -128,6 +138,7 @@ impl LineSplitter {
             return Ok(Lines::default());
         }
         let Some(end) = self.end_of_lines(&buffer) else {
+            self.check_limit(&buffer)?;
             if buffer.len() > MAX_LINE_BYTES {
                 return Err(SplitError::TooLong { position: self.position });
             }
@@ -136,12 +147,24 @@ impl LineSplitter {
             self.pending = buffer;
             return Ok(Lines::default());
         };
+        self.check_limit(&buffer)?;
         let block = Bytes::from(buffer);
         self.pending = block[end..].to_vec();
         self.searched_len = 0;
         let lines = Lines::new(block.slice(..end), self.position, self.charset);
         self.position += end as u64;
         Ok(lines)
+    }
+
+    fn check_limit(&self, buffer: &[u8]) -> Result<(), SplitError> {
+        let Some(limit) = self.limit else { return Ok(()) };
+
+        // The record of a UTF-16 line can be half as long as the line.
+        let allowed = if matches!(self.charset, Charset::Utf16 { .. }) { limit.saturating_mul(2) } else { limit };
+        let is_over =
+            buffer.len() > allowed && self.charset.first_line(buffer).is_none_or(|(length, _)| length > allowed);
+
+        if is_over { Err(SplitError::OverLimit { limit }) } else { Ok(()) }
     }
 
     /// Returns the incomplete line without waiting for its terminator, or no lines if nothing is buffered.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use connect_api::Props;
 
-use super::siblings::is_version;
+use super::versions::{is_version, uncompressed_name};
 
 /// The setting in which the worker passes the comma-separated paths that editors may use. It is not for users.
 pub const ALLOWED_PATHS: &str = "worker.allowed.paths";
@@ -49,7 +49,7 @@ pub(super) fn may_be_version(path: &Path, found: &Path, allowed: &[PathBuf]) -> 
 
     // Allowing a single file includes its rotated versions.
     let [name, found_name] = [path, found].map(|it| it.file_name().unwrap_or_default().to_string_lossy());
-    is_listed() && is_version(&found_name, &name)
+    is_listed() && is_version(uncompressed_name(&found_name), &name)
 }
 
 fn starts_inside(path: &Path, allowed: &[PathBuf]) -> bool {

@@ -1,13 +1,18 @@
 //! Reads lines from one open file and detects when content that was already read has changed.
 
+use std::fmt;
 use std::fs::{File, Metadata};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use super::charset::{Charset, DetectedContent, detect_content};
 use super::checkpoint::{Checkpoint, HEAD_BYTES, file_fingerprint, same_content};
+use super::compressed::{self, Decompressor};
 use super::line_batch::FileIdentity;
-use super::lines::{LineSplitter, Lines, SplitError};
+use super::lines::{LineSplitter, Lines, MAX_LINE_BYTES, SplitError};
+use super::versions::{FileTimes, SECOND, microseconds};
 
 /// Size of one read. A block stays in memory for as long as any record refers to one of its lines.
 pub const BLOCK_BYTES: usize = 256 << 10;
@@ -19,6 +24,9 @@ pub const MAX_NUL_SCAN_BYTES: u64 = if cfg!(test) { 1 << 20 } else { 64 << 20 };
 /// Number of recently read bytes that the reader remembers. If the file no longer has these bytes or the same first
 /// bytes, it was truncated, even if it has grown again since.
 const TAIL_BYTES: usize = 64;
+
+/// How far the timestamps of files may lag behind the system clock.
+const TIMESTAMP_LAG: i64 = SECOND / 50;
 
 /// A line reader for one open file.
 pub struct FileReader {
@@ -32,6 +40,17 @@ pub struct FileReader {
     nuls_until: u64,
     /// Whether the last read stopped at its scan limit with more data left.
     has_more: bool,
+    /// See [`Checkpoint::modified`] and [`Checkpoint::previous`].
+    modified: i64,
+    previous: Option<Box<Checkpoint>>,
+    compressed: Option<Box<CompressedFile>>,
+}
+
+/// The state of a compressed file. Positions and the fingerprint refer to its decompressed content.
+struct CompressedFile {
+    path: PathBuf,
+    /// `None` after the end or an error.
+    content: Option<Decompressor>,
 }
 
 /// The result of a read.
@@ -42,6 +61,10 @@ pub enum ReadOutcome {
     End,
     /// Content that was already read has changed: the file was truncated or rewritten.
     Changed,
+    /// A compressed file has no line yet, but has not ended either.
+    Pending,
+    /// The rest of a compressed file is unreadable. Further reads find the end.
+    Damaged(PathBuf, ReadError),
 }
 
 /// Why a read failed.
@@ -51,6 +74,21 @@ pub enum ReadError {
     Io(io::Error),
     /// The content cannot be split into lines.
     Split(SplitError),
+}
+
+impl fmt::Display for ReadError {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ReadError::Io(error) => write!(formatter, "{error}"),
+            ReadError::Split(SplitError::NotText(reason)) => formatter.write_str(reason),
+            ReadError::Split(SplitError::TooLong { .. }) => {
+                write!(formatter, "a line is longer than {MAX_LINE_BYTES} bytes")
+            }
+            ReadError::Split(SplitError::OverLimit { limit }) => {
+                write!(formatter, "a line is longer than {limit} bytes")
+            }
+        }
+    }
 }
 
 impl From<io::Error> for ReadError {
@@ -116,13 +154,8 @@ pub fn match_checkpoint(file: &File, checkpoint: &Checkpoint) -> io::Result<Cont
 impl FileReader {
     /// Creates a reader that resumes at a checkpoint.
     pub fn new(mut file: File, checkpoint: &Checkpoint, charset: Charset) -> Result<FileReader, ReadError> {
-        let metadata = file.metadata()?;
-        let mut head = bytes_at(&file, 0, HEAD_BYTES)?;
-        let charset = match detect_content(&head, charset) {
-            DetectedContent::NotText(message) => return Err(SplitError::NotText(message).into()),
-            DetectedContent::Text { charset, .. } => charset,
-            DetectedContent::Unknown => charset,
-        };
+        let head = bytes_at(&file, 0, HEAD_BYTES)?;
+        let charset = detect_charset(&head, charset)?;
         // A worker that reads UTF-16 as UTF-8, as Java does, stores a position in the middle of a line terminator.
         let is_mid_terminator = charset == Charset::Utf16 { big_endian: false }
             && checkpoint.position % 2 == 1
@@ -130,6 +163,36 @@ impl FileReader {
         let position = checkpoint.position + u64::from(is_mid_terminator);
         let tail = bytes_before(&file, position)?;
         file.seek(SeekFrom::Start(position))?;
+
+        Ok(FileReader { tail, ..FileReader::at(file, head, position, checkpoint, charset)? })
+    }
+
+    /// Like [`FileReader::new`], for the content of a compressed file.
+    pub fn compressed(
+        file: File,
+        path: &Path,
+        checkpoint: &Checkpoint,
+        charset: Charset,
+    ) -> Result<FileReader, ReadError> {
+        let head = compressed::head(&file)?;
+        let charset = detect_charset(&head, charset)?;
+
+        let content = Some(Decompressor::new(file.try_clone()?, checkpoint.position));
+        let compressed = Some(Box::new(CompressedFile { path: path.to_owned(), content }));
+        Ok(FileReader { compressed, ..FileReader::at(file, head, checkpoint.position, checkpoint, charset)? })
+    }
+
+    fn at(
+        file: File,
+        mut head: Vec<u8>,
+        position: u64,
+        checkpoint: &Checkpoint,
+        charset: Charset,
+    ) -> io::Result<FileReader> {
+        let opened_at = microseconds(SystemTime::now()) - TIMESTAMP_LAG;
+        let metadata = file.metadata()?;
+        let modified = FileTimes::of(&metadata).modified;
+
         // Bytes after the position are added only once they are read, because preallocated space may still be
         // overwritten.
         head.truncate(usize::try_from(position).unwrap_or(usize::MAX));
@@ -140,20 +203,42 @@ impl FileReader {
             identity: FileIdentity { inode: metadata.ino(), head },
             device: metadata.dev(),
             splitter: LineSplitter::new(position, charset).with_sent_unterminated(checkpoint.sent_unterminated),
-            tail,
+            tail: Vec::new(),
             nuls_until: 0,
             has_more: false,
+            modified: match metadata.len() {
+                0 => modified.max(checkpoint.modified.unwrap_or(opened_at)),
+                _ => modified,
+            },
+            previous: checkpoint.previous.clone(),
+            compressed: None,
         })
+    }
+
+    /// Sets the maximum length of a line. Lines of up to one block are always accepted.
+    pub fn with_line_limit(self, limit: Option<usize>) -> FileReader {
+        FileReader { splitter: self.splitter.with_limit(limit.map(|limit| limit.max(BLOCK_BYTES))), ..self }
+    }
+
+    /// Records the modification time for later checkpoints.
+    pub fn set_modified(&mut self, metadata: &Metadata) {
+        self.modified = FileTimes::of(metadata).modified;
     }
 
     /// Like [`FileReader::read`], but checks the length first, for a file that rarely grows.
     pub fn read_if_grown(&mut self) -> Result<ReadOutcome, ReadError> {
-        if self.metadata()?.len() == self.read_position() { Ok(ReadOutcome::End) } else { self.read() }
+        let is_at_end = !self.is_compressed() && self.metadata()?.len() == self.read_position();
+
+        if is_at_end { Ok(ReadOutcome::End) } else { self.read() }
     }
 
     /// Reads up to one block of lines.
     pub fn read(&mut self) -> Result<ReadOutcome, ReadError> {
         self.has_more = false;
+        if self.is_compressed() {
+            return self.read_compressed();
+        }
+
         let scan_limit = self.read_position() + MAX_NUL_SCAN_BYTES;
         loop {
             let end = self.read_position();
@@ -174,7 +259,8 @@ impl FileReader {
                 return Ok(ReadOutcome::End);
             }
             self.update_head_and_tail(end, &buffer[pending_len..]);
-            let lines = self.splitter.split(buffer)?;
+            // An error discards the buffer, so the tail would no longer end at the read position.
+            let lines = self.splitter.split(buffer).inspect_err(|_| self.tail.clear())?;
             // A block without a terminator is part of a long line. Keep reading until the line is complete or the file
             // ends.
             if !lines.is_empty() {
@@ -186,6 +272,63 @@ impl FileReader {
                 return Ok(ReadOutcome::End);
             }
         }
+    }
+
+    fn read_compressed(&mut self) -> Result<ReadOutcome, ReadError> {
+        let result = self.decompress_block();
+        let Some(compressed) = &mut self.compressed else { return result };
+
+        match result {
+            Ok(_) | Err(ReadError::Split(SplitError::OverLimit { .. })) => result,
+            Err(error) => {
+                compressed.content = None;
+                // The start of a line must not be sent as if it were complete.
+                self.splitter.take_buffer();
+                Ok(ReadOutcome::Damaged(compressed.path.clone(), error))
+            }
+        }
+    }
+
+    fn decompress_block(&mut self) -> Result<ReadOutcome, ReadError> {
+        let end = self.read_position();
+        let Some(compressed) = &mut self.compressed else { return Ok(ReadOutcome::End) };
+        let Some(content) = &mut compressed.content else { return Ok(ReadOutcome::End) };
+
+        let mut buffer = self.splitter.take_buffer();
+        let pending_len = buffer.len();
+        buffer.reserve(BLOCK_BYTES);
+
+        let lines = match content.read(&mut buffer, BLOCK_BYTES as u64) {
+            // No terminator can follow, so the last line is complete.
+            Ok(0) => {
+                compressed.content = None;
+                buffer.truncate(self.splitter.text_len(&buffer, 0));
+                self.splitter.restore_buffer(buffer);
+                self.splitter.flush_line()
+            }
+            Ok(_) => {
+                self.update_head(end, &buffer[pending_len..]);
+                self.splitter.split(buffer)?
+            }
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                self.has_more = !content.is_waiting();
+                self.splitter.restore_buffer(buffer);
+                return Ok(ReadOutcome::Pending);
+            }
+            Err(error) => return Err(error.into()),
+        };
+
+        self.has_more = true;
+        Ok(if lines.is_empty() { ReadOutcome::Pending } else { ReadOutcome::Lines(lines) })
+    }
+
+    pub fn is_compressed(&self) -> bool {
+        self.compressed.is_some()
+    }
+
+    /// Returns whether the file is compressed and has not been read to its end.
+    pub fn is_decompressing(&self) -> bool {
+        self.compressed.as_ref().is_some_and(|compressed| compressed.content.is_some())
     }
 
     /// Drops NULs that extend from the text to the end of the file. Some programs preallocate space and fill it later,
@@ -265,11 +408,9 @@ impl FileReader {
         (self.device, self.identity.inode) == (metadata.dev(), metadata.ino())
     }
 
-    /// Returns whether `other` is a copy of this file or of a prefix of it.
-    pub fn is_original_of(&self, other: &File) -> io::Result<bool> {
-        let (head, length) = (bytes_at(other, 0, HEAD_BYTES)?, other.metadata()?.len());
-        Ok(bytes_at(&self.file, 0, HEAD_BYTES)?.starts_with(&head)
-            && bytes_before(&self.file, length)? == bytes_before(other, length)?)
+    /// Returns another handle of the file, unless it is compressed.
+    pub fn plain_file(&self) -> Option<File> {
+        self.file.try_clone().ok().filter(|_| !self.is_compressed())
     }
 
     /// Returns the metadata of the open file, regardless of its current name.
@@ -299,6 +440,9 @@ impl FileReader {
             sent_unterminated: self.splitter.sent_unterminated(),
             head: self.identity.head.clone(),
             tail,
+            modified: Some(self.modified),
+            previous: self.previous.as_ref().filter(|_| position == 0).cloned(),
+            is_finished: false,
         }
     }
 
@@ -318,17 +462,39 @@ impl FileReader {
 
     /// Updates the stored head and tail with `bytes`, which were read at `read_position`.
     fn update_head_and_tail(&mut self, read_position: u64, bytes: &[u8]) {
+        self.update_head(read_position, bytes);
+
+        let tail_bytes = &bytes[bytes.len().saturating_sub(TAIL_BYTES)..];
+        let excess = (self.tail.len() + tail_bytes.len()).saturating_sub(TAIL_BYTES);
+        self.tail.drain(..excess);
+        self.tail.extend_from_slice(tail_bytes);
+    }
+
+    fn update_head(&mut self, read_position: u64, bytes: &[u8]) {
         let head = &mut self.identity.head;
         if head.len() as u64 == read_position {
             let head_bytes = &bytes[..bytes.len().min(HEAD_BYTES - head.len())];
             head.reserve_exact(head_bytes.len());
             head.extend_from_slice(head_bytes);
         }
-        let tail_bytes = &bytes[bytes.len().saturating_sub(TAIL_BYTES)..];
-        let excess = (self.tail.len() + tail_bytes.len()).saturating_sub(TAIL_BYTES);
-        self.tail.drain(..excess);
-        self.tail.extend_from_slice(tail_bytes);
     }
+}
+
+fn detect_charset(head: &[u8], expected: Charset) -> Result<Charset, SplitError> {
+    match detect_content(head, expected) {
+        DetectedContent::NotText(message) => Err(SplitError::NotText(message)),
+        DetectedContent::Text { charset, .. } => Ok(charset),
+        DetectedContent::Unknown => Ok(expected),
+    }
+}
+
+/// Returns whether `copy` is a copy of `original` or of a prefix of it.
+pub fn is_prefix_of(copy: &File, original: &File) -> io::Result<bool> {
+    let head = bytes_at(copy, 0, HEAD_BYTES)?;
+    let length = copy.metadata()?.len();
+
+    Ok(bytes_at(original, 0, HEAD_BYTES)?.starts_with(&head)
+        && bytes_before(original, length)? == bytes_before(copy, length)?)
 }
 
 /// Reads up to [`TAIL_BYTES`] bytes before `position`.
@@ -338,7 +504,7 @@ fn bytes_before(file: &File, position: u64) -> io::Result<Vec<u8>> {
 }
 
 /// Reads `length` bytes at `position`, or fewer at the end of the file.
-fn bytes_at(file: &File, position: u64, length: usize) -> io::Result<Vec<u8>> {
+pub fn bytes_at(file: &File, position: u64, length: usize) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; length];
     let read = read_at(file, &mut bytes, position)?;
     bytes.truncate(read);

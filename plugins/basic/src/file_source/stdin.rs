@@ -90,6 +90,7 @@ impl Stdin {
         self.splitter.split(buffer).map_err(|error| {
             ConnectError::fatal(match error {
                 SplitError::TooLong { .. } => format!("a line of standard input is longer than {MAX_LINE_BYTES} bytes"),
+                SplitError::OverLimit { limit } => format!("a line of standard input is longer than {limit} bytes"),
                 SplitError::NotText(reason) => format!("cannot read lines from standard input: {reason}"),
             })
         })

@@ -232,6 +232,16 @@ fn oversized_line_error_names_file_and_position() {
     let (_directory, paths, mut files) = follow_new_files(1);
     append(&paths[0], format!("short\n{}", "x".repeat((64 << 20) + 1)));
     assert_eq!(read(&mut files).len(), 1);
-    let error = files.read(Instant::now()).err().unwrap();
-    assert!(error.message().contains("the line at byte 6 of") && error.message().contains("67108864"), "{error}");
+    assert_eq!(read(&mut files), []);
+
+    let error = files.long_line_errors().next().unwrap();
+    assert!(error.contains("the line at byte 6 of") && error.contains("67108864"), "{error}");
+
+    fs::write(&paths[0], "short\nrepaired\n").unwrap();
+    assert_eq!(read(&mut files), [], "the line should not be read again at once");
+
+    let batches = files.read(Instant::now() + Duration::from_secs(60)).unwrap();
+    let lines: Vec<_> = batches.into_iter().flat_map(|(_, lines)| lines).map(|(line, _)| line).collect();
+    assert_eq!(lines, ["repaired"]);
+    assert_eq!(files.long_line_errors().count() + files.read_errors().count(), 0);
 }

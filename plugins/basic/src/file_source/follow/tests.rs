@@ -10,17 +10,17 @@ use super::super::reader::{BLOCK_BYTES, MAX_NUL_SCAN_BYTES};
 use super::*;
 
 /// Test fixture: a log file with its follower and a fake clock.
-struct LogFixture {
+pub(super) struct LogFixture {
     directory: tempfile::TempDir,
-    path: PathBuf,
-    follower: FileFollower,
+    pub(super) path: PathBuf,
+    pub(super) follower: FileFollower,
     options: FollowOptions,
     /// The offset of the last line read.
-    offset: Option<SourceOffset>,
-    now: Instant,
+    pub(super) offset: Option<SourceOffset>,
+    pub(super) now: Instant,
 }
 
-fn append(path: &Path, text: &str) {
+pub(super) fn append(path: &Path, text: &str) {
     let mut file = File::options().append(true).create(true).open(path).expect("open");
     file.write_all(text.as_bytes()).expect("write");
 }
@@ -34,19 +34,19 @@ impl LogFixture {
         LogFixture { directory, path, follower, options, offset: None, now }
     }
 
-    fn new(text: &str) -> LogFixture {
+    pub(super) fn new(text: &str) -> LogFixture {
         LogFixture::with(text, FollowOptions::default())
     }
 
-    fn sibling(&self, name: &str) -> PathBuf {
+    pub(super) fn sibling(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }
 
-    fn append(&self, text: &str) {
+    pub(super) fn append(&self, text: &str) {
         append(&self.path, text);
     }
 
-    fn rename(&self, from: &str, to: &str) {
+    pub(super) fn rename(&self, from: &str, to: &str) {
         fs::rename(self.sibling(from), self.sibling(to)).expect("rename");
     }
 
@@ -63,17 +63,17 @@ impl LogFixture {
     }
 
     /// Simulates a worker that is killed after committing the last line and then restarts.
-    fn restart(&mut self) {
+    pub(super) fn restart(&mut self) {
         let (path, options) = (self.path.clone(), self.options.clone());
         self.follower = FileFollower::new(path, self.offset.as_deref(), options, self.now).expect("valid offset");
     }
 
-    fn advance(&mut self, time: Duration) {
+    pub(super) fn advance(&mut self, time: Duration) {
         self.now += time;
     }
 
     /// Waits until the file system's timestamp clock advances.
-    fn wait_for_new_timestamp(&self) {
+    pub(super) fn wait_for_new_timestamp(&self) {
         let probe = self.sibling("probe");
         let written = || {
             fs::write(&probe, "x").expect("write");
