@@ -18,6 +18,7 @@ pub(crate) mod java_chain;
 pub(crate) mod java_task;
 pub(crate) mod lease;
 pub(crate) mod limits;
+mod line_limit;
 pub(crate) mod mirror;
 #[cfg(feature = "changes")]
 pub(crate) mod null_defaults;

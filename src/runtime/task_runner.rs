@@ -122,6 +122,7 @@ pub fn prepare(
     selected.check(&inputs.connector_props).map_err(|error| Failure::new(Phase::Configure, &error))?;
     let plugin = selected.plugin;
     mirror::check_stored_logins(&deps.config, plugin, &inputs.props)?;
+    super::line_limit::apply_default(&deps.config, plugin, &inputs.connector_props, &mut inputs.props);
     mirror::apply_default_converters(plugin, &mut inputs.connector_props);
     limits::pass_allowed_paths(&deps.config, &inputs.id.connector, plugin, &mut inputs.props);
     super::python_types::pass_hint(&deps.config, &inputs.connector_props, &mut inputs.props);

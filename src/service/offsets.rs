@@ -209,7 +209,9 @@ async fn source_offsets(deps: &Deps, store: &dyn OffsetStore, connector: &str) -
             offset: to_raw_json(connector, &offset.without_private())?,
         })
     };
-    all.iter().map(to_response).collect()
+
+    let listed = all.iter().filter(|(_, offset)| offset.get(connect_basic::UNLISTED_OFFSET).is_none());
+    listed.map(to_response).collect()
 }
 
 /// Returns the REST representation of a sink partition.

@@ -45,6 +45,7 @@ mod lag;
 mod lifecycle;
 mod limits;
 mod listeners;
+mod log_files;
 mod loggers;
 mod logins;
 #[cfg(feature = "mirror")]
