@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use connect_api::Props;
 
 pub use inherited::InheritedOptions;
-pub use monitoring::{JmxExporter, JvmTool, Monitoring};
+pub use monitoring::{JmxExporter, JvmTool, Monitoring, OPEN_JMX_PORT};
 
 /// The variables that `java` itself reads before its command line.
 const LEADING_JAVA_VARIABLES: [&str; 2] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS"];

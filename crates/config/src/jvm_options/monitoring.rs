@@ -1,6 +1,7 @@
 //! Finds the options with which a Java worker is monitored: its JMX exporter, agents, JMX port and dump files.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 use super::{JvmOption, printable_name};
@@ -24,6 +25,11 @@ const JMX_ACCESS_OPTIONS: [&str; 3] = [
 ];
 
 const LOOPBACK: &str = "127.0.0.1";
+
+/// The warning about a JMX port that anyone can use.
+pub const OPEN_JMX_PORT: &str = "the JMX port of Java plugins accepts remote clients without a login, so anyone who \
+    reaches it can run code as the worker; remove the port, such as JMX_PORT, from the environment, or add \
+    authentication or -Dcom.sun.management.jmxremote.host=127.0.0.1 to KAFKA_JMX_OPTS";
 
 const DEBUGGER_OPTIONS: [&str; 2] = ["-agentlib:jdwp", "-Xrunjdwp"];
 
@@ -101,6 +107,9 @@ impl Monitoring {
             }
         }
 
+        if is_open_to_anyone(&jmx) {
+            warnings.push(OPEN_JMX_PORT.to_owned());
+        }
         if has_jmx_port {
             monitoring.tools.push(JvmTool { name: "the JMX port".to_owned(), options: jmx });
         }
@@ -116,6 +125,21 @@ impl JmxExporter {
 
 fn has_prefix(option: &str, prefixes: &[&str]) -> bool {
     prefixes.iter().any(|prefix| option.starts_with(prefix))
+}
+
+/// Returns whether JMX options open a port to remote clients that have neither a password nor a certificate.
+fn is_open_to_anyone(options: &[String]) -> bool {
+    // The last value of a property applies.
+    let property = |name: &str| {
+        let prefix = format!("{JMX_PREFIX}jmxremote.{name}=");
+        options.iter().rev().find_map(|option| option.strip_prefix(&prefix))
+    };
+    let flag = |name: &str, default: bool| property(name).map_or(default, |value| value.eq_ignore_ascii_case("true"));
+    let is_loopback = |host: &str| host == "localhost" || host.parse::<IpAddr>().is_ok_and(|it| it.is_loopback());
+
+    let has_login = flag("authenticate", true) || (flag("ssl", true) && flag("ssl.need.client.auth", false));
+
+    property("port").is_some() && !has_login && !property("host").is_some_and(is_loopback)
 }
 
 fn is_tool(option: &str) -> bool {
@@ -200,7 +224,8 @@ mod tests {
     fn read(pairs: &[(&str, &str)]) -> Monitoring {
         let variables = pairs.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect();
         let inherited = InheritedOptions::read(&variables);
-        assert!(inherited.options.is_empty() && inherited.warnings.is_empty(), "{:?}", inherited.warnings);
+        assert!(inherited.options.is_empty());
+        assert!(inherited.warnings.iter().all(|warning| warning == OPEN_JMX_PORT), "{:?}", inherited.warnings);
 
         inherited.monitoring
     }
@@ -247,6 +272,29 @@ mod tests {
             let options = inherited.monitoring.tools[0].options.join(" ");
             assert!(options.ends_with("jmxremote.host=127.0.0.1 -Djava.rmi.server.hostname=127.0.0.1"), "{options}");
             assert!(inherited.warnings[0].contains("JMXAUTH=false"), "{:?}", inherited.warnings);
+        }
+    }
+
+    #[test]
+    fn remote_port_without_a_login_gets_a_warning() {
+        for (port, properties, is_open) in [
+            ("1", "authenticate=false ssl=false", true),
+            ("1", "authenticate=false host=0.0.0.0", true),
+            ("1", "authenticate=false ssl=false ssl.need.client.auth=true", true),
+            ("", "authenticate=false port=1", true),
+            ("", "authenticate=false", false),
+            ("1", "", false),
+            ("1", "ssl=false", false),
+            ("1", "authenticate=false authenticate=TRUE", false),
+            ("1", "authenticate=false host=::1", false),
+            ("1", "authenticate=false ssl.need.client.auth=true", false),
+        ] {
+            let options: Vec<_> =
+                properties.split_whitespace().map(|it| format!("{JMX_PREFIX}jmxremote.{it}")).collect();
+            let variables = connect_api::testing::props([("JMX_PORT", port), ("KAFKA_JMX_OPTS", &options.join(" "))]);
+
+            let warnings = InheritedOptions::read(&variables).warnings;
+            assert_eq!(warnings.iter().any(|warning| warning == OPEN_JMX_PORT), is_open, "{port} {properties}");
         }
     }
 
