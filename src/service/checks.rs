@@ -2,6 +2,7 @@
 //! before it starts.
 
 pub(crate) mod kafka;
+mod notices;
 pub(crate) mod ordering;
 pub(crate) mod plugins;
 pub(crate) mod rollback;
@@ -10,6 +11,7 @@ pub(crate) mod teams;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use connect_config::jvm_options::OPEN_JMX_PORT;
 use connect_config::providers::hide;
 use connect_health::checks::{self, WorkerReport};
 use connect_rest_model::{Check, CheckOutcome, ClusterChecks};
@@ -27,6 +29,9 @@ use crate::runtime::wall_clock::wall_clock_ms;
 
 /// How long the brokers may take. It exceeds the timeout of a connection attempt, whose error names the cause.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// This finding names a way into the worker, so only administrators may see it.
+const JMX: &str = "JMX";
 
 /// Asks a worker to check itself.
 #[derive(Clone, Serialize, Deserialize)]
@@ -58,16 +63,20 @@ impl Observation for ClockReading {
 
 impl RequestContext {
     pub(super) async fn cluster_checks(&self) -> ClusterChecks {
-        let (gathered, topics, clocks) =
-            tokio::join!(self.gather(SelfCheck {}).boxed(), self.check_topics().boxed(), self.check_clocks().boxed());
+        let (gathered, topics, clocks, notices) = tokio::join!(
+            self.gather(SelfCheck {}).boxed(),
+            self.check_topics().boxed(),
+            self.check_clocks().boxed(),
+            notices::check(self).boxed()
+        );
         let reports: Vec<_> = gathered.answers.iter().map(|(worker, report)| (worker.as_str(), &**report)).collect();
         let addresses = self.state.members().map(|(id, member)| (id.to_owned(), member.record.gossip_address.clone()));
         let mut checks = checks::combine(&reports, &gathered.missing, &addresses.collect());
-        checks.extend(topics.into_iter().chain(clocks).chain(self.check_connectors()));
+        checks.extend(topics.into_iter().chain(clocks).chain(self.check_connectors()).chain(notices));
         checks.iter_mut().for_each(|check| check.message = hide(&check.message).into_owned());
 
         if !self.author.caller.is_admin() {
-            checks.retain(|check| check.name != teams::EDITORS);
+            checks.retain(|check| check.name != teams::EDITORS && check.name != JMX);
         }
 
         ClusterChecks { checks }
@@ -124,6 +133,7 @@ impl RequestContext {
         }
         checks.extend(self.check_plugins());
         checks.extend(self.check_access());
+        checks.extend(self.check_jmx());
         checks.extend(teams::check(&self.deps.access));
         checks.extend(self.check_history_writes());
         let members = self.cluster(None).await?.members;
@@ -143,6 +153,12 @@ impl RequestContext {
             return vec![Check::ok("access files")];
         }
         problems.into_iter().map(|problem| Check::failure("access files", problem, remedy)).collect()
+    }
+
+    fn check_jmx(&self) -> Option<Check> {
+        let is_open = self.deps.config.warnings.iter().any(|warning| warning == OPEN_JMX_PORT);
+
+        is_open.then(|| Check::warning(JMX, OPEN_JMX_PORT, "Then restart the worker"))
     }
 
     /// Reports what the worker has found out by writing entries, which the rights on the topic need not show.
