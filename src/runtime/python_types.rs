@@ -1,15 +1,19 @@
 //! Tells a Python source whether to keep the decimals and times in records without a schema. It otherwise converts them
 //! to types that JSON can hold, which would change the result of a converter or transformation that accepts them.
+//! A Python transformation converts them too, and warns about that if it is not the last one.
 
 use connect_api::Props;
 use connect_config::WorkerConfig;
+use connect_config::connector::aliases;
 
 use super::task_runner::converter_settings;
+use crate::plugins::{PluginCategory, Registry};
 
 /// The Python SDK puts this setting into the configuration of each source task.
 const PARTITIONS: &str = "task.partitions";
 
 const KEEPS_TYPES: &str = "task.keeps.types";
+const IS_FOLLOWED: &str = "task.is.followed";
 
 /// The classes that accept such values.
 const TYPED_PLUGINS: [&str; 5] = ["StringConverter", "String", "TimestampConverter", "Cast", "Expression"];
@@ -21,6 +25,21 @@ pub fn pass_hint(worker: &WorkerConfig, connector: &Props, task: &mut Props) {
 
         if accepts_types(&converter, connector) {
             task.insert(KEEPS_TYPES.to_owned(), "true".to_owned());
+        }
+    }
+}
+
+/// Adds a setting to each transformation of a program that another transformation follows.
+pub fn mark_followed_transformations(registry: &Registry, connector: &mut Props) {
+    let mut followed = aliases(connector, "transforms");
+    followed.pop();
+
+    for alias in followed {
+        let Some(class) = connector.get(&format!("transforms.{alias}.type")) else { continue };
+        let plugin = registry.find_installed(PluginCategory::Transformation, class.trim());
+
+        if plugin.is_ok_and(|plugin| plugin.is_program()) {
+            connector.insert(format!("transforms.{alias}.{IS_FOLLOWED}"), "true".to_owned());
         }
     }
 }

@@ -7,6 +7,7 @@ mod features;
 mod kills;
 #[cfg(feature = "slow-tests")]
 mod libraries;
+mod notices;
 #[cfg(feature = "slow-tests")]
 mod poll_ahead;
 #[cfg(feature = "slow-tests")]

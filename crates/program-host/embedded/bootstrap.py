@@ -1,4 +1,4 @@
-"""Starts a Python plugin. The worker first sends the sources of its SDK, which take precedence over any copy."""
+"""Starts a Python plugin. The worker first sends the sources of its SDK, or none if the plugin uses its own."""
 
 import json
 import os
@@ -6,6 +6,7 @@ import sys
 from collections.abc import Sequence
 from importlib import import_module
 from importlib.machinery import ModuleSpec
+from importlib.util import find_spec
 from types import ModuleType
 
 
@@ -39,4 +40,8 @@ if sys.version_info < (3, 9):  # noqa: UP036
 
 sys.meta_path.insert(0, WorkerSdk(json.loads(receive(int.from_bytes(receive(4), "little")))))
 sys.path.insert(0, os.getcwd())
+
+if not (find_spec("connect_node") and find_spec("connect_node.__main__")):
+    sys.exit('the manifest has "sdk": "plugin", but the plugin has no copy of connect_node; add one or remove "sdk"')
+
 import_module("connect_node.__main__").main(sys.argv[1])

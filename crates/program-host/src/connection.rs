@@ -22,7 +22,6 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tracing::{Instrument, Level};
 
-use crate::embedded::PYTHON_SDK;
 use crate::events::Events;
 use crate::manifest::Program;
 use crate::output::{PROGRAM_LOG_TARGET, Process, ProgramObserver, kill_with_stack};
@@ -98,7 +97,7 @@ impl Connection {
             tracing::warn!(%error, "the subprocesses of a plugin program will not end if the worker is killed");
         }
 
-        let sdk = program.is_python.then(|| Bytes::from_static(PYTHON_SDK.as_slice()));
+        let sdk = program.sdk_sources().map(Bytes::from_static);
         let sender = Sender(Arc::new(Mutex::new(Outgoing { socket, queue: sdk.into_iter().collect() })));
 
         let (responses_tx, responses) = mpsc::channel(1);

@@ -17,6 +17,9 @@ pub(crate) static PYTHON_SDK: LazyLock<Vec<u8>> = LazyLock::new(|| {
     [&(json.len() as u32).to_le_bytes(), json.as_bytes()].concat()
 });
 
+/// Replaces [`PYTHON_SDK`] for a plugin that uses its own copy.
+pub(crate) const NO_PYTHON_SDK: &[u8] = b"\x02\0\0\0{}";
+
 /// Returns the files below a directory, which ends with a slash, with their relative paths.
 pub(crate) fn files(directory: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
     FILES.iter().filter_map(move |(path, text)| Some((path.strip_prefix(directory)?, *text)))

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use connect_api::health::Waiting;
 use connect_api::{
-    Backlog, Condition, ConnectError, ConnectorContext, HealthReporter, OffsetStorageReader, Remedy, Result,
+    Backlog, Condition, ConnectError, ConnectorContext, HealthReporter, OffsetStorageReader, Remedy, Result, Severity,
     SinkTaskContext, SourceOffset, SourcePartition, Value,
 };
 use connect_program::protocol::{
@@ -40,6 +40,7 @@ pub(crate) enum Context {
     Connector(ConnectorContext),
     Source(Arc<dyn OffsetStorageReader>, Arc<SourceSignals>),
     Sink(SinkTaskContext),
+    Transformation,
 }
 
 #[derive(Default)]
@@ -59,6 +60,13 @@ impl Events {
     /// Handles an event. Returns any other message, which must then be a response.
     pub async fn handle(&mut self, message: FromProgram, body: &Bytes, sender: &Sender) -> Result<Option<FromProgram>> {
         match (message, &self.context) {
+            // A transformation shares the reporter of its task, whose health it must not change.
+            (FromProgram::Health(mut health), Context::Transformation) => {
+                health.conditions.retain(|_, condition| condition.severity == Severity::Info);
+                self.update_conditions(&health);
+                self.health = health;
+            }
+            (FromProgram::CaughtUp { .. }, Context::Transformation) => {}
             (FromProgram::Health(health), _) => self.update_health(health),
             (FromProgram::CaughtUp { next_check_ms }, _) => self.reporter.confirm_caught_up(to_wait(next_check_ms)),
             (FromProgram::ReadOffsets { id }, Context::Source(offsets, _)) => {
@@ -95,11 +103,11 @@ impl Events {
         match self.context {
             Context::Connector(context) => context.raise_error(error),
             Context::Source(_, signals) => signals.changed.notify_one(),
-            Context::Sink(_) | Context::None => {}
+            Context::Sink(_) | Context::Transformation | Context::None => {}
         }
     }
 
-    fn update_health(&mut self, health: Health) {
+    fn update_conditions(&self, health: &Health) {
         for ended in self.health.conditions.keys().filter(|key| !health.conditions.contains_key(*key)) {
             self.reporter.clear(ended);
         }
@@ -111,6 +119,10 @@ impl Events {
             condition.progress = progress;
             self.reporter.set(&key, condition);
         }
+    }
+
+    fn update_health(&mut self, health: Health) {
+        self.update_conditions(&health);
 
         if health.waiting_for != self.health.waiting_for {
             self.waiting = health.waiting_for.as_ref().map(|(what, _)| self.reporter.waiting_for(what));

@@ -9,7 +9,7 @@ use std::process::Command;
 use connect_process::PROGRAM_MANIFEST;
 use serde::Deserialize;
 
-use crate::embedded::PYTHON_BOOTSTRAP;
+use crate::embedded::{NO_PYTHON_SDK, PYTHON_BOOTSTRAP, PYTHON_SDK};
 
 const MANIFEST_BYTES_MAX: u64 = 1 << 20;
 
@@ -36,9 +36,19 @@ struct Manifest {
     version: Option<String>,
     python: Option<String>,
     interpreter: Option<String>,
+    sdk: Option<PythonSdk>,
     command: Option<Vec<String>>,
     #[serde(default)]
     environment: BTreeMap<String, String>,
+}
+
+/// Whose copy of the SDK a Python plugin runs with.
+#[derive(Clone, Copy, Default, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum PythonSdk {
+    #[default]
+    Worker,
+    Plugin,
 }
 
 /// A directory with a valid manifest.
@@ -48,6 +58,7 @@ pub(crate) struct Program {
     pub version: Option<String>,
     pub executable: PathBuf,
     pub is_python: bool,
+    sdk: PythonSdk,
     has_environment: bool,
     arguments: Vec<String>,
     environment: BTreeMap<String, String>,
@@ -65,7 +76,7 @@ impl Program {
 
     fn parse(directory: &Path, text: &[u8], has_environment: bool) -> Result<Program, String> {
         let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
-        let Manifest { version, python, interpreter, command, environment, .. } =
+        let Manifest { version, python, interpreter, sdk, command, environment, .. } =
             serde_json::from_slice(text).map_err(|error| error.to_string())?;
 
         let (executable, arguments) = match (&python, command.as_deref(), interpreter) {
@@ -84,14 +95,27 @@ impl Program {
         let executable = if executable.contains('/') { directory.join(executable) } else { executable.into() };
         let is_python = python.is_some();
 
+        if sdk.is_some() && !is_python {
+            return Err(r#""sdk" applies only with "python"; remove it"#.to_owned());
+        }
+
         Ok(Program {
             directory: directory.to_owned(),
             version,
             executable,
             is_python,
+            sdk: sdk.unwrap_or_default(),
             has_environment,
             arguments,
             environment,
+        })
+    }
+
+    /// Returns what a Python plugin reads from its connection before the first message.
+    pub fn sdk_sources(&self) -> Option<&'static [u8]> {
+        self.is_python.then(|| match self.sdk {
+            PythonSdk::Worker => PYTHON_SDK.as_slice(),
+            PythonSdk::Plugin => NO_PYTHON_SDK,
         })
     }
 
@@ -163,6 +187,8 @@ mod tests {
             ("{}", "set either"),
             (r#"{"command": []}"#, "set either"),
             (r#"{"python": "a.py", "command": ["a"]}"#, "set either"),
+            (r#"{"python": "a.py", "sdk": "own"}"#, "expected `worker` or `plugin`"),
+            (r#"{"command": ["a"], "sdk": "plugin"}"#, "applies only with"),
             (r#"{"pyton": "a.py"}"#, "unknown field `pyton`, expected one of"),
             ("{\n\"python\": \"a.py\",}", "line 2"),
         ] {

@@ -11,16 +11,17 @@ use std::time::Duration;
 
 use connect_api::testing::{MemoryOffsets, SinkRunner, SourceRunner, props, sink_records, task_configs};
 use connect_api::{
-    BatchTransformation, ConnectError, Connector, Props, Record, SchemaAndValue, SourceRecord, SourceTask,
-    SourceTaskContext, TopicPartition, Transformation, Value,
+    BatchTransformation, ConnectError, Connector, HealthReporter, Props, Record, SchemaAndValue, SourceRecord,
+    SourceTask, SourceTaskContext, TopicPartition, Transformation, Value,
 };
 use futures_util::FutureExt;
 use tempfile::TempDir;
 
-use super::scaffold::{Language, create_project};
+use super::scaffold::{Language, create_project, write_sdk};
 use super::*;
 
 const PYTHON: &str = r#"{"python": "fixture.py"}"#;
+const OWN_SDK: &str = r#"{"python": "fixture.py", "sdk": "plugin"}"#;
 
 fn directory(manifest: &str, code: &str) -> TempDir {
     let directory = tempfile::tempdir().unwrap();
@@ -216,12 +217,45 @@ fn broken_program_is_explained() {
         (PYTHON, "import missing_package", "No module named 'missing_package'"),
         (PYTHON, "def broken(:", "fixture.py\", line 1"),
         (PYTHON, "", "defines no source"),
+        (OWN_SDK, "", "has no copy of connect_node"),
         (r#"{"command": ["./missing"]}"#, "", "missing: No such file"),
         (r#"{"command": ["sh", "-c", "echo $A; exit 2"], "environment": {"A": "b"}}"#, "", "code 2; last output:\nb"),
     ] {
         let error = trace(&discover(directory(manifest, code).path()).err().unwrap());
         assert!(error.contains(expected), "{code}: {error}");
     }
+}
+
+#[test]
+fn manifest_selects_the_sdk() {
+    let code = format!("{}\nimport connect_node.only_in_copy", include_str!("tests/fixture.py"));
+
+    for (manifest, uses_copy) in [(PYTHON, false), (OWN_SDK, true)] {
+        let directory = directory(manifest, &code);
+        write_sdk(directory.path(), Language::Python).unwrap();
+        fs::write(directory.path().join("connect_node/only_in_copy.py"), "").unwrap();
+
+        assert_eq!(discover(directory.path()).is_ok(), uses_copy, "{manifest}");
+    }
+}
+
+#[tokio::test]
+async fn only_an_ignored_sdk_of_0_3_gets_a_notice() {
+    let (directory, plugin) = fixture("identity");
+    let conditions = async || {
+        let health = HealthReporter::default();
+        let mut transformation = ProgramTransformation::new(plugin.clone());
+        transformation.set_health(health.clone());
+        transformation.apply_batch(Vec::new()).await.unwrap();
+
+        health.report().conditions
+    };
+
+    write_sdk(directory.path(), Language::Python).unwrap();
+    assert_eq!(conditions().await, []);
+
+    fs::remove_file(directory.path().join("connect_node/_snapshot.py")).unwrap();
+    assert!(conditions().await[0].0.message.contains(r#""sdk": "plugin""#));
 }
 
 #[test]

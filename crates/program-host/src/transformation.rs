@@ -3,24 +3,27 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use connect_api::{BatchTransformation, ConfigDef, ConnectError, Props, Record, Result, Transformation, async_trait};
+use connect_api::{
+    BatchTransformation, ConfigDef, ConnectError, HealthReporter, Props, Record, Result, Transformation, async_trait,
+};
 use connect_program::protocol::{ErrorReport, FromProgram, ToProgram, conform_record, encode_records, malformed};
 
 use crate::ProgramPlugin;
 use crate::connection::{Connection, broken_protocol, started, unexpected_response};
-use crate::events::Events;
+use crate::events::{Context, Events};
 
 type Outcome = Result<Option<Record>>;
 
 pub struct ProgramTransformation {
     plugin: Arc<ProgramPlugin>,
     settings: Props,
+    health: HealthReporter,
     connection: Option<Connection>,
 }
 
 impl ProgramTransformation {
     pub fn new(plugin: Arc<ProgramPlugin>) -> Self {
-        ProgramTransformation { plugin, settings: Props::new(), connection: None }
+        ProgramTransformation { plugin, settings: Props::new(), health: HealthReporter::default(), connection: None }
     }
 }
 
@@ -33,6 +36,10 @@ impl Transformation for ProgramTransformation {
         self.plugin.settings.parse(props)?;
         self.settings = props.clone();
         Ok(())
+    }
+
+    fn set_health(&mut self, health: HealthReporter) {
+        self.health = health;
     }
 
     fn apply(&mut self, _record: Record) -> Result<Option<Record>> {
@@ -48,7 +55,8 @@ impl Transformation for ProgramTransformation {
 impl BatchTransformation for ProgramTransformation {
     async fn apply_batch(&mut self, records: Vec<Record>) -> Result<Vec<Outcome>> {
         if self.connection.is_none() {
-            let mut connection = Connection::open(&self.plugin.program, Events::default()).await?;
+            let events = Events::new(Context::Transformation, self.health.clone());
+            let mut connection = Connection::open(&self.plugin.program, events).await?;
             connection
                 .call_ok(&ToProgram::StartTransformation(self.plugin.instance(self.settings.clone())), &[])
                 .await?;

@@ -19,11 +19,19 @@ class RetriableError(Exception):
     """The same call may succeed later, for example when a server is back.
 
     `delay` is the number of seconds until the next attempt. By default, it grows with each failure in a row.
+
+    `keeps_buffer` is for the `write` of a sink with `flush`. If it is true, the instance still has all records of the
+    earlier calls, and gets only this batch again. Otherwise, a new instance gets the records since the last commit.
     """
 
-    def __init__(self, message: object = "", *, delay: float | None = None) -> None:
+    # A subclass may not call the constructor.
+    keeps_buffer: bool | None = None
+
+    def __init__(self, message: object = "", *, delay: float | None = None, keeps_buffer: bool | None = None) -> None:
         super().__init__(message)
         self.delay = delay
+        if keeps_buffer is not None:
+            self.keeps_buffer = keeps_buffer
 
 
 class ConfigError(ValueError):

@@ -41,9 +41,18 @@ class Health:
         """Reports that data will be lost or stop flowing unless an operator acts. The connector is `at_risk`."""
         self._set(key, {"severity": "warning", "message": message, "setting": setting})
 
-    def info(self, key: str, message: str, *, progress: tuple[int, int] | None = None) -> None:
-        """Shows something that does not affect the health. `progress` is the work that is done, and the total."""
-        self._set(key, {"severity": "info", "message": message, "progress": progress})
+    def info(
+        self, key: str, message: str, *, progress: tuple[int, int] | None = None, setting: str | None = None
+    ) -> None:
+        """Shows something that does not affect the health. `progress` is the work that is done, and the total.
+
+        If it names a `setting`, `connect-node doctor` shows it as a warning.
+        """
+        condition = {"severity": "info", "message": message, "progress": progress}
+        if setting:
+            condition["setting"] = setting
+
+        self._set(key, condition)
 
     def clear(self, key: str) -> None:
         """Ends a condition. Call it when a request succeeds, and not when a retry starts."""

@@ -14,7 +14,7 @@ from ._health import Health
 from ._link import OK, Link, Message, Response
 from ._plugins import Sink, Source, check_methods, create, find_plugins, overrides, settings_of
 from ._source_task import SourceTask
-from ._tasks import SinkTask, TransformationTask
+from ._tasks import IS_FOLLOWED, SinkTask, TransformationTask
 
 _PROTOCOL = 1
 
@@ -127,7 +127,8 @@ class Server:
         return OK
 
     def on_start_transformation(self, request: Message, body: bytes) -> Response:
-        self._running = TransformationTask(*self._prepare(request), self._link)
+        is_followed = IS_FOLLOWED in request["settings"]
+        self._running = TransformationTask(*self._prepare(request), self._link, is_followed=is_followed)
         return OK
 
     def on_stop(self, request: Message, body: bytes) -> Response:

@@ -11,6 +11,7 @@ from enum import Enum
 from functools import lru_cache
 from typing import Any
 
+from . import _notices
 from .schema import TIME, TIMESTAMP, Schema
 
 # The placeholder schema for data that has none, but keeps its decimals and times.
@@ -45,7 +46,10 @@ def snapshot(value: Any, schema: Schema | None = TYPED, depth: int = 0) -> Any:
     if kind is float:
         return _copy_float(value, schema)
     if kind is int:
-        return value if schema or INT64_MIN <= value <= INT64_MAX else str(value)
+        if schema or INT64_MIN <= value <= INT64_MAX:
+            return value
+        _notices.report(_notices.CONVERTED_VALUE)
+        return str(value)
     if kind in PLAIN:
         return value
 
@@ -54,6 +58,8 @@ def snapshot(value: Any, schema: Schema | None = TYPED, depth: int = 0) -> Any:
     if kind.__name__ in ("NaTType", "NAType", "MaskedConstant"):
         return None
     if isinstance(value, (date, time)):
+        if schema is None:
+            _notices.report(_notices.CONVERTED_VALUE)
         return _copy_time(value, schema)
 
     return snapshot(_simplify(value, schema), schema, depth)
@@ -80,6 +86,8 @@ def _copy_dict(value: dict[Any, Any], schema: Schema | None, depth: int) -> dict
 def _copy_float(value: float, schema: Schema | None) -> float | None:
     """pandas marks a missing value of any type as NaN, and turns the other integers of that column into floats."""
     if math.isnan(value):
+        if schema is None:
+            _notices.report(_notices.CONVERTED_VALUE)
         return value if schema and (schema is TYPED or schema.type.startswith("FLOAT")) else None
 
     if schema and schema.type.startswith("INT") and not schema.name and value.is_integer() and abs(value) < 1 << 53:
@@ -93,6 +101,8 @@ def _copy_decimal(value: Decimal, schema: Schema | None) -> Any:
         raise TypeError("a record cannot contain a Decimal that is not finite")
     if schema:
         return value
+
+    _notices.report(_notices.CONVERTED_VALUE)
 
     if int(value.as_tuple().exponent) >= 0 and INT64_MIN <= value <= INT64_MAX:
         return int(value)
@@ -135,6 +145,8 @@ def _simplify(value: Any, schema: Schema | None) -> Any:
 
     # Named tuples, and the rows of SQLAlchemy.
     if hasattr(kind, "_asdict"):
+        if isinstance(value, tuple) and (schema is None or schema is TYPED):
+            _notices.report(_notices.NAMED_TUPLE)
         return list(value) if schema and schema.type == "ARRAY" else _row(value._fields, value)
     if isinstance(value, (list, tuple)):
         return list(value)
@@ -201,6 +213,21 @@ def has_logical_types(value: Any) -> bool:
     if isinstance(value, (dict, list)):
         return any(map(has_logical_types, value.values() if isinstance(value, dict) else value))
     return isinstance(value, (Decimal, date, time))
+
+
+def has_named_tuple(value: Any) -> bool:
+    """Returns whether a value that `snapshot` has accepted contains a named tuple."""
+    kind: type = type(value)
+
+    if kind in PLAIN or kind is int:
+        return False
+    if isinstance(value, (list, tuple)):
+        return hasattr(kind, "_asdict") or any(map(has_named_tuple, value))
+    if isinstance(value, (dict, Mapping)):
+        return any(map(has_named_tuple, value.values()))
+    if dataclasses.is_dataclass(kind):
+        return any(has_named_tuple(getattr(value, field.name)) for field in dataclasses.fields(kind))
+    return False
 
 
 class _MapKey(dict[Any, Any]):

@@ -11,6 +11,7 @@ import traceback
 from contextlib import ExitStack
 from typing import Any
 
+from . import _notices
 from ._bad_rows import BadRow, describe, replace_row
 from ._batches import Row, check_offsets, encode_source_records, find_bad_rows
 from ._errors import ConfigError, HangError, RetriableError, summary, worded_by
@@ -26,7 +27,7 @@ _log = logging.getLogger("connect_node")
 # The task setting with the task's partitions, as JSON.
 PARTITIONS = "task.partitions"
 
-# The worker adds this task setting if a converter or transformation accepts decimals and times without a schema.
+# Keeps decimals and times without a schema. The worker sets it if a converter or transformation accepts them.
 KEEPS_TYPES = "task.keeps.types"
 
 # Batches start small, and grow up to these limits.
@@ -107,6 +108,9 @@ class SourceTask:
         self._sent_checkpoints: dict[PartitionReader, object] = {}
         self._watches: list[_Watch] = []
 
+        has_transformations = bool(config.get("transforms", "").strip())
+        _notices.start(self._health, "connector.class", precedes_transformation=has_transformations)
+
         topic = config.get("topic", "").strip() or getattr(settings, "topic", None)
         for index, (partition, offset) in enumerate(zip(self._partitions, offsets)):
             reader = PartitionReader(
@@ -117,7 +121,7 @@ class SourceTask:
                 offset,
                 topic,
                 marks_bad_rows=self._marks_bad_rows,
-                keeps_types=KEEPS_TYPES in config,
+                keeps_types=config.get(KEEPS_TYPES, "false").strip().lower() != "false",
             )
             self._start(reader, settings)
 

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from contextlib import closing, suppress
 from typing import Any
 
+from . import _notices
 from ._batches import Row, decode_records, encode_records, find_bad_rows, to_row
 from ._caller import Caller
 from ._errors import RetriableError, retry_delay, to_report
@@ -18,6 +19,9 @@ from ._snapshot import TYPED, has_logical_types
 
 _SINGLE_RECORDS_BYTES_MAX = 32 << 20
 _RETRY_MS_MIN = 10
+
+# The worker adds this setting to a transformation if another one follows it.
+IS_FOLLOWED = "task.is.followed"
 
 
 class _Unflushed:
@@ -42,7 +46,8 @@ class _Unflushed:
 class SinkTask:
     """An instance that buffers is not trusted after an exception, because it may have lost its buffer or transaction.
 
-    The next `pre_commit` then fails, which makes the worker deliver the records since the last commit again.
+    The next `pre_commit` then fails, which makes the worker deliver the records since the last commit again. A
+    `RetriableError` with `keeps_buffer` avoids that.
     """
 
     def __init__(self, kind: type[Sink], settings: Any, request: Message, link: Link) -> None:
@@ -58,6 +63,8 @@ class SinkTask:
         self._awaited = 0
 
         health = Health(link.send)
+        _notices.start(health, "connector.class")
+
         self._caller = Caller(kind.write)
         self._create: Callable[[], Sink] = lambda: create(kind, settings, health, _reject=self._reject)
         self._sink: Sink | None = None
@@ -131,8 +138,12 @@ class SinkTask:
             self._caller.call(self._open().write, records.copy())
         except BaseException as error:
             self._error = error
-            if self._buffers:
+
+            keeps_buffer = error.keeps_buffer if isinstance(error, RetriableError) else False
+            if self._buffers and not keeps_buffer:
                 self._discard()
+            if keeps_buffer is None and self._has_lost_records:
+                _notices.report(_notices.REPEATED_RECORDS)
 
             if isinstance(error, RetriableError):
                 self._retry_at = time.monotonic() + retry_delay(error, self._failures)
@@ -190,7 +201,9 @@ class SinkTask:
 
 
 class TransformationTask:
-    def __init__(self, kind: type[Transformation], settings: Any, link: Link) -> None:
+    def __init__(self, kind: type[Transformation], settings: Any, link: Link, *, is_followed: bool = False) -> None:
+        _notices.start(Health(link.send), "type", precedes_transformation=is_followed)
+
         self._link = link
         self._transformation = create(kind, settings, Health())
         self._caller = Caller(kind.apply)
