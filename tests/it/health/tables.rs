@@ -113,6 +113,20 @@ async fn mark_outlives_its_worker_and_an_offset_reset_until_it_is_dismissed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn marks_can_be_left_out_of_the_health() {
+    let node = start(&Setup::memory()).await;
+    node.create("shop", &[&SOURCE[..], &[("health.marks.enable", "false")]].concat()).await;
+    node.wait_until_running("shop", 1).await;
+    wait_for_tables(&node, 1001).await;
+
+    assert!(get(&node, "shop/tables").await.to_string().contains("truncated by"));
+
+    let overview = node.get("/overview").await.body.json().clone();
+    assert_eq!(overview["problems"], json!([]), "{overview}");
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: repeats a test on Kafka"]
 async fn marks_are_stored_on_kafka_with_exactly_once() {
     check_marks(Setup::kafka().await.with("exactly.once.source.support", "enabled")).await;

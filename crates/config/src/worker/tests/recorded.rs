@@ -192,6 +192,7 @@ fn document() -> String {
         retriable_errors_definition(),
         exactly_once_definition(),
         crate::connector::rate_limit::definition(),
+        crate::connector::marks::definition(),
     ];
     let runtime_definitions =
         [java_definition(), crate::runtime::connector_definition(), crate::labels::connector_definition()];
