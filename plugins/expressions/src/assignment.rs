@@ -17,6 +17,12 @@ use crate::node::Node;
 use crate::temporal::{MILLISECOND, Temporal};
 use crate::val::{Val, data_ref, lookup};
 
+pub enum Outcome {
+    Assigned,
+    /// The record has become a tombstone, after a call or a condition got a null from `.?`.
+    ImplicitTombstone,
+}
+
 pub enum Target {
     Whole(RecordPart),
     Field(RecordPart, Vec<ByteString>),
@@ -64,12 +70,23 @@ impl Assignment {
         &self.statement.node
     }
 
-    pub fn apply(&mut self, record: &mut Record, budget: &Budget, skips_tombstones: bool) -> Result<()> {
+    pub fn apply(&mut self, record: &mut Record, budget: &Budget, skips_tombstones: bool) -> Result<Outcome> {
+        let had_value = !record.value.value.is_null();
+        let mut has_absorbed_null = false;
+
         let statement = &self.statement;
         let plan = |record: &Record| cached_plan(&mut self.plans, statement, record);
-        let evaluate = |record: &Record| Evaluator::new(record, budget, skips_tombstones).evaluate(&statement.node);
+        let evaluate = |record: &Record| {
+            let mut evaluator = Evaluator::new(record, budget, skips_tombstones);
+            let result = evaluator.evaluate(&statement.node);
+            has_absorbed_null = evaluator.has_absorbed_null;
+            result
+        };
 
-        statement.apply(record, budget, evaluate, plan).map_err(|error| error.at(&statement.place))
+        statement.apply(record, budget, evaluate, plan).map_err(|error| error.at(&statement.place))?;
+
+        let has_lost_value = had_value && record.value.value.is_null();
+        Ok(if has_absorbed_null && has_lost_value { Outcome::ImplicitTombstone } else { Outcome::Assigned })
     }
 }
 

@@ -24,12 +24,14 @@ pub struct Evaluator<'a> {
     /// Whether reading the value fails with [`Error::Tombstone`].
     is_value_unavailable: bool,
     locals: Vec<Val>,
+    /// Whether a null from `.?` has skipped a call or a loop, or has counted as false.
+    pub has_absorbed_null: bool,
 }
 
 impl<'a> Evaluator<'a> {
     pub fn new(record: &'a Record, budget: &'a Budget, skips_tombstones: bool) -> Self {
         let is_value_unavailable = skips_tombstones && record.value.value.is_null();
-        Evaluator { record, budget, is_value_unavailable, locals: Vec::new() }
+        Evaluator { record, budget, is_value_unavailable, locals: Vec::new(), has_absorbed_null: false }
     }
 
     /// Evaluates a condition.
@@ -47,7 +49,10 @@ impl<'a> Evaluator<'a> {
             }
             _ => match self.evaluate(node)? {
                 Val::Bool(result) => Ok(result),
-                Val::Null if node.is_optional() => Ok(false),
+                Val::Null if node.is_optional() => {
+                    self.has_absorbed_null = true;
+                    Ok(false)
+                }
                 other => fail!("a condition must be true or false, but this one is of type {}", other.type_name()),
             },
         }
@@ -106,6 +111,7 @@ impl<'a> Evaluator<'a> {
         for argument in arguments {
             let val = self.evaluate(argument)?;
             if val.is_null() && vals.is_empty() && call.is_optional() {
+                self.has_absorbed_null = true;
                 return Ok(Val::Null);
             }
 
@@ -178,7 +184,10 @@ impl<'a> Evaluator<'a> {
 
     fn repeat(&mut self, Loop { range, body, steps }: &Loop) -> Result<Val> {
         let range = match self.evaluate(range)? {
-            Val::Null if range.is_optional() => return Ok(Val::Null),
+            Val::Null if range.is_optional() => {
+                self.has_absorbed_null = true;
+                return Ok(Val::Null);
+            }
             range => range,
         };
 

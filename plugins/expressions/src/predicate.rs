@@ -8,7 +8,7 @@ use crate::error::unless_tombstone;
 use crate::evaluate::Evaluator;
 use crate::node::Node;
 use crate::settings::{Setting, hmac_secret_key};
-use crate::warnings::Warnings;
+use crate::warnings::{Warnings, health_warnings_key};
 
 const CONDITION: Setting<Node> = Setting {
     name: "condition",
@@ -28,11 +28,14 @@ pub struct ExpressionPredicate {
 
 impl Predicate for ExpressionPredicate {
     fn config(&self) -> ConfigDef {
-        ConfigDef::new().define(CONDITION.key()).define(hmac_secret_key())
+        ConfigDef::new().define(CONDITION.key()).define(hmac_secret_key()).define(health_warnings_key())
     }
 
     fn configure(&mut self, props: &Props) -> Result<()> {
-        self.condition = CONDITION.read(&self.config().parse(props)?)?;
+        let config = self.config().parse(props)?;
+
+        self.condition = CONDITION.read(&config)?;
+        self.warnings = Warnings::new(&config);
         Ok(())
     }
 

@@ -9,7 +9,7 @@ use connect_api::{
 };
 use connect_transforms::support::RecordPart;
 
-use crate::assignment::{Assignment, Target};
+use crate::assignment::{Assignment, Outcome, Target};
 use crate::budget::Budget;
 use crate::compile;
 use crate::error::{self, fail, unless_tombstone};
@@ -19,7 +19,7 @@ use crate::node::Node;
 use crate::settings::{Setting, hmac_secret_key};
 use crate::statements::{self, Removal};
 use crate::val::Val;
-use crate::warnings::Warnings;
+use crate::warnings::{Warnings, health_warnings_key};
 
 const FILTER: Setting<Node> = Setting {
     name: "filter",
@@ -86,7 +86,7 @@ impl Transformation for ExpressionTransformation {
 
         // The order in which they apply, which is also the order in a form.
         let keys = [FILTER.key(), TOPIC.key(), SET.key(), REMOVE.key()].map(ConfigKey::optional);
-        let keys = (1..).zip(keys.into_iter().chain([tombstones, hmac_secret_key()]));
+        let keys = (1..).zip(keys.into_iter().chain([tombstones, hmac_secret_key(), health_warnings_key()]));
         keys.fold(ConfigDef::new(), |definition, (order_in_group, key)| {
             definition.define(ConfigKey { order_in_group, ..key })
         })
@@ -98,10 +98,10 @@ impl Transformation for ExpressionTransformation {
         let removals = REMOVE.read(&config)?.unwrap_or_default();
 
         *self = ExpressionTransformation {
-            filter: FILTER.read(&config)?.map(with_warnings),
-            topic: TOPIC.read(&config)?.map(with_warnings),
+            filter: FILTER.read(&config)?.map(|filter| (filter, Warnings::new(&config))),
+            topic: TOPIC.read(&config)?.map(|topic| (topic, Warnings::new(&config))),
             edited_fields: edited_fields(&assignments, &removals),
-            assignments: assignments.into_iter().map(with_warnings).collect(),
+            assignments: assignments.into_iter().map(|assignment| (assignment, Warnings::new(&config))).collect(),
             drops_tombstones: config.string(TOMBSTONES) == "drop",
             skips_tombstones: config.string(TOMBSTONES) != "evaluate",
             ..Default::default()
@@ -170,10 +170,10 @@ impl ExpressionTransformation {
             warnings.check_types(SET.name, assignment.node(), record, &self.health);
 
             let applied = unless_tombstone(SET.name, assignment.apply(record, budget, self.skips_tombstones))?;
-            if applied.is_none()
-                && let Some(part) = identifying_part(assignment.target())
-            {
-                warnings.report_skipped_tombstone(SET.name, part, &self.health);
+            match (applied, identifying_part(assignment.target())) {
+                (None, Some(part)) => warnings.report_skipped_tombstone(SET.name, part, &self.health),
+                (Some(Outcome::ImplicitTombstone), _) => warnings.report_implicit_tombstone(SET.name, &self.health),
+                _ => {}
             }
         }
 
@@ -189,10 +189,6 @@ impl ExpressionTransformation {
         }
         Ok(())
     }
-}
-
-fn with_warnings<T>(expression: T) -> (T, Warnings) {
-    (expression, Warnings::default())
 }
 
 /// Returns the name of a target that determines which record a tombstone deletes.

@@ -4,13 +4,22 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use connect_api::{Condition, HealthReporter, Record, Schema};
+use connect_api::{Condition, ConfigKey, HealthReporter, Importance, ParsedConfig, Record, Schema, Type};
 
 use crate::infer::mismatch;
 use crate::node::Node;
 
 /// How many pairs of key and value schemas an expression remembers.
 const CHECKED_SCHEMAS_MAX: usize = 1024;
+
+const AFFECT_HEALTH: &str = "health.warnings.enable";
+
+pub fn health_warnings_key() -> ConfigKey {
+    let documentation = "Whether a warning about an expression, such as a tombstone that keeps its key, makes the \
+                         connector at_risk. With false, the warning is only shown.";
+
+    ConfigKey::new(AFFECT_HEALTH, Type::Boolean, Importance::Low, documentation).default_value(true)
+}
 
 /// The warnings of one expression. Each kind is reported once.
 #[derive(Default)]
@@ -20,9 +29,15 @@ pub struct Warnings {
     checked_schemas: BTreeMap<(usize, usize), [Option<Weak<Schema>>; 2]>,
     has_mismatch: bool,
     has_skipped_tombstone: bool,
+    has_implicit_tombstone: bool,
+    affect_health: bool,
 }
 
 impl Warnings {
+    pub fn new(config: &ParsedConfig) -> Self {
+        Warnings { affect_health: config.bool(AFFECT_HEALTH), ..Warnings::default() }
+    }
+
     /// Warns if the schemas of the record show that the sides of a comparison can never be equal.
     #[inline]
     pub fn check_types(&mut self, setting: &str, node: &Node, record: &Record, health: &HealthReporter) {
@@ -42,7 +57,7 @@ impl Warnings {
 
         if let Some(mismatch) = mismatch::find(node, record) {
             self.has_mismatch = true;
-            warn(health, setting, &format!("the setting {setting} {mismatch}"));
+            self.warn(health, setting, &format!("the setting {setting} {mismatch}"));
         }
     }
 
@@ -56,7 +71,29 @@ impl Warnings {
             "a tombstone kept its {part}, because the setting {setting} takes the {part} from the value, so the delete \
              may miss its record; use the key or a header instead, or handle value == null in the expression"
         );
-        warn(health, setting, &message);
+        self.warn(health, setting, &message);
+    }
+
+    /// Warns that a missing field has turned a record into a tombstone. That may be intended, so it never affects the
+    /// health.
+    pub fn report_implicit_tombstone(&mut self, setting: &str, health: &HealthReporter) {
+        if std::mem::replace(&mut self.has_implicit_tombstone, true) {
+            return;
+        }
+
+        let message = format!(
+            "the setting {setting} turned a record into a tombstone, which deletes its key, after .? found no value; \
+             write . instead to get an error, or test with has() if the delete is intended"
+        );
+        notify(health, setting, &message);
+    }
+
+    fn warn(&self, health: &HealthReporter, setting: &str, message: &str) {
+        if self.affect_health {
+            health.set(message, Condition::warning(message).with_setting(setting));
+        } else {
+            notify(health, setting, message);
+        }
     }
 }
 
@@ -66,6 +103,7 @@ fn schema_addresses(record: &Record) -> (usize, usize) {
     (record.key.schema.as_ref().map_or(0, address), record.value.schema.as_ref().map_or(0, address))
 }
 
-fn warn(health: &HealthReporter, setting: &str, message: &str) {
-    health.set(message, Condition::warning(message).with_setting(setting));
+fn notify(health: &HealthReporter, setting: &str, message: &str) {
+    tracing::warn!("{message}");
+    health.set(message, Condition::info(message).with_setting(setting));
 }

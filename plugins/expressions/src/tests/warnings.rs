@@ -1,6 +1,6 @@
 //! Tests of the warnings about comparisons and tombstones.
 
-use connect_api::{Condition, HealthReporter};
+use connect_api::{Condition, HealthReporter, Severity};
 
 use super::*;
 
@@ -83,5 +83,41 @@ fn tombstone_that_does_not_follow_its_record_causes_a_warning() {
         if expected > 0 {
             assert_eq!(warnings(&[(setting, text)], [order()]), []);
         }
+    }
+}
+
+fn severities(settings: &[(&str, &str)], record: Record) -> Vec<Severity> {
+    warnings(settings, [record]).iter().map(|condition| condition.severity).collect()
+}
+
+#[test]
+fn warnings_can_be_left_out_of_the_health() {
+    for (setting, record) in
+        [(("set", "key = value.id"), record("null")), (("filter", "value.id == '7'"), record_of(row("new")))]
+    {
+        assert_eq!(severities(&[setting], record.clone()), [Severity::Warning]);
+        assert_eq!(severities(&[setting, ("health.warnings.enable", "false")], record), [Severity::Info]);
+    }
+}
+
+#[test]
+fn tombstone_from_a_skipped_call_causes_a_notice() {
+    for text in [
+        "value = parseJson(value.?payload)",
+        "value = parseJson(value.?payload).after",
+        "value = value.?items.filter(item, item > 0)",
+        "value = value.?is_active ? value : null",
+    ] {
+        assert_eq!(severities(&[("set", text)], record("{}")), [Severity::Info], "{text}");
+        assert_eq!(severities(&[("set", text), ("tombstones", "evaluate")], record("null")), [], "{text}");
+    }
+
+    for text in [
+        "value = has(value.payload) ? parseJson(value.payload) : null",
+        "value = parseJson(value.?payload).orValue(value)",
+        "value = value.?after",
+        "value.parsed = parseJson(value.?payload)",
+    ] {
+        assert_eq!(severities(&[("set", text)], record("{}")), [], "{text}");
     }
 }
