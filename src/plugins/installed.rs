@@ -45,7 +45,7 @@ impl PluginFactory {
         }
     }
 
-    pub(super) fn category(&self) -> PluginCategory {
+    pub(crate) fn category(&self) -> PluginCategory {
         match self {
             PluginFactory::Source(..) | PluginFactory::Sink(..) => PluginCategory::Connector,
             PluginFactory::Converter(_) => PluginCategory::Converter,

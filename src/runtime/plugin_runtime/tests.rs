@@ -1,5 +1,8 @@
 //! Tests for the choice between a built-in plugin and the same class in a jar (`plugin.runtime`).
 
+#[cfg(all(feature = "changes", feature = "postgres", feature = "mysql"))]
+mod released;
+
 use connect_api::testing::props;
 
 use super::*;

@@ -2,6 +2,9 @@
 //!
 //! These settings are rejected, because ignoring them would silently change the connector's behavior. Settings that
 //! only tune the Java implementation are left undefined and have no effect.
+//!
+//! A rejection also selects Debezium's JAR if it is installed. A setting that leaves this list must keep doing so,
+//! which `src/runtime/plugin_runtime/tests/released.rs` checks.
 
 use connect_api::{ConfigKey, Importance, ParsedValue, Type, Validator};
 
