@@ -68,6 +68,7 @@ impl ServerFacts {
 
 pub(super) fn report(facts: &ServerFacts, props: &Props, test: &ConnectionTest) {
     report_server(facts, test);
+    report_lock_privileges(facts, props, test);
     report_tables(facts, props, test);
 
     if !test.findings().iter().any(|finding| finding.subject == SUBJECT) {
@@ -101,6 +102,28 @@ fn report_server(facts: &ServerFacts, test: &ConnectionTest) {
         let message = format!("the user lacks the privilege {name}, which is needed to read the log");
         test.warning(SUBJECT, "database.user", message, format!("Have an administrator grant it {name} ON *.*."));
     }
+}
+
+/// The snapshot locks the whole server. If that fails, it locks each table, which takes both privileges.
+fn report_lock_privileges(facts: &ServerFacts, props: &Props, test: &ConnectionTest) {
+    if props.get("snapshot.locking.mode").is_some_and(|mode| mode.trim().eq_ignore_ascii_case("none")) {
+        return;
+    }
+
+    let can_flush = facts.has_privilege(["RELOAD", "FLUSH_TABLES"]);
+    let can_lock_tables = facts.grants.iter().any(|it| it.contains("LOCK TABLES") || it.contains("ALL PRIVILEGES"));
+
+    // Amazon RDS does not allow the global lock.
+    let is_rds = facts.variables.get("basedir").is_some_and(|directory| directory.starts_with("/rdsdbbin/"));
+
+    let missing = match can_flush {
+        false => "RELOAD",
+        true if is_rds && !can_lock_tables => "LOCK TABLES",
+        true => return,
+    };
+
+    let message = format!("the user lacks the privilege {missing}, so a snapshot fails when it locks the tables");
+    test.warning("snapshot", "database.user", message, "Have an administrator grant it RELOAD, LOCK TABLES ON *.*.");
 }
 
 fn report_tables(facts: &ServerFacts, props: &Props, test: &ConnectionTest) {
@@ -184,7 +207,7 @@ mod tests {
     fn warnings(variables: &[(&str, &str)]) -> Vec<String> {
         let facts = ServerFacts {
             variables: variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
-            grants: vec!["GRANT SELECT, REPLICATION SLAVE, BINLOG MONITOR ON *.* TO `a`@`%`".to_owned()],
+            grants: vec!["GRANT SELECT, RELOAD, REPLICATION SLAVE, BINLOG MONITOR ON *.* TO `a`@`%`".to_owned()],
             ..ServerFacts::default()
         };
 
@@ -196,7 +219,8 @@ mod tests {
 
     #[test]
     fn each_lossy_server_setting_gives_one_warning() {
-        let cases: [(&[(&str, &str)], &str); 5] = [
+        let cases: [(&[(&str, &str)], &str); 6] = [
+            (&[("basedir", "/rdsdbbin/mysql/")], "LOCK TABLES"),
             (&[("binlog_format", "MIXED")], "binlog_format is MIXED"),
             (&[("binlog_row_value_options", "PARTIAL_JSON")], "JSON columns"),
             (&[("binlog_expire_logs_seconds", "3600")], "1.0 hours"),

@@ -30,6 +30,7 @@ async fn user_who_can_only_read_sees_what_would_be_missed() {
     for expected in ["log_bin is OFF", "binlog_format is MIXED", "REPLICATION SLAVE", ".line`s", ".orders.hash"] {
         assert!(findings.contains(expected), "{expected}: {findings}");
     }
+    assert!(findings.contains("lacks the privilege RELOAD"), "{findings}");
     assert!(!findings.contains("invoices"), "{findings}");
 
     settings.insert("database.password".to_owned(), "wrong".to_owned());
