@@ -5,6 +5,7 @@
 
 mod key_files;
 mod paths;
+mod sockets;
 mod stores;
 #[cfg(test)]
 mod tests;
@@ -84,6 +85,9 @@ impl Submission<'_> {
                 return Err(needs_admin(name, reason));
             }
         }
+
+        self.check_socket()?;
+
         let paths_setting = self.team_paths_setting.unwrap_or("access.allowed.paths");
         for FileReference { setting, path, is_restricted } in references {
             let is_in_allowed_paths = self.allowed_paths.contains(path);

@@ -68,7 +68,7 @@ impl Database {
     /// connector startup. All other methods connect on demand, with a single attempt.
     pub async fn connect(&self) -> Result<()> {
         let Settings { url, health, .. } = &*self.settings;
-        report_connecting(health, url);
+        report_connecting(health, url, &JDBC_LOGIN);
 
         let mut attempts_left = self.settings.attempts.max(1);
         loop {

@@ -3,6 +3,7 @@
 use connect_api::health::Waiting;
 use connect_api::{Condition, HealthReporter};
 
+use crate::login::LoginSettings;
 use crate::url::JdbcUrl;
 
 /// The setting that decides whether a connector contacts its database just to report its health.
@@ -11,9 +12,18 @@ pub const HEALTH_CHECKS_ENABLED: &str = "health.checks.enabled";
 /// The key of the condition that lasts until a connection has been opened.
 pub const CONNECTING: &str = "connecting";
 
-/// Reports that no connection has been opened yet.
-pub fn report_connecting(health: &HealthReporter, url: &JdbcUrl) {
+const IGNORED_TLS: &str = "ignored-tls";
+
+/// Reports that no connection has been opened yet, and the TLS parameters that it will ignore.
+pub fn report_connecting(health: &HealthReporter, url: &JdbcUrl, login: &LoginSettings) {
     health.set(CONNECTING, Condition::blocked(format!("connecting to {url}")));
+
+    if let JdbcUrl::Postgres(server) | JdbcUrl::MySql(server) = url
+        && let Some(problem) = &server.ignored_tls
+    {
+        tracing::warn!("{url}: {problem}");
+        health.set(IGNORED_TLS, Condition::info(format!("{url}: {problem}")).with_setting(login.tls));
+    }
 }
 
 /// Reports a wait for the server, until the returned guard is dropped.

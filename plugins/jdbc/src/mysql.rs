@@ -219,6 +219,7 @@ fn options(server: &ServerConfig, host: &Host, tls: Option<SslOpts>) -> OptsBuil
     OptsBuilder::default()
         .ip_or_hostname(&host.name)
         .tcp_port(host.port)
+        .socket(server.socket.as_ref())
         .user(server.user.as_ref())
         .pass(server.password.as_ref().map(|password| password.value()))
         .db_name(server.database.as_ref())

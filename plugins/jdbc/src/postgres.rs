@@ -163,7 +163,8 @@ impl Connection {
 pub async fn connect_postgres(server: &ServerConfig) -> Result<(Client, AbortHandle)> {
     let config = config(server);
     let connecting = config.connect(tls::connector(&server.tls)?);
-    let connected = tokio::time::timeout(server.connect_timeout, connecting).await;
+    let timeout = server.hosts.iter().map(|_| server.connect_timeout).sum();
+    let connected = tokio::time::timeout(timeout, connecting).await;
     let timed_out = || SqlError::new(ErrorReason::Unreachable, "timed out connecting to the server");
     let (client, connection) = connected.map_err(|_| timed_out())?.map_err(|error| to_sql_error(&error))?;
     let driver = tokio::spawn(connect_cpu::inherit(async move {
@@ -210,7 +211,14 @@ async fn probe_activity(settings: Arc<Settings>, server_id: Option<String>) -> A
 fn config(server: &ServerConfig) -> Config {
     let mut config = Config::new();
     for host in &server.hosts {
-        config.host(&host.name).port(host.port);
+        match &server.socket {
+            Some(directory) => config.host_path(directory).port(host.port),
+            None => config.host(&host.name).port(host.port),
+        };
+    }
+    if server.hosts.len() > 1 {
+        // A host that is down must leave time for the next one.
+        config.connect_timeout(server.connect_timeout);
     }
     if let Some(database) = &server.database {
         config.dbname(database);
@@ -251,10 +259,11 @@ mod tests {
 
     #[test]
     fn tcp_timeouts_are_configured() {
-        let url = JdbcUrl::parse("jdbc:postgresql://db1/shop", None, None).unwrap();
+        let url = JdbcUrl::parse("jdbc:postgresql://db1,db2/shop", None, None).unwrap();
         let JdbcUrl::Postgres(server) = url else { panic!("{url:?} is not a PostgreSQL URL") };
         let config = config(&server);
         assert_eq!(config.get_tcp_user_timeout(), Some(&TCP_USER_TIMEOUT));
+        assert_eq!(config.get_connect_timeout(), Some(&server.connect_timeout));
         assert_eq!(config.get_keepalives_idle(), KEEPALIVE_IDLE);
     }
 }

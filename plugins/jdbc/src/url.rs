@@ -16,6 +16,7 @@
 //! read. All other parameters only tune a Java driver and are ignored. `serverTimezone` is ignored too: the Java
 //! connectors pass `db.timezone` to the driver for each column, and this crate does the same.
 
+mod ignored_tls;
 mod mysql;
 mod params;
 mod postgres;
@@ -31,6 +32,9 @@ use connect_api::{ConfigDef, Password, Props};
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use crate::error::{Result, SqlError};
+
+/// The setting with which the JDBC source and sink [use a socket](JdbcUrl::with_socket).
+pub(crate) const UNIX_SOCKET: &str = "connection.unix.socket";
 
 /// The location of a database and the credentials for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,6 +52,8 @@ pub enum JdbcUrl {
 pub struct ServerConfig {
     /// The hosts, which are tried in order.
     pub hosts: Vec<Host>,
+    /// MySQL's Unix socket, or the directory of PostgreSQL's. It replaces the names of the hosts.
+    pub socket: Option<String>,
     /// The database name. If `None`, the server uses its default.
     pub database: Option<String>,
     /// The user name.
@@ -56,6 +62,8 @@ pub struct ServerConfig {
     pub password: Option<Password>,
     /// The TLS options.
     pub tls: TlsConfig,
+    /// A message about the TLS parameters that have no effect.
+    pub ignored_tls: Option<String>,
     /// PostgreSQL only: the comma-separated schemas in which unqualified names are resolved.
     pub search_path: Option<String>,
     /// Session settings: `-c name=value` for PostgreSQL, or `name=value,name=value` for MySQL.
@@ -148,6 +156,20 @@ impl JdbcUrl {
         }
     }
 
+    /// Connects through a Unix socket, if there is one. As in the databases' own clients, it has no TLS.
+    ///
+    /// A URL cannot name a socket, because that needs the role `admin`, which the worker checks by the setting's name.
+    #[must_use]
+    pub fn with_socket(mut self, path: Option<&String>) -> JdbcUrl {
+        if let JdbcUrl::Postgres(server) | JdbcUrl::MySql(server) = &mut self
+            && let Some(path) = path.map(|path| path.trim()).filter(|path| !path.is_empty())
+        {
+            server.socket = Some(path.to_owned());
+            server.tls = TlsConfig { mode: TlsMode::Disabled, ..TlsConfig::default() };
+        }
+        self
+    }
+
     /// Parses `connection.url` together with `connection.user` and `connection.password`.
     pub fn parse(url: &str, user: Option<&str>, password: Option<&Password>) -> Result<JdbcUrl> {
         // Web forms submit an empty string for a field that was left blank.
@@ -220,6 +242,7 @@ impl fmt::Display for JdbcUrl {
         for (index, host) in server.hosts.iter().enumerate() {
             write!(f, "{}{host}", if index == 0 { "" } else { "," })?;
         }
-        server.database.as_ref().map_or(Ok(()), |database| write!(f, "/{database}"))
+        server.database.as_ref().map_or(Ok(()), |database| write!(f, "/{database}"))?;
+        server.socket.as_ref().map_or(Ok(()), |socket| write!(f, " through {socket}"))
     }
 }

@@ -67,6 +67,13 @@ pub const GUARDS: &[Guard] = &[
         test: "access::settings::tests::files_must_be_in_the_allowed_paths",
     },
     Guard {
+        name: "the Unix socket of a database needs the role admin",
+        file: "crates/access/src/settings.rs",
+        guard: "self.check_socket()?;",
+        removed: "let _ = self.check_socket();",
+        test: "access::settings::tests::only_an_administrator_chooses_the_login_through_a_socket",
+    },
+    Guard {
         name: "the paths of a team also bind the settings that a connector already has",
         file: "crates/access/src/settings.rs",
         guard: "self.team_paths_setting.is_none() && self.is_unchanged(name)",

@@ -23,11 +23,16 @@ pub(super) fn names_key_file(name: &str) -> bool {
     name.ends_with("store.location") || DRIVER_PARAMETERS.iter().any(|it| last_word.eq_ignore_ascii_case(it))
 }
 
+/// PostgreSQL's `sslrootcert=system` stands for the system's authorities.
+fn is_key_file(name: &str, value: &str) -> bool {
+    names_key_file(name) && !(name.ends_with("sslrootcert") && value == "system")
+}
+
 /// Returns the certificate and key files in a setting.
 fn key_files<'a>(name: &str, value: &'a str) -> Vec<&'a str> {
     let value = trim_value(value);
 
-    if names_key_file(name) {
+    if is_key_file(name, value) {
         return vec![value];
     }
 
@@ -37,7 +42,7 @@ fn key_files<'a>(name: &str, value: &'a str) -> Vec<&'a str> {
     let starts = url.match_indices(['?', '&']).map(|(index, _)| &url[index + 1..]);
     let parameters = starts.filter_map(|rest| rest.split('&').next()?.split_once('='));
 
-    parameters.filter(|(name, _)| names_key_file(name)).map(|(_, path)| path).collect()
+    parameters.filter(|(name, path)| is_key_file(name, path)).map(|(_, path)| path).collect()
 }
 
 impl Submission<'_> {

@@ -278,3 +278,27 @@ fn a_reference_cannot_add_a_key_file_to_a_stored_setting() {
     assert_eq!(submission.check_resolved(&url("secret")), Ok(()));
     assert!(submission.check_resolved(&url("secret&sslkey=~/shut/b")).is_err());
 }
+
+#[test]
+fn a_team_may_trust_the_authorities_of_the_system() {
+    let fixture = Fixture::new();
+
+    assert_eq!(fixture.check_to_run("x", "database.sslrootcert=system", TEAM, false), Ok(()));
+    assert!(fixture.check_to_run("x", "database.sslkey=system", TEAM, false).is_err());
+}
+
+#[test]
+fn only_an_administrator_chooses_the_login_through_a_socket() {
+    let fixture = Fixture::new();
+
+    for prefix in ["connection", "database"] {
+        let socket = format!("{prefix}.unix.socket=~/open");
+        let login = format!("{socket}|{prefix}.user=app");
+        let stored = fixture.config("x", &login);
+
+        assert!(fixture.check("x", &login, None).is_err());
+        assert!(fixture.check("x", &socket, Some(&stored)).is_err());
+        assert!(fixture.check("x", &format!("{login}|driver.USER=root"), Some(&stored)).is_err());
+        assert_eq!(fixture.check("x", &format!("{login}|tasks.max=2"), Some(&stored)), Ok(()));
+    }
+}

@@ -18,6 +18,8 @@ use crate::url::{TlsConfig, TlsMode};
 
 /// The default root certificate file of Java's driver and PostgreSQL's own clients, relative to the home directory.
 const DEFAULT_ROOTS_FILE: &str = ".postgresql/root.crt";
+/// The value of `sslrootcert` that stands for the system's certificates.
+const SYSTEM_ROOTS: &str = "system";
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// Returns the TLS connector. The client ignores it if TLS is disabled.
@@ -71,6 +73,10 @@ fn build_ssl_connector(tls: &TlsConfig) -> Result<SslConnector> {
 
 /// Returns the file of trusted certificates, or `None` to use the system's certificates.
 fn roots(tls: &TlsConfig, home: Option<PathBuf>) -> Option<PathBuf> {
+    if tls.roots.as_deref() == Some(Path::new(SYSTEM_ROOTS)) {
+        return None;
+    }
+
     let default_path =
         || home.map(|home| home.join(DEFAULT_ROOTS_FILE)).filter(|path| tls.mode >= TlsMode::VerifyCa && path.exists());
     tls.roots.clone().or_else(default_path)
@@ -232,6 +238,7 @@ mod tests {
         fs::write(&default_path, "").unwrap();
         assert_eq!(found(TlsMode::VerifyFull, None), Some(default_path));
         assert_eq!(found(TlsMode::Required, None), None);
+        assert_eq!(found(TlsMode::VerifyFull, Some(Path::new("system"))), None);
         assert_eq!(found(TlsMode::VerifyFull, Some(Path::new("a.pem"))), Some(PathBuf::from("a.pem")));
     }
 

@@ -17,7 +17,7 @@ use super::offsets::ReadPosition;
 use super::selection::TableSelection;
 use super::user_query::UserQuery;
 use crate::health::HEALTH_CHECKS_ENABLED;
-use crate::url::with_parameters;
+use crate::url::{UNIX_SOCKET, with_parameters};
 use crate::{Granularity, JdbcUrl, NumericMapping, Product, Settings, Zone};
 
 const MICROS_PER_MILLI: i64 = 1000;
@@ -154,6 +154,7 @@ fn database(config: &ParsedConfig, props: &Props, problems: &mut ConfigErrors) -
     let (user, password) = (config.opt_string(CONNECTION_USER), config.opt_password(CONNECTION_PASSWORD));
     let url = with_parameters(config.string(CONNECTION_URL), props, &definition());
     let url = problems.check(CONNECTION_URL, JdbcUrl::parse(&url, user, password));
+    let url = url.map(|url| url.with_socket(props.get(UNIX_SOCKET)));
     let zone = problems.check(DB_TIMEZONE, Zone::parse(config.string(DB_TIMEZONE)));
     let mapping = match config.opt_string(NUMERIC_MAPPING) {
         Some(name) => problems.check(NUMERIC_MAPPING, NumericMapping::from_name(name)),

@@ -19,6 +19,7 @@ use super::reader::{ReaderContext, TableReader};
 use super::selection::parse_task_tables;
 use super::settings::SourceSettings;
 use crate::health::{CONNECTING, outage, report_connecting};
+use crate::login::JDBC_LOGIN;
 use crate::{ErrorReason, Settings, SqlError};
 
 /// The delay before the first retry. It doubles with each failure, up to `connection.backoff.ms`.
@@ -116,7 +117,7 @@ impl SourceTask for JdbcSourceTask {
         let other_tables = OtherTables::new(readers.iter().map(TableReader::name).collect());
         let next_ping_at = settings.checks_health.then(|| Instant::now() + PING_INTERVAL);
 
-        report_connecting(context.health(), &settings.database.url);
+        report_connecting(context.health(), &settings.database.url, &JDBC_LOGIN);
         self.running = Some(RunningTask {
             reader_context: ReaderContext::new(settings),
             readers,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use connect_api::Password;
 
 use super::params::{Credentials, UrlParams, parse_hosts, percent_decoded};
-use super::{ServerConfig, TlsConfig, TlsMode};
+use super::{ServerConfig, TlsConfig, TlsMode, ignored_tls};
 use crate::error::{Result, SqlError};
 
 const DEFAULT_PORT: u16 = 3306;
@@ -50,13 +50,15 @@ pub(super) fn parse(text: &str, credentials: Credentials, is_mariadb: bool) -> R
     let timeout = params.take_duration("connectTimeout", Duration::from_millis(1))?;
     // This parameter defaults to true in MariaDB's driver and to false in MySQL's.
     let allows_booleans = params.take_flag("transformedBitIsBoolean")?.unwrap_or(is_mariadb);
+    let tls = tls(&mut params, is_mariadb)?;
+
     Ok(ServerConfig {
         hosts: parse_hosts(addresses, DEFAULT_PORT)?,
+        socket: None,
         database: Some(percent_decoded(database)?).filter(|database| !database.is_empty()),
         // As in the drivers, the connector's settings take precedence over the URL.
         user: credentials.user.or(params.take("user")).or(user),
         password: credentials.password.or_else(|| params.take("password").or(password).map(Password::new)),
-        tls: tls(&mut params, is_mariadb)?,
         search_path: None,
         session_options: params.take("sessionVariables").filter(|variables| !variables.is_empty()),
         allow_truncation: params.take_flag("jdbcCompliantTruncation")? == Some(false),
@@ -66,6 +68,8 @@ pub(super) fn parse(text: &str, credentials: Credentials, is_mariadb: bool) -> R
         require_primary: false,
         require_channel_binding: false,
         connect_timeout: timeout.unwrap_or(DEFAULT_CONNECT_TIMEOUT),
+        ignored_tls: ignored_tls::describe(&tls, params),
+        tls,
     })
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use connect_api::Password;
 
 use super::params::{Credentials, UrlParams, parse_hosts, percent_decoded};
-use super::{ServerConfig, TlsConfig, TlsMode};
+use super::{ServerConfig, TlsConfig, TlsMode, ignored_tls};
 use crate::error::{Result, SqlError};
 
 const DEFAULT_PORT: u16 = 5432;
@@ -36,13 +36,15 @@ pub(super) fn parse(text: &str, credentials: Credentials) -> Result<ServerConfig
     };
     let seconds = Duration::from_secs(1);
     let timeouts = [params.take_duration("loginTimeout", seconds)?, params.take_duration("connectTimeout", seconds)?];
+    let tls = tls(&mut params)?;
+
     Ok(ServerConfig {
         hosts: parse_hosts(addresses, DEFAULT_PORT)?,
+        socket: None,
         database: Some(percent_decoded(database)?).filter(|database| !database.is_empty()),
         // As in the driver, the URL takes precedence over the connector's settings.
         user: params.take("user").or(credentials.user),
         password: params.take("password").map(Password::new).or(credentials.password),
-        tls: tls(&mut params)?,
         search_path: params.take("currentSchema").filter(|schemas| !schemas.is_empty()),
         session_options: params.take("options"),
         allow_truncation: false,
@@ -52,6 +54,8 @@ pub(super) fn parse(text: &str, credentials: Credentials) -> Result<ServerConfig
         require_primary: requires_primary(params.take("targetServerType").as_deref())?,
         require_channel_binding: take_is_required(&mut params, "channelBinding"),
         connect_timeout: timeouts.into_iter().flatten().min().unwrap_or(DEFAULT_CONNECT_TIMEOUT),
+        ignored_tls: ignored_tls::describe(&tls, params),
+        tls,
     })
 }
 

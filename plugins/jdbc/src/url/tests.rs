@@ -220,3 +220,19 @@ fn sqlite_cache_size_is_capped() {
         assert_eq!(file.pragmas, [("cache_size".to_owned(), expected.to_owned())]);
     }
 }
+
+#[test]
+fn ignored_tls_parameters_keep_their_meaning_and_are_named() {
+    for (url, mode, expected) in [
+        ("jdbc:postgresql://db1/shop?channel_binding=require", TlsMode::Preferred, "channel_binding"),
+        ("jdbc:postgresql://db1/shop?sslmode=require&sslrootcert=/ca", TlsMode::Required, "not verified"),
+        ("jdbc:mysql://db1/shop?sslaccept=strict&ssl=true", TlsMode::Preferred, "sslaccept, ssl."),
+    ] {
+        let server = server(url);
+
+        assert_eq!(server.tls.mode, mode, "{url}");
+        assert!(server.ignored_tls.unwrap().contains(expected), "{url}");
+    }
+
+    assert_eq!(server("jdbc:postgresql://db1/shop?sslmode=verify-ca&sslrootcert=/ca&a=b").ignored_tls, None);
+}

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 
 use super::definition::SNAPSHOT_MODE;
 use super::liveness::SILENCE_SUSPICIOUS;
+use super::server::LOGIN;
 use crate::records::RuleProblem;
 
 /// The keys of the conditions.
@@ -33,7 +34,7 @@ impl TaskHealth {
     /// Creates the handle, and reports that the task has yet to connect.
     pub fn new(reporter: HealthReporter, server: &ServerConfig) -> TaskHealth {
         let server = JdbcUrl::Postgres(server.clone());
-        report_connecting(&reporter, &server);
+        report_connecting(&reporter, &server, &LOGIN);
 
         TaskHealth { reporter, server, logged_problems: Mutex::default() }
     }

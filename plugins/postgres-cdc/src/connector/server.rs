@@ -18,6 +18,9 @@ pub(super) const LOGIN: LoginSettings = LoginSettings {
     tls: DATABASE_SSLMODE,
 };
 
+/// The setting with the directory of the server's Unix socket.
+const UNIX_SOCKET: &str = "database.unix.socket";
+
 /// The prefixes of the settings that are also passed as driver parameters, as in Debezium. An example is
 /// `database.sslmode`. If a parameter is repeated, the last value wins.
 const PARAMETER_PREFIXES: [&str; 2] = ["driver.", "database."];
@@ -41,7 +44,7 @@ pub(super) fn server(config: &ParsedConfig, props: &Props) -> Result<ServerConfi
     let database = utf8_percent_encode(config.string(DATABASE_DBNAME), NON_ALPHANUMERIC);
     let url = format!("jdbc:postgresql://{}/{database}?{}", hosts.join(","), parameters.join("&"));
     let (user, password) = (Some(config.string(DATABASE_USER)), config.opt_password(DATABASE_PASSWORD));
-    match JdbcUrl::parse(&url, user, password) {
+    match JdbcUrl::parse(&url, user, password).map(|url| url.with_socket(props.get(UNIX_SOCKET))) {
         Ok(JdbcUrl::Postgres(server)) => Ok(server),
         Ok(other) => Err(format!("{DATABASE_HOSTNAME}: {other} is not a PostgreSQL URL")),
         Err(error) => Err(format!("{DATABASE_HOSTNAME}: {error}")),

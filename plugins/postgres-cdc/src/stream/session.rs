@@ -84,7 +84,12 @@ impl ReplicationSession {
     }
 
     async fn open_at(host: &Host, server: &ServerConfig) -> Result<ReplicationSession> {
-        let mut session = ReplicationSession::log_in(socket::connect(host, &server.tls).await?, server).await?;
+        let connected = match &server.socket {
+            Some(directory) => socket::connect_unix(directory, host.port).await?,
+            None => socket::connect(host, &server.tls).await?,
+        };
+
+        let mut session = ReplicationSession::log_in(connected, server).await?;
         if server.require_primary && session.command(commands::IS_READ_ONLY).await? == [Some("on".to_owned())] {
             return Err(StreamError::disconnected(format!("{host} is read-only")));
         }

@@ -1,4 +1,4 @@
-//! Opens TCP connections to the server, with TLS according to `sslmode`.
+//! Opens connections to the server, with TLS according to `sslmode`.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use openssl::ssl::SslRef;
 use postgres_protocol::message::frontend;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UnixStream};
 use tokio_openssl::SslStream;
 
 use super::error::{Result, StreamError};
@@ -48,6 +48,14 @@ pub(super) async fn connect(host: &Host, tls: &TlsConfig) -> Result<ConnectedSoc
         };
     }
     start_tls(socket, host, tls).await
+}
+
+pub(super) async fn connect_unix(directory: &str, port: u16) -> Result<ConnectedSocket> {
+    let path = format!("{directory}/.s.PGSQL.{port}");
+    let unreachable = |error| StreamError::disconnected(format!("cannot reach {path}: {error}"));
+
+    let socket = UnixStream::connect(&path).await.map_err(unreachable)?;
+    Ok(ConnectedSocket { socket: Box::new(socket), binding: None })
 }
 
 /// Sets the TCP options that detect a dead peer.
