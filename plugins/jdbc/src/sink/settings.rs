@@ -12,7 +12,7 @@ use super::names::TableNameMapper;
 use super::tables::DdlPolicy;
 use crate::database::SINK_LOCK_TIMEOUT;
 use crate::settings::{credentials_provider, grouped};
-use crate::url::with_parameters;
+use crate::url::{UNIX_SOCKET, with_parameters};
 use crate::{JdbcUrl, Settings, WriteAction, Zone};
 
 const URL: &str = "connection.url";
@@ -203,7 +203,9 @@ fn null_replacing_setting(config: &ParsedConfig, props: &Props) -> Option<&'stat
 
 fn url(config: &ParsedConfig, props: &Props) -> crate::Result<JdbcUrl> {
     let url = with_parameters(config.string(URL), props, &definition());
-    JdbcUrl::parse(&url, config.opt_string(USER), config.opt_password(PASSWORD))
+    let url = JdbcUrl::parse(&url, config.opt_string(USER), config.opt_password(PASSWORD))?;
+
+    Ok(url.with_socket(props.get(UNIX_SOCKET)))
 }
 
 fn action(config: &ParsedConfig) -> WriteAction {
