@@ -9,7 +9,7 @@ const PROGRAM: &str = "connect_node";
 
 /// The components that are separate crates. Each logs under the target `connect_<name>`, for which
 /// `connect_node::<name>` is an alias.
-const CRATES: [&str; 46] = [
+const CRATES: [&str; 47] = [
     "access",
     "backend",
     "backoff",
@@ -21,6 +21,7 @@ const CRATES: [&str; 46] = [
     "config",
     "converters",
     "cpu",
+    "database_url",
     "expressions",
     "failpoints",
     "file_formats",

@@ -1,11 +1,12 @@
 //! Sets up a copy of a database: plans a source and a sink, tests both, and creates them. They are ordinary connectors,
 //! and nothing else is stored.
 
+mod connection;
 mod plan;
+mod repeated;
 mod table_list;
 #[cfg(test)]
 mod tests;
-mod url;
 
 use connect_access::Role;
 use connect_api::{ConnectionTest, Props};
@@ -17,7 +18,8 @@ use tokio::sync::Semaphore;
 use super::errors::offset_read_error;
 use super::{HerderError, HerderResult, RequestContext, TrialConfig};
 use crate::runtime::connector_plugin;
-use plan::{Planner, TABLE_LIST, check, is_same_connector};
+use connection::PlannedConnection;
+use plan::{Planner, TABLE_LIST, URL_CHECK, check, is_same_connector};
 
 impl RequestContext {
     /// Creates the connectors that are missing, unless this is a dry run or a check fails.
@@ -28,10 +30,14 @@ impl RequestContext {
         test_slots: &Semaphore,
     ) -> HerderResult<ReplicationPlan> {
         let planner = Planner::new(request, &self.deps.config).map_err(HerderError::BadRequest)?;
+        let former = planner.with_former_locations().map_err(HerderError::BadRequest)?;
 
-        let mut plan = self.choose_plan(&planner).await?;
-        self.adopt_stored(&mut plan.source, &request.source.settings)?;
-        self.adopt_stored(&mut plan.sink, &request.target.settings)?;
+        let mut plan = match self.find_existing(&planner).or_else(|| self.find_existing(&former)) {
+            Some(plan) => plan,
+            None => self.choose_unused(&planner).await?,
+        };
+        self.adopt_stored(&mut plan.source, &planner.source, &request.source.settings)?;
+        self.adopt_stored(&mut plan.sink, &planner.target, &request.target.settings)?;
 
         self.test_plan(&planner, &mut plan, test_slots).await?;
         let may_create = !is_dry_run && !plan.has_failure();
@@ -48,20 +54,25 @@ impl RequestContext {
         Ok(plan)
     }
 
-    /// Returns the plan whose connectors exist already, or else the first whose name has never been used. The offsets
-    /// and topics of an earlier copy would make a new one skip or mix up rows.
-    async fn choose_plan(&self, planner: &Planner<'_>) -> HerderResult<ReplicationPlan> {
+    /// Returns the plan whose connectors exist already.
+    fn find_existing(&self, planner: &Planner<'_>) -> Option<ReplicationPlan> {
+        let mut plans = planner.names().into_iter().map(|name| planner.plan(&name));
+
+        plans.find(|it| self.matches_stored(&it.source) == Some(true) && self.matches_stored(&it.sink) == Some(true))
+    }
+
+    /// Returns `None` if no connector has this name.
+    fn matches_stored(&self, planned: &PlannedConnector) -> Option<bool> {
+        let stored = self.stored_settings(&planned.name)?;
+
+        Some(self.author.caller.can(Role::Edit, &planned.name) && is_same_connector(&planned.config, &stored))
+    }
+
+    /// Returns the first plan whose name has never been used. The offsets and topics of an earlier copy would make a
+    /// new one skip or mix up rows.
+    async fn choose_unused(&self, planner: &Planner<'_>) -> HerderResult<ReplicationPlan> {
         let caller = &self.author.caller;
         let names = planner.names();
-        let plans = || names.iter().map(|name| planner.plan(name));
-
-        let is_same = |planned: &PlannedConnector| {
-            let stored = self.stored_settings(&planned.name)?;
-            Some(caller.can(Role::Edit, &planned.name) && is_same_connector(&planned.config, &stored))
-        };
-        if let Some(plan) = plans().find(|it| is_same(&it.source) == Some(true) && is_same(&it.sink) == Some(true)) {
-            return Ok(plan);
-        }
 
         let listing = async { self.deps.backend.admin().list_topics().await };
         let topics = self.read_topic("the list of topics", listing.boxed()).await?;
@@ -73,7 +84,10 @@ impl RequestContext {
 
             let prefix = format!("{name}.");
             let has_topics = topics.keys().any(|topic| topic.starts_with(&prefix));
-            if has_topics || is_same(&plan.source).is_some() || is_same(&plan.sink) == Some(false) {
+            if has_topics
+                || self.matches_stored(&plan.source).is_some()
+                || self.matches_stored(&plan.sink) == Some(false)
+            {
                 continue;
             }
 
@@ -93,11 +107,17 @@ impl RequestContext {
         self.state.connector(connector).map(|entry| non_null_settings(&entry.config))
     }
 
-    /// Keeps the configuration of a connector that exists. Fails if that would ignore a part of the request.
-    fn adopt_stored(&self, connector: &mut PlannedConnector, requested: &Props) -> HerderResult<()> {
+    /// Keeps the configuration of a connector that exists. Fails if that would ignore a setting of the request, and
+    /// warns if it ignores a part of the URL.
+    fn adopt_stored(
+        &self,
+        connector: &mut PlannedConnector,
+        connection: &PlannedConnection,
+        requested: &Props,
+    ) -> HerderResult<()> {
         let Some(stored) = self.stored_settings(&connector.name) else { return Ok(()) };
 
-        // Secrets are not compared, because the response would confirm a guess.
+        // A changed secret is no conflict.
         let rules = self.deps.registry().secret_rules(&stored);
         let [planned, present] = [&connector.config, &stored].map(|config| rules.mask_config(config));
 
@@ -109,10 +129,10 @@ impl RequestContext {
             )));
         }
 
+        connector.checks = repeated::warnings(connector, connection, &stored);
         connector.config = stored;
         connector.exists = true;
         connector.creates.clear();
-        connector.checks.clear();
         Ok(())
     }
 
@@ -153,6 +173,11 @@ impl RequestContext {
         test: &ConnectionTest,
         slots: &Semaphore,
     ) -> HerderResult<()> {
+        // The test would send the password over a connection that the URL forbids.
+        if connector.checks.iter().any(|it| it.name == URL_CHECK && it.outcome == CheckOutcome::Failure) {
+            return Ok(());
+        }
+
         let config = TrialConfig::Supplied(to_raw(&connector.config));
         let response = self.test_connection(&connector.name, config, test.clone(), slots).boxed().await?;
 

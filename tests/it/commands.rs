@@ -5,6 +5,7 @@ mod java_worker;
 mod masks;
 mod placement;
 mod replicate;
+mod replicate_urls;
 mod terminal;
 #[cfg(feature = "slow-tests")]
 mod tour;

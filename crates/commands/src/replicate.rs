@@ -1,6 +1,7 @@
 //! `connect-node replicate`: has a worker plan and create the copy of a database, and waits until it has caught up.
 
 mod catch_up;
+mod environment;
 mod watch;
 
 use std::path::Path;
@@ -27,7 +28,8 @@ const TARGET_PASSWORD: &str = "CONNECT_NODE_TARGET_PASSWORD";
 #[group(skip)]
 pub struct Arguments {
     /// postgres://USER@HOST:PORT/DATABASE, or the same with mysql or mariadb. The password comes from
-    /// CONNECT_NODE_SOURCE_PASSWORD, PGPASSWORD or MYSQL_PWD, or a prompt. It may be a config provider reference.
+    /// CONNECT_NODE_SOURCE_PASSWORD, PGPASSWORD or MYSQL_PWD, .pgpass, or a prompt. It may be a config provider
+    /// reference.
     #[arg(value_name = "SOURCE_URL")]
     source: String,
     /// Like the source, with CONNECT_NODE_TARGET_PASSWORD, or sqlite:PATH for a file on the worker.
@@ -61,8 +63,8 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
     let client = arguments.connection.client()?;
     let mut request = ReplicationRequest {
-        source: database(&arguments.source, SOURCE_PASSWORD, &arguments.source_setting)?,
-        target: database(&arguments.target, TARGET_PASSWORD, &arguments.sink_setting)?,
+        source: database(&arguments.source, SOURCE_PASSWORD, &arguments.source_setting, console)?,
+        target: database(&arguments.target, TARGET_PASSWORD, &arguments.sink_setting, console)?,
         tables: arguments.tables.clone(),
         name: arguments.name.clone(),
     };
@@ -99,7 +101,7 @@ pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
     }
 }
 
-fn database(url: &str, password_variable: &str, settings: &[String]) -> Result<ReplicationDatabase> {
+fn database(url: &str, password_variable: &str, settings: &[String], console: &Console) -> Result<ReplicationDatabase> {
     let url = url.trim_start_matches("jdbc:");
     let mut database = ReplicationDatabase { url: url.to_owned(), ..ReplicationDatabase::default() };
 
@@ -108,8 +110,8 @@ fn database(url: &str, password_variable: &str, settings: &[String]) -> Result<R
         let path = std::path::absolute(path.strip_prefix("//").unwrap_or(path)).unwrap_or_default();
         database.url = format!("sqlite:{}", path.display());
     } else {
-        let client_variable = if url.to_ascii_lowercase().starts_with("postgres") { "PGPASSWORD" } else { "MYSQL_PWD" };
-        database.password = variable(password_variable).or_else(|| variable(client_variable));
+        database.password = variable(password_variable);
+        environment::apply(&mut database, console);
     }
 
     for setting in settings {

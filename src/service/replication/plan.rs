@@ -2,13 +2,17 @@
 
 use connect_api::Props;
 use connect_config::WorkerConfig;
+use connect_database_url::{DatabaseUrl, Product};
 use connect_rest_model::{CheckOutcome, ConnectionCheck, PlannedConnector, ReplicationPlan, ReplicationRequest};
 use twox_hash::XxHash3_64;
 
+use super::connection::{PlannedConnection, SOURCE_SOCKET, TARGET_SOCKET};
 use super::table_list::{include_list, literal};
-use super::url::{DatabaseUrl, Product, decode};
 
 pub(super) const TABLE_LIST: &str = "table.include.list";
+
+/// The name of the checks of a URL.
+pub(super) const URL_CHECK: &str = "URL";
 
 /// Leaves room for a suffix within the 63 bytes of a slot's name.
 const NAME_BYTES_MAX: usize = 40;
@@ -82,6 +86,11 @@ const BINLOG_SOURCE: &[(&str, &str)] = &[
     ("heartbeat.interval.ms", "5000"),
 ];
 
+/// Without these, MySQL's driver guesses the server's zone from an abbreviation such as `CST`. The snapshot then shifts
+/// each `TIMESTAMP`, or does not start.
+const MYSQL_UTC_SESSION: &[(&str, &str)] =
+    &[("driver.connectionTimeZone", "+00:00"), ("driver.forceConnectionTimeZoneToSession", "true")];
+
 const SINK: &[(&str, &str)] = &[
     ("connector.class", "io.confluent.connect.jdbc.JdbcSinkConnector"),
     ("insert.mode", "replicate"),
@@ -100,8 +109,8 @@ const SINK: &[(&str, &str)] = &[
 pub(super) struct Planner<'a> {
     request: &'a ReplicationRequest,
     worker: &'a WorkerConfig,
-    source: DatabaseUrl,
-    target: DatabaseUrl,
+    pub source: PlannedConnection,
+    pub target: PlannedConnection,
     include_list: Option<String>,
 }
 
@@ -110,10 +119,10 @@ impl<'a> Planner<'a> {
         let source = DatabaseUrl::parse(&request.source.url).map_err(|error| format!("the source URL {error}"))?;
         let target = DatabaseUrl::parse(&request.target.url).map_err(|error| format!("the target URL {error}"))?;
 
-        if source.product == Product::Sqlite {
+        if source.product() == Product::Sqlite {
             return Err("SQLite has no log of changes, so the source must be PostgreSQL, MySQL or MariaDB".into());
         }
-        if source.is_same_database(&target) {
+        if source.location.is_same_database(&target.location) {
             return Err("the target is the source database itself; choose another database".into());
         }
 
@@ -122,8 +131,28 @@ impl<'a> Planner<'a> {
             return Err(format!("the name must have 1 to {NAME_BYTES_MAX} letters, digits, hyphens and underscores"));
         }
 
-        let schema = if source.product == Product::Postgres { "public".to_owned() } else { source.database() };
+        Planner::with_urls(request, worker, source, target)
+    }
+
+    /// Returns the planner that finds a copy which version 0.4 has created for the same request.
+    pub(super) fn with_former_locations(&self) -> Result<Self, String> {
+        let [source, target] = [&self.source, &self.target].map(|it| it.url.with_former_location());
+
+        Planner::with_urls(self.request, self.worker, source, target)
+    }
+
+    fn with_urls(
+        request: &'a ReplicationRequest,
+        worker: &'a WorkerConfig,
+        source: DatabaseUrl,
+        target: DatabaseUrl,
+    ) -> Result<Self, String> {
+        let product = source.product();
+        let schema = if product == Product::Postgres { "public".to_owned() } else { source.location.database() };
         let include_list = request.tables.as_deref().map(|list| include_list(list, &schema)).transpose()?;
+
+        let source = PlannedConnection::source(source, &request.source);
+        let target = PlannedConnection::target(target, &request.target, product);
 
         Ok(Planner { request, worker, source, target, include_list })
     }
@@ -134,7 +163,7 @@ impl<'a> Planner<'a> {
             return vec![name.clone()];
         }
 
-        let mut base = self.source.database().replace(|character| !is_name_character(character), "_");
+        let mut base = self.source.url.location.database().replace(|character| !is_name_character(character), "_");
         base.truncate(NAME_BYTES_MAX - format!("_{DEFAULT_NAMES_MAX}").len());
 
         let numbered = (2..=DEFAULT_NAMES_MAX).map(|number| format!("{base}_{number}"));
@@ -143,11 +172,12 @@ impl<'a> Planner<'a> {
 
     /// Returns the short name of the plugin that the source needs, unless it is built in.
     pub(super) fn source_plugin(&self) -> Option<String> {
-        (self.source.product != Product::Postgres).then(|| format!("debezium-{}", self.source.product.scheme()))
+        (self.source.url.product() != Product::Postgres)
+            .then(|| format!("debezium-{}", self.source.url.product().scheme()))
     }
 
     pub(super) fn has_file_target(&self) -> bool {
-        self.target.product == Product::Sqlite
+        self.target.url.product() == Product::Sqlite
     }
 
     /// Returns the plan. Its configurations still have their secrets.
@@ -159,25 +189,18 @@ impl<'a> Planner<'a> {
     }
 
     fn plan_source(&self, name: &str) -> PlannedConnector {
-        let url = &self.source;
-        let mut source = connector(format!("{name}-source"), url, SOURCE);
+        let location = &self.source.url.location;
+        let mut source = connector(format!("{name}-source"), &self.source, SOURCE);
 
-        for (parameter, value) in &url.parameters {
-            let (setting, value) = driver_setting(url.product, parameter, decode(value));
-            source.config.insert(setting, value);
-        }
-
-        let port = url.port.to_string();
-        set(&mut source, &[("topic.prefix", name), ("database.hostname", &url.host), ("database.port", &port)]);
-        set_login(&mut source, "database", url, self.request.source.password.as_deref());
+        set(&mut source, &[("topic.prefix", name)]);
         if let Some(list) = &self.include_list {
             set(&mut source, &[(TABLE_LIST, list)]);
         }
 
         // Slots and replica IDs must be unique on the server, which other clusters may read too.
-        let identity = format!("{} {name} {} {}", self.worker.group_id, url.location(), self.target.location());
+        let identity = format!("{} {name} {location} {}", self.worker.group_id, self.target.url.location);
         let id = XxHash3_64::oneshot(identity.as_bytes()) as u32;
-        match url.product {
+        match location.product {
             Product::Postgres => self.add_slot(&mut source, name, id),
             _ => self.add_binlog(&mut source, name, id),
         }
@@ -197,14 +220,21 @@ impl<'a> Planner<'a> {
         let publication = self.request.source.settings.get("publication.name").unwrap_or(&slot);
 
         set(source, POSTGRES_SOURCE);
-        set(source, &[("database.dbname", &self.source.database()), ("slot.name", &slot), ("publication.name", &slot)]);
+        set(
+            source,
+            &[
+                ("database.dbname", &self.source.url.location.database()),
+                ("slot.name", &slot),
+                ("publication.name", &slot),
+            ],
+        );
 
         source.creates.push(format!("the replication slot {slot}, which retains WAL until it is read or dropped"));
         source.creates.push(format!("the publication {publication}"));
     }
 
     fn add_binlog(&self, source: &mut PlannedConnector, name: &str, id: u32) {
-        let class = match self.source.product {
+        let class = match self.source.url.product() {
             Product::MariaDb => "io.debezium.connector.mariadb.MariaDbConnector",
             _ => "io.debezium.connector.mysql.MySqlConnector",
         };
@@ -213,8 +243,15 @@ impl<'a> Planner<'a> {
 
         set(source, BINLOG_SOURCE);
         set(source, &[("connector.class", class), ("database.server.id", &server_id)]);
-        set(source, &[("database.include.list", &literal(&self.source.database()))]);
+        set(source, &[("database.include.list", &literal(&self.source.url.location.database()))]);
         set(source, &[("topic.heartbeat.prefix", &format!("{name}-heartbeat"))]);
+
+        // The server may not know the name of a zone that the user has chosen for the driver.
+        let mut given = self.source.settings.keys().chain(self.request.source.settings.keys());
+        let has_own_zone = given.any(|setting| setting.to_ascii_lowercase().contains("connectiontimezone"));
+        if self.source.url.product() == Product::MySql && !has_own_zone {
+            set(source, MYSQL_UTC_SESSION);
+        }
 
         source.creates.push("nothing in the database, but the first snapshot briefly locks its tables".to_owned());
         self.add_schema_history(source, name);
@@ -254,12 +291,9 @@ impl<'a> Planner<'a> {
     fn plan_sink(&self, name: &str) -> PlannedConnector {
         let mut sink = connector(format!("{name}-sink"), &self.target, SINK);
 
-        set(&mut sink, &[("connection.url", &self.target.to_jdbc()), ("topics.regex", &format!(r"{name}\..+"))]);
-        if !self.has_file_target() {
-            set_login(&mut sink, "connection", &self.target, self.request.target.password.as_deref());
-        }
+        set(&mut sink, &[("topics.regex", &format!(r"{name}\..+"))]);
 
-        let when = if self.source.product == Product::Postgres { "" } else { ", when its first row arrives" };
+        let when = if self.source.url.product() == Product::Postgres { "" } else { ", when its first row arrives" };
         sink.creates.push(format!("each missing table and its primary key{when}"));
         sink
     }
@@ -286,7 +320,7 @@ impl<'a> Planner<'a> {
 
 /// Returns whether two configurations connect the same database to the same topics.
 pub(super) fn is_same_connector(planned: &Props, stored: &Props) -> bool {
-    const IDENTITY: [&str; 7] = [
+    const IDENTITY: [&str; 9] = [
         "database.hostname",
         "database.port",
         "database.dbname",
@@ -294,6 +328,8 @@ pub(super) fn is_same_connector(planned: &Props, stored: &Props) -> bool {
         "topic.prefix",
         "connection.url",
         "topics.regex",
+        SOURCE_SOCKET,
+        TARGET_SOCKET,
     ];
 
     IDENTITY.iter().all(|setting| {
@@ -311,31 +347,21 @@ fn is_name_character(character: char) -> bool {
     character.is_ascii_alphanumeric() || matches!(character, '-' | '_')
 }
 
-fn connector(name: String, url: &DatabaseUrl, settings: &[(&str, &str)]) -> PlannedConnector {
-    let mut connector = PlannedConnector { name, database: url.location(), ..PlannedConnector::default() };
+fn connector(name: String, connection: &PlannedConnection, settings: &[(&str, &str)]) -> PlannedConnector {
+    let database = connection.url.location.to_string();
+    let mut connector = PlannedConnector { name, database, ..PlannedConnector::default() };
 
     set(&mut connector, COMMON);
     set(&mut connector, settings);
+    connector.config.extend(connection.settings.clone());
+
+    for problem in &connection.problems {
+        let outcome = if problem.is_fatal { CheckOutcome::Failure } else { CheckOutcome::Warning };
+        connector.checks.push(check(outcome, URL_CHECK, &problem.message, problem.remedy));
+    }
     connector
 }
 
 fn set(connector: &mut PlannedConnector, settings: &[(&str, &str)]) {
     connector.config.extend(settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
-}
-
-fn set_login(connector: &mut PlannedConnector, prefix: &str, url: &DatabaseUrl, password: Option<&str>) {
-    for (part, value) in [("user", url.user.as_deref()), ("password", url.password.as_deref().or(password))] {
-        if let Some(value) = value.filter(|value| !value.is_empty()) {
-            connector.config.insert(format!("{prefix}.{part}"), value.to_owned());
-        }
-    }
-}
-
-/// Returns Debezium's setting for a parameter of the source URL.
-fn driver_setting(product: Product, parameter: &str, value: String) -> (String, String) {
-    match (product, parameter.to_ascii_lowercase().as_str()) {
-        (Product::Postgres, _) => (format!("database.{parameter}"), value),
-        (_, "sslmode" | "ssl-mode") => ("database.ssl.mode".to_owned(), value.to_ascii_lowercase()),
-        _ => (format!("driver.{parameter}"), value),
-    }
 }

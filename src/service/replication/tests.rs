@@ -39,7 +39,7 @@ fn passwords_move_from_the_url_to_their_setting() {
     ] {
         let config = plan(SHOP, url, &[]).unwrap().sink.config;
 
-        assert_eq!(config["connection.url"], "jdbc:postgresql://[::1]:5432/copy?ssl=true");
+        assert_eq!(config["connection.url"], "jdbc:postgresql://[::1]:5432/copy?sslmode=verify-full");
         assert_eq!(config["connection.user"], "app");
         assert_eq!(config["connection.password"], password);
     }
@@ -50,7 +50,7 @@ fn invalid_urls_are_rejected_without_being_quoted() {
     for (source, target, expected) in [
         ("oracle://app:hunter2@db/shop", FILE, "not supported"),
         ("postgres://app:hunter2/shop", FILE, "invalid port"),
-        ("postgres://app:hunter2@db", FILE, "no database"),
+        ("mysql://app:hunter2@db", FILE, "no database"),
         ("postgres://db/shop?password=hunter2", FILE, "no user"),
         (SHOP, "postgresql://other:hunter2@DB:5432/shop", "source database itself"),
         (SHOP, "sqlite:copy.db", "absolute path"),
@@ -103,4 +103,30 @@ fn forbidden_client_overrides_become_warnings() {
 
     assert!(!plan.source.config.keys().any(|setting| setting.contains(".override.")));
     assert!(!plan.source.checks.is_empty() && !plan.has_failure());
+}
+
+#[test]
+fn schema_of_the_target_is_quoted_and_public_keeps_the_names() {
+    let format = |query: &str| {
+        let mut config = plan(SHOP, &format!("postgres://app@db/copy?{query}"), &[]).unwrap().sink.config;
+        config.remove("table.name.format")
+    };
+
+    assert_eq!(format("schema=a.%22B").unwrap(), r#""a.""B".${source.table}"#);
+    assert_eq!(format("currentSchema=reports").unwrap(), r#""reports".${source.table}"#);
+    assert_eq!(format("schema=public"), None);
+}
+
+#[test]
+fn mysql_source_uses_utc_unless_it_has_its_own_zone() {
+    let config = |query: &str| plan(&format!("mysql://app@db/shop?{query}"), FILE, &[]).unwrap().source.config;
+
+    let default = config("ssl=true");
+    assert_eq!(default["database.ssl.mode"], "required");
+    assert_eq!(default["driver.connectionTimeZone"], "+00:00");
+    assert_eq!(default["driver.forceConnectionTimeZoneToSession"], "true");
+
+    let chosen = config("connectionTimeZone=Asia/Tokyo");
+    assert_eq!(chosen["driver.connectionTimeZone"], "Asia/Tokyo");
+    assert!(!chosen.contains_key("driver.forceConnectionTimeZoneToSession"));
 }
