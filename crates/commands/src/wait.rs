@@ -149,7 +149,13 @@ fn is_certain(goal: Goal, settled: &Settled, is_exact: bool, watched: Duration, 
     let has_sink = settled.statuses.iter().any(|status| status.connector_type != ConnectorType::Source);
     let has_failure = settled.statuses.iter().flat_map(units).any(|unit| unit.state == "FAILED");
     let watch_time = if has_sink || !is_exact { LONG_WATCH_TIME } else { WATCH_TIME };
-    matches!(goal, Goal::Paused | Goal::Stopped) || (watched >= watch_time && (!has_failure || waited >= FAILURE_GRACE))
+    let may_be_old_failure = has_failure && waited < FAILURE_GRACE;
+
+    match goal {
+        Goal::Paused => true,
+        Goal::Stopped => !may_be_old_failure,
+        _ => watched >= watch_time && !may_be_old_failure,
+    }
 }
 
 /// Reads the present state. Also returns whether the cluster guarantees that its statuses do not predate the change.
@@ -191,6 +197,18 @@ pub fn read_statuses(client: &Client, names: &[String]) -> Result<BTreeMap<Strin
 mod tests {
     use super::*;
     use crate::samples::status;
+
+    #[test]
+    fn failed_connector_gets_time_to_stop() {
+        let is_final = |state, waited| {
+            let settled = Settled { statuses: vec![status(state, &[])], ..Settled::default() };
+            is_certain(Goal::Stopped, &settled, true, waited, waited)
+        };
+
+        assert!(is_final("STOPPED", Duration::ZERO));
+        assert!(!is_final("FAILED", Duration::ZERO));
+        assert!(is_final("FAILED", FAILURE_GRACE));
+    }
 
     #[test]
     fn a_goal_is_reached_when_every_unit_is_there_or_has_failed() {

@@ -14,7 +14,7 @@ use connect_pipeline::{SkippedSummary, Stall, StallCause};
 use connect_rest_model::StallView;
 use connect_storage::config_records::TargetState;
 use connect_storage::failure_records::FailureStatus;
-use connect_storage::status_records::{SkippedStatus, StallStatus, StatusRecord, UnitState};
+use connect_storage::status_records::{SkippedStatus, StallStatus, StatusRecord, UnitId, UnitState};
 
 use super::restart_state::RestartState;
 use crate::runtime::wall_clock::wall_clock_ms;
@@ -120,6 +120,11 @@ impl RunningUnit {
             self.stalled = None;
         }
         self.state = (state, failure);
+    }
+
+    /// Returns whether this is a connector that an operator has stopped. It is STOPPED even if it has failed.
+    pub(super) fn is_stopped_connector(&self) -> bool {
+        matches!(self.run.unit, UnitId::Connector(_)) && self.target == TargetState::Stopped
     }
 
     /// Returns whether there is a state or stall to report in addition to the claim.

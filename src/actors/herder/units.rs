@@ -346,19 +346,29 @@ impl RunningUnits {
             let Some(running) = self.running.get_mut(&unit).filter(|running| !running.stopping) else { continue };
             let changed = running.target != target
                 || offset.is_some_and(|offset| running.restart_state.has_config_changed(offset));
+            let was_stopped_after_failure = running.is_stopped_connector() && running.restart_state.has_failed();
             if running.target != target {
                 running.target = target;
                 self.worker
                     .control
                     .do_send(ControlUnit { run: running.run.clone(), command: UnitCommand::SetTargetState(target) });
             }
+
+            // A failed connector has no runner that could report the stop, or continue after it.
+            let is_stopped_after_failure = running.is_stopped_connector() && running.restart_state.has_failed();
+            let is_resumed_after_failure = was_stopped_after_failure && !is_stopped_after_failure;
+
             let is_connector = matches!(unit, UnitId::Connector(_));
+            let has_new_config = offset.is_some_and(|offset| offset != running.config_offset);
             // Only the connector restarts here. Tasks keep running unless their task set changes.
-            if is_connector && offset.is_some_and(|offset| offset != running.config_offset) {
+            if is_connector && (has_new_config || is_resumed_after_failure) {
                 self.restart(&unit);
             }
             if changed {
                 self.reevaluate_restart(&unit, context);
+            }
+            if is_stopped_after_failure && !was_stopped_after_failure {
+                self.set_state(&unit, UnitState::Stopped, None, context);
             }
         }
         self.act_on_restart_request(connector, context);
@@ -445,6 +455,11 @@ impl RunningUnits {
         // The worker recovers from the loss of a shared JVM by itself, so operators and alerts must not see a failure.
         if failure.is_restart_exempt && self.running.get(unit).is_some_and(|it| it.restart_state.is_waiting()) {
             return self.set_state(unit, UnitState::Restarting, None, context);
+        }
+
+        // The unit has logged the failure. If its cause remains, the connector fails again when it is resumed.
+        if self.running.get(unit).is_some_and(|running| running.is_stopped_connector()) {
+            return self.set_state(unit, UnitState::Stopped, None, context);
         }
 
         let trace = open_files::with_open_files_hint(&failure.trace()).into_owned();

@@ -174,3 +174,48 @@ async fn buffering_sink_shows_its_unpublished_records_and_can_skip_a_bad_one() {
     assert!(output.status.success(), "{output:?}");
     assert!(String::from_utf8_lossy(&output.stdout).contains("2 -> 3"), "{output:?}");
 }
+
+#[tokio::test]
+async fn failed_connector_can_be_stopped_and_resumed() {
+    let setup = Setup::memory();
+    let node = setup.start().await;
+    let name = unique("failed");
+
+    let fault = [("fault.phase", "connector.start"), ("fault.kind", "error"), ("fault.times", "2")];
+    node.create(&name, &[&[("connector.class", SINK), ("topics", "feed")], &fault[..]].concat()).await;
+
+    for _ in 0..2 {
+        node.wait_for_state(&name, None, "FAILED").await;
+
+        node.change_state(&name, "stop").await;
+        let status = node.wait_for_state(&name, None, "STOPPED").await;
+        assert!(status["trace"].is_null(), "{status}");
+        health_when(&node, &name, |it| it.summary.health == Health::Stopped).await;
+
+        node.change_state(&name, "resume").await;
+    }
+
+    node.wait_until_running(&name, 1).await;
+}
+
+#[tokio::test]
+async fn stopped_connector_that_cannot_be_configured_fails_only_when_resumed() {
+    let provider = "org.apache.kafka.common.config.provider.FileConfigProvider";
+    let setup = Setup::memory().with("config.providers", "file").with("config.providers.file.class", provider);
+    let node = setup.start().await;
+
+    let mut secrets = tempfile::NamedTempFile::new().unwrap();
+    writeln!(secrets, "token=hunter2").unwrap();
+    let token = format!("${{file:{}:token}}", secrets.path().display());
+    node.create("sink", &[("connector.class", SINK), ("topics", "feed"), ("token", &token)]).await;
+
+    node.change_state("sink", "stop").await;
+    node.wait_for_state("sink", None, "STOPPED").await;
+
+    drop(secrets);
+    node.call("POST", "/connectors/sink/restart", None).await;
+    node.wait_for_state("sink", None, "STOPPED").await;
+
+    node.change_state("sink", "resume").await;
+    node.wait_for_state("sink", None, "FAILED").await;
+}
