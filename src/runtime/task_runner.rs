@@ -497,6 +497,7 @@ fn prepare_sink(
                 reset: consumer.reset,
                 max_poll_records: consumer.max_poll_records,
                 refresh_interval: consumer.refresh_interval,
+                commit_interval: deps.config.offset_flush_interval,
                 commit_timeout: deps.config.offset_flush_timeout,
                 task_commits_offsets,
                 rate_limit,

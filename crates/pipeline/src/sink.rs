@@ -25,7 +25,7 @@
 //!   commit timer.
 //! * `bisector` finds the records that make `put` fail permanently, and `restart` replaces the failed task instance if
 //!   the connector tolerates such failures.
-//! * `callbacks` wraps the task, and `backoff` counts consecutive failed broker requests.
+//! * `callbacks` wraps the task, and `backoff` spaces out the retries of broker requests and of `put`.
 //! * `group` accesses the offsets of the group, and `sharing` tells whether other sinks use the group too.
 //! * `throttle` applies a rate limit.
 //!
@@ -64,7 +64,7 @@ use connect_api::sink::Offsets;
 use connect_api::{Props, SinkTask, TopicPartition};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use self::backoff::BrokerBackoff;
+use self::backoff::{BrokerBackoff, PutBackoff};
 use self::batch::CurrentBatch;
 pub use self::batch_records::{PackedPut, PutOutcome};
 use self::callbacks::SinkCallbacks;
@@ -143,6 +143,8 @@ pub struct SinkSettings {
     pub max_poll_records: usize,
     /// How often to check for new topics and partitions (`metadata.max.age.ms`).
     pub refresh_interval: Duration,
+    /// The time between commits (`offset.flush.interval.ms`), which also limits the backoff of `put`.
+    pub commit_interval: Duration,
     /// The timeout of one commit (`offset.flush.timeout.ms`).
     pub commit_timeout: Duration,
     /// Whether the task commits to the group itself. The runner then only reads the offsets at which partitions start.
@@ -164,6 +166,7 @@ impl SinkTaskRunner {
             reset,
             max_poll_records,
             refresh_interval,
+            commit_interval,
             commit_timeout,
             task_commits_offsets,
             rate_limit,
@@ -190,6 +193,7 @@ impl SinkTaskRunner {
                 self.topics,
                 self.metrics.clone(),
                 Prefetcher::new((is_fast_path && limiter.is_none()).then_some(max_poll_records)),
+                PutBackoff::new(commit_interval),
             ),
             commits: SinkCommitter::new(group, commit_timeout, task_commits_offsets, self.metrics),
             backoff: BrokerBackoff::new(phase.clone()),

@@ -1,4 +1,4 @@
-//! Computes the exponential backoff for a sink's broker requests that get no response.
+//! Computes the exponential backoff for a sink's broker requests that get no response, and for a failing `put`.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -48,6 +48,31 @@ impl BrokerBackoff {
     /// Returns the delay after an unexpected condition that the brokers did not cause.
     pub(super) fn initial_delay(&self) -> Duration {
         INITIAL_DELAY
+    }
+}
+
+/// Spaces out the retries of a `put` whose task sets no delay, so that they do not add load to a struggling target.
+pub(super) struct PutBackoff {
+    failures: u32,
+    max_delay: Duration,
+}
+
+impl PutBackoff {
+    /// The delay grows up to `commit_interval`, which is the longest that a Java worker waits.
+    pub(super) fn new(commit_interval: Duration) -> Self {
+        PutBackoff { failures: 0, max_delay: commit_interval.max(INITIAL_DELAY) }
+    }
+
+    pub(super) fn on_success(&mut self) {
+        self.failures = 0;
+    }
+
+    /// Counts a failure and returns the delay before the retry.
+    pub(super) fn on_failure(&mut self) -> Duration {
+        let delay = connect_backoff::exponential(INITIAL_DELAY, self.failures, self.max_delay);
+        self.failures = self.failures.saturating_add(1);
+
+        delay
     }
 }
 

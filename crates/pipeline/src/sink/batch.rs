@@ -8,6 +8,7 @@ use connect_api::sink::Offsets;
 use connect_api::{ConnectError, SinkRecord, TopicPartition};
 use tokio::time::Instant;
 
+use super::backoff::PutBackoff;
 use super::batch_records::{BatchRecords, PutOutcome};
 use super::batch_stats::{BatchStats, PositionsAndEnds};
 use super::bisector::{BadRecordBisector, BisectOutcome};
@@ -34,9 +35,6 @@ use connect_metrics::TaskMetrics;
 /// waits for the offset commit interval, which is one minute by default.
 const IDLE_PUT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The delay before a failed `put` is retried, unless the task sets its own.
-const PUT_RETRY_DELAY: Duration = Duration::from_millis(100);
-
 /// The current batch of a sink task, with its conversion and retry state.
 pub(super) struct CurrentBatch {
     pub(super) converter: Chain<SinkConverter>,
@@ -52,6 +50,7 @@ pub(super) struct CurrentBatch {
     /// When to continue with this batch: to retry a `put` or a conversion, or to put the rest of a batch that the
     /// bisector has split. `None` if there is nothing left to do.
     retry_at: Option<Instant>,
+    backoff: PutBackoff,
     /// Whether some of the fetched records have not been converted yet.
     is_partial: bool,
     conversion: TolerantConversion,
@@ -69,6 +68,7 @@ impl CurrentBatch {
         topics: TopicTracker,
         metrics: Arc<TaskMetrics>,
         prefetcher: Prefetcher,
+        backoff: PutBackoff,
     ) -> Self {
         CurrentBatch {
             converter,
@@ -79,6 +79,7 @@ impl CurrentBatch {
             ends: PositionsAndEnds::new(),
             read_count: 0,
             retry_at: None,
+            backoff,
             is_partial: false,
             conversion: TolerantConversion::default(),
             bisector: BadRecordBisector::default(),
@@ -201,7 +202,9 @@ impl CurrentBatch {
             }
             Err(error) if error.is_retriable() => {
                 control.record_retry(Phase::Put, &error);
-                self.retry_at = Some(Instant::now() + task.take_timeout().unwrap_or(PUT_RETRY_DELAY));
+
+                let delay = task.take_timeout().unwrap_or_else(|| self.backoff.on_failure());
+                self.retry_at = Some(Instant::now() + delay);
                 Ok(None)
             }
             Err(error) => Ok(Some(error)),
@@ -212,6 +215,7 @@ impl CurrentBatch {
     /// converted records.
     fn mark_put(&mut self, count: usize, duration: Duration, progress: &mut SinkProgress, control: &Control) {
         control.phase.stall_reasons.end(StallCause::Retries(Phase::Put));
+        self.backoff.on_success();
         let records = (count + self.contents.packed_count()) as u64;
         self.metrics.count_written(records, 0);
         match records {

@@ -9,6 +9,7 @@ mod flushes;
 mod isolation;
 mod lag;
 mod prefetch;
+mod put_backoff;
 mod rate_limit;
 mod shared_group;
 

@@ -598,6 +598,7 @@ impl SinkFixture {
                 max_poll_records: self.max_poll_records,
                 rate_limit: self.rate_limit,
                 refresh_interval: Duration::from_secs(30),
+                commit_interval: Duration::from_secs(60),
                 commit_timeout: Duration::from_secs(5),
                 task_commits_offsets: self.task_commits_offsets,
             },
