@@ -23,11 +23,11 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use connect_api::{
-    ConfigDef, ConfigKey, ConnectError, ConnectionTest, Connector, ConnectorContext, HealthReporter, Importance,
-    Plugin, Props, Result, SinkConnector, SinkRecord, SinkTask, SinkTaskContext, TopicPartition, Type, Value,
-    async_trait, sink::Offsets,
+    ConfigDef, ConfigKey, ConnectError, ConnectionTest, Connector, ConnectorContext, Importance, Plugin, Props, Result,
+    SinkConnector, SinkRecord, SinkTask, SinkTaskContext, TopicPartition, Type, Value, async_trait, sink::Offsets,
 };
 
 use crate::absolute_path;
@@ -37,6 +37,9 @@ use crate::file_source::links;
 pub const CLASS: &str = "org.apache.kafka.connect.file.FileStreamSinkConnector";
 /// The task's class name.
 pub const TASK_CLASS: &str = "org.apache.kafka.connect.file.FileStreamSinkTask";
+
+/// How often a write to a full disk is retried. An attempt is cheap, so the delay does not grow.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The plugin registry entry.
 pub const PLUGIN: Plugin = Plugin::sink(
@@ -122,7 +125,7 @@ pub struct FileStreamSinkTask {
     /// call ends.
     writer: Option<LineWriter>,
     buffer: Vec<u8>,
-    health: HealthReporter,
+    context: SinkTaskContext,
     /// What the task waits for while it uses its output.
     awaited: String,
 }
@@ -130,7 +133,7 @@ pub struct FileStreamSinkTask {
 #[async_trait]
 impl SinkTask for FileStreamSinkTask {
     async fn initialize(&mut self, context: SinkTaskContext) -> Result<()> {
-        self.health = context.health().clone();
+        self.context = context;
         Ok(())
     }
 
@@ -141,7 +144,7 @@ impl SinkTask for FileStreamSinkTask {
         let output = file.as_ref().map_or_else(|| "standard output".to_owned(), |path| path.display().to_string());
         self.awaited = format!("{output} to accept data");
 
-        let _waiting = self.health.waiting_for(&self.awaited);
+        let _waiting = self.context.health().waiting_for(&self.awaited);
         self.writer = Some(match file {
             None => LineWriter::new(Output::Stdout),
             // Open the file on this thread where possible, so that 1,000 sinks starting at once do not need 1,000
@@ -170,7 +173,7 @@ impl SinkTask for FileStreamSinkTask {
             records.iter().for_each(|record| write_line(&mut buffer, &record.value.value));
         }
 
-        let _waiting = self.health.waiting_for(&self.awaited);
+        let _waiting = self.context.health().waiting_for(&self.awaited);
         let result = match &mut self.writer {
             // A write to a regular file only reaches the page cache, which is cheaper than handing off to another
             // thread.
@@ -188,6 +191,9 @@ impl SinkTask for FileStreamSinkTask {
         if buffer.capacity() <= MAX_REUSED_BUFFER_BYTES {
             self.buffer = buffer;
         }
+        if result.is_err() {
+            self.context.timeout(RETRY_DELAY);
+        }
         result
     }
 
@@ -195,7 +201,7 @@ impl SinkTask for FileStreamSinkTask {
         match &self.writer {
             Some(writer) if writer.is_durable() => Ok(()),
             _ => {
-                let _waiting = self.health.waiting_for(&self.awaited);
+                let _waiting = self.context.health().waiting_for(&self.awaited);
                 self.on_blocking_thread(LineWriter::sync).await?
             }
         }

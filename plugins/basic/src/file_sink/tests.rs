@@ -114,6 +114,7 @@ async fn full_disk_is_retriable() {
     let error = task.put(&string_records(&["a"])).await.unwrap_err();
     assert!(error.is_retriable(), "{error}");
     assert!(error.message().contains("/dev/full") && error.message().contains("No space"), "{error}");
+    assert_eq!(task.context.take_timeout(), Some(RETRY_DELAY));
 }
 
 /// A fake disk that accepts a given number of bytes and then reports that it is full.
