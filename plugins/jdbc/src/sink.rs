@@ -183,7 +183,7 @@ impl SinkTask for JdbcSinkTask {
 
     async fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
         if let Some(replication) = &mut self.replication {
-            return replication.put(records).await;
+            return replication.put(records).await.inspect_err(|_| self.context.timeout(retries::REPLICATION_DELAY));
         }
 
         let Some(running) = &mut self.running else {

@@ -6,6 +6,9 @@ use connect_api::{ConnectError, Remedy, SinkTaskContext};
 
 use super::settings::SinkSettings;
 
+/// The delay before a `put` is retried in replicate mode, where only access to the worker's store fails that way.
+pub(super) const REPLICATION_DELAY: Duration = Duration::from_millis(100);
+
 /// Tracks the retries allowed by `max.retries` and `retry.backoff.ms`.
 pub(super) struct RetryBudget {
     max_retries: u32,
