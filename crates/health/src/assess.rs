@@ -122,7 +122,10 @@ pub fn assess(facts: &ConnectorFacts, criteria: Criteria) -> Assessment {
         (Health::Healthy | Health::Quiet, ..) if facts.tasks.is_empty() => {
             (note().or_else(|| Some("it has no tasks".to_owned())), String::new())
         }
-        (Health::Quiet, ..) => (quiet_ms.map(describe_quiet).or(reason), String::new()),
+        (Health::Quiet, ..) => {
+            let unconfirmed = facts.unconfirmed_ms().map(describe_unconfirmed);
+            (unconfirmed.or(quiet_ms.map(describe_quiet)).or(reason), String::new())
+        }
         (Health::Healthy | Health::Paused | Health::Stopped, ..) => (note(), String::new()),
         _ => {
             let key = grouping_key(reason.as_deref().unwrap_or_default(), &facts.name);
@@ -178,7 +181,7 @@ fn with_rate_limit(reason: Option<String>, health: Health, conditions: &[Conditi
 fn overall_health(facts: &ConnectorFacts, findings: &[Finding]) -> Health {
     let health = findings.iter().map(|finding| finding.health).min_by_key(|health| health.precedence());
 
-    // Some tasks of a connector that moves records may have nothing to do.
+    // Some tasks of a connector that moves records may have nothing to do. One with unconfirmed records has work.
     let mut tasks = facts.units().zip(findings).filter(|(unit, _)| unit.task.is_some());
     let has_working_task = tasks.any(|(_, finding)| finding.health == Health::Healthy);
     let has_all_reports = facts.tasks.iter().all(|task| task.usage_gap.is_none());
@@ -186,7 +189,9 @@ fn overall_health(facts: &ConnectorFacts, findings: &[Finding]) -> Health {
     let is_confirmed = !facts.expects_reports || facts.reports.iter().any(|report| report.is_caught_up);
 
     match health {
-        Some(Health::Quiet) if has_working_task && has_all_reports => Health::Healthy,
+        Some(Health::Quiet) if has_working_task && has_all_reports && facts.unconfirmed_ms().is_none() => {
+            Health::Healthy
+        }
         Some(Health::Healthy) if facts.tasks.is_empty() && !is_confirmed => Health::Quiet,
         health => health.unwrap_or(Health::Unknown),
     }
@@ -310,6 +315,12 @@ fn assess_progress(
     let is_recent = |time_ms: i64| criteria.now_ms.saturating_sub(time_ms) < REJECTIONS_RECENT_MS;
     let rejecting = |has_queue| if has_queue { Health::DeadLetters } else { Health::DroppingRecords };
 
+    // The status gets this stall only after another commit interval.
+    if let Some(failure) = unit.usage.as_ref().and_then(|usage| usage.flush_failure.as_ref()) {
+        let reason = format!("cannot flush to the target: {}", failure.cause);
+        return Finding::problem(Health::Stalled, &reason, Some(failure.since_ms));
+    }
+
     if let Some(latest) = unit.rejections().filter(|latest| is_recent(latest.last_ms)) {
         let reason = describe_rejections(latest, std::slice::from_ref(unit));
         return Finding::problem(rejecting(facts.has_queue), &reason, Some(latest.since_ms));
@@ -343,11 +354,13 @@ fn assess_progress(
         return Finding::problem(Health::Stalled, reason, Some(restart.since_ms));
     }
 
-    match (usage.lag_ms, usage.quiet_ms) {
+    let quiet_reason = usage.unconfirmed_ms.map(describe_unconfirmed).or(usage.quiet_ms.map(describe_quiet));
+
+    match (usage.lag_ms, quiet_reason) {
         (Some(lag_ms), _) if lag_ms > criteria.lag_max_ms => {
             Finding::problem(Health::Behind, &describe_lag(lag_ms, facts.connector_type), usage.behind_since_ms)
         }
-        (_, Some(quiet_ms)) => Finding::problem(Health::Quiet, &describe_quiet(quiet_ms), None),
+        (_, Some(reason)) => Finding::problem(Health::Quiet, &reason, None),
         _ => Finding::plain(Health::Healthy),
     }
 }
@@ -385,10 +398,18 @@ fn describe_lag(lag_ms: u64, connector_type: ConnectorType) -> String {
 }
 
 fn describe_quiet(quiet_ms: u64) -> String {
-    match quiet_ms / 60_000 {
-        0 => "no records for less than 1 min".to_owned(),
-        minutes @ 1..120 => format!("no records for {minutes} min"),
-        _ => format!("no records for {}", describe_duration(quiet_ms)),
+    format!("no records for {}", describe_minutes(quiet_ms))
+}
+
+fn describe_unconfirmed(unconfirmed_ms: u64) -> String {
+    format!("no writes confirmed for {}", describe_minutes(unconfirmed_ms))
+}
+
+fn describe_minutes(ms: u64) -> String {
+    match ms / 60_000 {
+        0 => "less than 1 min".to_owned(),
+        minutes @ 1..120 => format!("{minutes} min"),
+        _ => describe_duration(ms),
     }
 }
 

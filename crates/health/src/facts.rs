@@ -3,7 +3,7 @@
 use connect_rest_model::{ConditionView, ConnectorType, FailureView, Health, LatestChange, StallCauseView, UnitStatus};
 use serde::{Deserialize, Serialize};
 
-use crate::cause::root_cause;
+use crate::cause::{root_cause, shorten};
 use crate::guess::mentions;
 use crate::{PluginReport, Settings};
 
@@ -45,6 +45,11 @@ impl ConnectorFacts {
     /// Returns whether a status has an error, from which the setting that fixes it may be guessed.
     pub fn has_failure_or_stall(&self) -> bool {
         self.units().any(|unit| unit.failure.is_some() || unit.stall.is_some())
+    }
+
+    /// Returns the longest time for which a task has confirmed no records.
+    pub(crate) fn unconfirmed_ms(&self) -> Option<u64> {
+        self.tasks.iter().filter_map(|task| task.usage.as_ref()?.unconfirmed_ms).max()
     }
 
     pub(crate) fn units(&self) -> impl Iterator<Item = &UnitFacts> {
@@ -139,11 +144,32 @@ pub struct TaskUsage {
     /// How long the task has moved no records, if nothing shows that it works.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub quiet_ms: Option<u64>,
+    /// How long a sink has confirmed none of the records that it accepted, if that has lasted for several flushes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unconfirmed_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub flush_failure: Option<Box<FlushFailure>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub report: Option<Box<PluginReport>>,
     /// Whether a table cannot be written.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_waiting_table: bool,
+}
+
+/// Why the latest flush of a sink has failed.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FlushFailure {
+    pub cause: String,
+    /// The first of the consecutive failures.
+    pub since_ms: i64,
+}
+
+impl FlushFailure {
+    /// `error` may be a trace. Mask its secrets first.
+    pub fn new(error: &str, since_ms: i64) -> Self {
+        FlushFailure { cause: shorten(&root_cause(error)), since_ms }
+    }
 }
 
 /// The latest cause for which a task has rejected records.

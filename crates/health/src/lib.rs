@@ -30,7 +30,7 @@ pub use cause::shorten;
 pub use details::{StepRates, TaskDetails, describe_connector};
 pub use evidence::Evidence;
 pub use facts::{
-    ConnectorFacts, FailureFacts, LatestRejections, StallFacts, TaskUsage, UnitFacts, UsageGap, WaitStage,
+    ConnectorFacts, FailureFacts, FlushFailure, LatestRejections, StallFacts, TaskUsage, UnitFacts, UsageGap, WaitStage,
 };
 pub use overview::{RowTracker, summarize};
 pub use problems::offer_rollback;

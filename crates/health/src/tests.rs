@@ -253,6 +253,15 @@ fn connector_is_quiet_if_no_task_shows_that_it_works() {
 }
 
 #[test]
+fn task_that_confirms_nothing_makes_its_sink_quiet() {
+    let mut facts = connector("c", &[json!({}), json!({})]);
+    usage(&mut facts, 1).unconfirmed_ms = Some(4 * 60_000);
+
+    assert_eq!(verdict(&facts), (Health::Quiet, "no writes confirmed for 4 min".into()));
+    assert_eq!(problems(&facts), []);
+}
+
+#[test]
 fn connector_without_tasks_is_healthy_only_if_its_instance_confirms_that() {
     let mut facts = ConnectorFacts { expects_reports: true, ..connector("c", &[]) };
     assert_eq!(verdict(&facts), (Health::Quiet, "it has no tasks".into()));

@@ -26,6 +26,7 @@ mod connectors;
 mod cpu;
 mod durations;
 mod errors;
+mod flushes;
 mod lags;
 mod latencies;
 mod plugins;
@@ -43,6 +44,7 @@ mod transactions;
 
 pub use connectors::ConnectorLabels;
 pub use cpu::{CpuRegistration, JvmLocator, JvmThread, ProgramLocator, UnitCpu, WorkerCpu};
+pub use flushes::IncompleteFlush;
 pub use lags::TaskLag;
 pub use process::worker_memory_bytes;
 pub use record_age::OldestRecord;
@@ -178,6 +180,7 @@ pub struct TaskMetrics {
     /// repeatedly.
     has_failed: AtomicBool,
     lags: Lags,
+    incomplete_flush: Mutex<Option<Box<IncompleteFlush>>>,
     rejections: Rejections,
     started_at: Instant,
     /// Shared with the connector's other tasks on this worker.
@@ -209,6 +212,7 @@ impl TaskMetrics {
             errors,
             has_failed: AtomicBool::new(false),
             lags: Lags::default(),
+            incomplete_flush: Mutex::default(),
             rejections: Rejections::default(),
             started_at: Instant::now(),
             latencies,

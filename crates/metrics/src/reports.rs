@@ -80,8 +80,10 @@ impl TaskMetrics {
     }
 
     /// Returns the part of the plugin's report that is still true. A task that is not reading does not update it.
+    /// If a sink reports no backlog, its unconfirmed records take that place.
     pub fn health_report(&self) -> HealthReport {
         let mut report = self.health.report();
+        report.backlog = report.backlog.or_else(|| self.incomplete_flush()?.backlog);
 
         if !self.has_current_plugin_metrics() {
             // A paused sink keeps its buffers, and the progress of a snapshot stays what it was.

@@ -22,7 +22,7 @@
 //! * `conversion` applies per-record error handling if the connector enables it. `skipped_offsets` remembers skipped
 //!   records, and `dead_letters` determines when their dead letters are durable.
 //! * `commits` owns the in-flight commit, and `group_check` the request that precedes it. `commit_schedule` arms the
-//!   commit timer.
+//!   commit timer, and `unconfirmed` tracks the records that flushes leave out.
 //! * `bisector` finds the records that make `put` fail permanently, and `restart` replaces the failed task instance if
 //!   the connector tolerates such failures.
 //! * `callbacks` wraps the task, and `backoff` spaces out the retries of broker requests and of `put`.
@@ -55,6 +55,7 @@ mod start_offsets;
 #[cfg(test)]
 mod tests;
 mod throttle;
+mod unconfirmed;
 
 use std::future::ready;
 use std::sync::Arc;

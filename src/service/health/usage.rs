@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use connect_api::HealthReport;
 use connect_config::providers::hide_for;
 use connect_health::rates::Reading;
-use connect_health::{Evidence, LatestRejections, PluginReport, TaskDetails, TaskUsage, round_rate};
+use connect_health::{Evidence, FlushFailure, LatestRejections, PluginReport, TaskDetails, TaskUsage, round_rate};
 use connect_metrics::{RejectedRecords, TaskKind, TaskMetrics};
 use connect_rest_model::RejectionCause;
 use serde::{Deserialize, Serialize};
@@ -113,6 +113,15 @@ impl RequestContext {
         let [lag_records, lag_ms] = lag_of(metrics, &report);
         let masked_report = self.masked_report(connector, Some(task), &report);
         let latest = metrics.latest_rejection_cause();
+
+        // A sink that reports its own backlog also reports its outages, so its buffering raises no doubt.
+        let is_silent = |_: &SystemTime| metrics.health().report().backlog.is_none();
+
+        let flush = metrics.incomplete_flush();
+        let unconfirmed_since = flush.as_ref().and_then(|flush| flush.unconfirmed_since).filter(is_silent);
+        let flush_failure =
+            flush.and_then(|flush| flush.failure).map(|failure| self.masked_failure(connector, failure));
+
         let mut log = self.deps.health.rates.lock();
         let rates = log.current_rates(connector, task, &reading);
         let evidence = Evidence {
@@ -122,7 +131,7 @@ impl RequestContext {
         };
         let quiet_time = match metrics.kind() {
             TaskKind::Source => evidence.quiet_time(),
-            // Once a sink has written something, its lag and its stalls show whether it still does.
+            // Once a sink has written something, its lag, flushes and stalls show whether it still does.
             _ => (lag_records != Some(0) && !has_finished_records(metrics)).then_some(evidence.started),
         };
         let excess_ms = lag_ms.map(|lag_ms| lag_ms.saturating_sub(criteria.lag_max_ms));
@@ -141,10 +150,19 @@ impl RequestContext {
                 })
             }),
             quiet_ms: quiet_time.map(millis),
+            unconfirmed_ms: unconfirmed_since.map(|since| millis(since.elapsed().unwrap_or_default())),
+            flush_failure: flush_failure.map(Box::new),
             report: (!masked_report.is_empty()).then(|| Box::new(masked_report)),
             has_waiting_table: has_waiting_table(metrics, &report),
         };
         (usage, rates)
+    }
+
+    fn masked_failure(&self, connector: &str, (error, since): (String, SystemTime)) -> FlushFailure {
+        let error = hide_for(connector, &error);
+        let since_ms = millis(since.duration_since(UNIX_EPOCH).unwrap_or_default());
+
+        FlushFailure::new(&self.secrets_of(connector).mask(&error), since_ms as i64)
     }
 }
 

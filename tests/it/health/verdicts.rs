@@ -145,7 +145,8 @@ async fn rollback_is_offered_only_to_a_version_that_ran() {
 
 #[tokio::test]
 async fn buffering_sink_shows_its_unpublished_records_and_can_skip_a_bad_one() {
-    let (setup, directory) = (Setup::memory(), tempfile::tempdir().unwrap());
+    let setup = Setup::memory().with("offset.flush.interval.ms", 100);
+    let directory = tempfile::tempdir().unwrap();
     let node = setup.start().await;
     setup.create_topic("feed", 1).await;
     setup.write(&vec![record("feed", r#"{"id":1}"#); 2]).await;
@@ -164,6 +165,9 @@ async fn buffering_sink_shows_its_unpublished_records_and_can_skip_a_bad_one() {
     let is_buffered = |it: &ConnectorHealth| it.summary.backlog.is_some_and(|backlog| backlog.records == Some(2));
     let summary = health_when(&node, "sink", is_buffered).await.summary;
     assert!(summary.backlog.unwrap().age_ms.is_some(), "{summary:?}");
+
+    let has_seen_commits = |it: &ConnectorHealth| it.summary.backlog.is_some_and(|backlog| backlog.age_ms > Some(1000));
+    assert_eq!(health_when(&node, "sink", has_seen_commits).await.summary.health, Health::Healthy);
 
     setup.write(&["oops", r#"{"id":4}"#].map(|value| record("feed", value))).await;
     let problem = health_when(&node, "sink", |it| it.summary.health == Health::Failed).await.problem.unwrap();
@@ -218,4 +222,33 @@ async fn stopped_connector_that_cannot_be_configured_fails_only_when_resumed() {
 
     node.change_state("sink", "resume").await;
     node.wait_for_state("sink", None, "FAILED").await;
+}
+
+#[tokio::test]
+async fn failed_flush_shows_before_the_status_has_a_stall() {
+    let setup = Setup::memory().with("offset.flush.interval.ms", 100).with("task.stall.report.ms", 600_000);
+    let node = setup.start().await;
+    setup.create_topic("feed", 1).await;
+    setup.write(&vec![record("feed", "1"); 2]).await;
+
+    let name = unique("flush");
+    let sink = [
+        ("connector.class", SINK),
+        ("topics", "feed"),
+        ("value.converter", "org.apache.kafka.connect.storage.StringConverter"),
+        ("fault.phase", "flush"),
+        ("fault.kind", "error"),
+        // The error contains these words.
+        ("db.password", "on purpose"),
+    ];
+    node.create(&name, &sink).await;
+
+    let is_shown = |reason: &String| reason.starts_with("cannot flush to the target: ");
+    let summary =
+        health_when(&node, &name, |it| it.summary.backlog.is_some() && it.summary.reason.iter().any(is_shown))
+            .await
+            .summary;
+
+    assert_eq!(summary.health, Health::Stalled);
+    assert!(summary.reason.as_ref().unwrap().contains("[hidden]"), "{summary:?}");
 }

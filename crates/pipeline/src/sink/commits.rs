@@ -13,7 +13,7 @@
 
 use std::future::{pending, ready};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use connect_api::TopicPartition;
 use connect_api::sink::Offsets;
@@ -27,6 +27,7 @@ use super::dead_letters::DeadLetterWriter;
 use super::group::{ConsumerGroup, LEASE_ENDED};
 use super::group_check::GroupCheck;
 use super::progress::SinkProgress;
+use super::unconfirmed::{UnconfirmedRecords, count_unconfirmed};
 use crate::control::{Control, Directive};
 use crate::delivery::with_deadline;
 use crate::failure::Failure;
@@ -65,6 +66,7 @@ pub(super) struct SinkCommitter {
     /// the task's commits would look like external changes.
     task_commits_offsets: bool,
     metrics: Arc<TaskMetrics>,
+    unconfirmed: UnconfirmedRecords,
     /// The in-flight commit, which is kept even after it times out.
     in_flight: Option<PendingCommit>,
     /// The commit that is waiting for its check. There is none while a commit is in flight.
@@ -118,6 +120,7 @@ impl SinkCommitter {
             timeout,
             task_commits_offsets,
             metrics,
+            unconfirmed: UnconfirmedRecords::default(),
             in_flight: None,
             deferred: None,
             authorization_error: None,
@@ -139,7 +142,9 @@ impl SinkCommitter {
 
     /// Returns whether the next commit tick is needed to follow up on a commit or for a scheduled check.
     pub(super) fn needs_tick(&self, progress: &SinkProgress) -> bool {
-        self.is_in_flight() || (self.checked_at.is_none() && self.checks_group(progress))
+        self.is_in_flight()
+            || !self.unconfirmed.is_settled()
+            || (self.checked_at.is_none() && self.checks_group(progress))
     }
 
     /// Returns when a task with nothing to commit checks its group's offsets again, given its commit interval.
@@ -161,7 +166,7 @@ impl SinkCommitter {
         debug_assert!(self.in_flight.is_none(), "another commit is in flight");
         self.cancel_deferred();
         let started_at = Instant::now();
-        let flushed = dead_letters.drive_during(flush(task, progress, control)).await;
+        let flushed = dead_letters.drive_during(self.flush_and_report(task, progress, control)).await;
         if let Err(failure) = &flushed {
             // Records put since the last commit may have been lost in the target system, so read them again.
             tracing::error!(
@@ -196,6 +201,27 @@ impl SinkCommitter {
         }
         control.phase.enter(Phase::Idle);
         to_reopen
+    }
+
+    /// Flushes the task, and reports a failure or unconfirmed records to the health.
+    async fn flush_and_report(
+        &mut self,
+        task: &mut SinkCallbacks,
+        progress: &mut SinkProgress,
+        control: &Control,
+    ) -> Result<Offsets, Failure> {
+        let is_conclusive = !self.task_commits_offsets && !self.unconfirmed.is_awaiting_redelivery(progress);
+        let count_before = count_unconfirmed(progress);
+
+        let flushed = flush(task, progress, control).await;
+
+        if is_conclusive {
+            let error = flushed.as_ref().err().map(|failure| failure.message.clone());
+            let incomplete = self.unconfirmed.on_flush(progress, count_before, error, SystemTime::now());
+            self.metrics.set_incomplete_flush(incomplete);
+        }
+
+        flushed
     }
 
     /// Commits `offsets` and any offsets that the group has lost (through expiry, for example), except for partitions

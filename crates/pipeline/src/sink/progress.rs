@@ -4,6 +4,7 @@
 //! This is a pure data structure. The task's main loop reports events to it and queries the next steps.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use connect_api::TopicPartition;
 use connect_api::sink::Offsets;
@@ -174,6 +175,14 @@ impl SinkProgress {
     pub(super) fn uncommitted(&self) -> Offsets {
         let is_new = |(partition, offset): &(&TopicPartition, &i64)| self.committed.get(*partition) != Some(*offset);
         self.current.iter().filter(is_new).map(|(partition, offset)| (partition.clone(), *offset)).collect()
+    }
+
+    /// Returns the offsets that have been put but not allowed, for each partition that has some.
+    pub(super) fn unconfirmed(&self) -> impl Iterator<Item = (&TopicPartition, Range<i64>)> {
+        self.current.iter().filter_map(|(partition, put)| {
+            let confirmed = self.allowed.get(partition).or_else(|| self.committed.get(partition))?;
+            (confirmed < put).then_some((partition, *confirmed..*put))
+        })
     }
 
     /// Returns whether a commit would call `pre_commit` for an offset.

@@ -12,6 +12,7 @@ mod prefetch;
 mod put_backoff;
 mod rate_limit;
 mod shared_group;
+mod unconfirmed;
 
 use std::time::Duration;
 

@@ -614,6 +614,10 @@ impl SinkFixture {
         self.runner = Some(tokio::spawn(runner.run()));
     }
 
+    pub fn task_metrics(&self) -> &TaskMetrics {
+        self.registration.as_ref().expect("the runner was not started")
+    }
+
     /// Returns the lag series of the task's partitions.
     pub fn lags(&self) -> Vec<String> {
         self.series("sink_task_records_lag")
