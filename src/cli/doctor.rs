@@ -73,7 +73,7 @@ pub fn run(registry: Registry, arguments: &Arguments) -> Result<()> {
         Ok((config, is_standalone)) => {
             report.checks.extend(check_settings(&config));
             progress.set("Looking for plugins");
-            let registry = check_plugins(registry, &config, &mut report.checks);
+            let registry = check_plugins(registry, &config, source.as_ref(), &mut report.checks);
             report.checks.extend(preflight::check_listeners(&config, source.is_some()));
             report.checks.extend(preflight::check_access_files(&config));
             progress.set("Checking the brokers");
@@ -113,7 +113,12 @@ fn check_settings(config: &WorkerConfig) -> Vec<Check> {
 }
 
 /// Adds the programs and the Java plugins to the registry, as a worker does when it starts.
-fn check_plugins(registry: Registry, config: &WorkerConfig, checks: &mut Vec<Check>) -> Registry {
+fn check_plugins(
+    registry: Registry,
+    config: &WorkerConfig,
+    source: Option<&SourceCluster>,
+    checks: &mut Vec<Check>,
+) -> Registry {
     let mut findings = Vec::new();
     let registry = registry.with_programs(&Programs::load(&config.java.plugin_path));
     let registry = registry.clone().with_java(&config.java).unwrap_or_else(|error| {
@@ -128,6 +133,7 @@ fn check_plugins(registry: Registry, config: &WorkerConfig, checks: &mut Vec<Che
         }
         None => plugins::unusable(&registry),
     });
+    findings.extend(source.and_then(|source| migration::check_kafka_libs(config, source)));
     findings.extend(plugins::broken_programs(&registry));
     findings.extend(preflight::check_default_converters(config, &registry));
     checks.extend(Check::or_ok(PLUGINS, findings));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::{BufRead, BufReader, Write};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -247,4 +248,43 @@ async fn check_logins_and_rights(broker: &Broker, java: &Worker, url: &str) {
         "changes are not recorded in the history",
     ];
     check_as(&wrong, "consumer.").await.expect(3, &expected);
+}
+
+/// Serves the API of a Java worker without connectors, and returns its URL.
+fn fake_java_worker(version: &'static str) -> String {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().map(Result::unwrap) {
+            let lines = BufReader::new(&stream).lines().map(Result::unwrap);
+            let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+
+            let (status, body) = match head[0].split([' ', '?']).nth(1).unwrap() {
+                "/" => ("200 OK", json!({"version": version, "commit": "0", "kafka_cluster_id": "id"})),
+                "/connectors" => ("200 OK", json!({})),
+                _ => ("404 Not Found", json!({"error_code": 404, "message": "HTTP 404 Not Found"})),
+            };
+            write!(stream, "HTTP/1.1 {status}\r\nConnection: close\r\n\r\n{body}").unwrap();
+        }
+    });
+
+    url
+}
+
+#[tokio::test]
+async fn migration_check_warns_about_jars_of_another_major_version() {
+    let libs = tempfile::tempdir().unwrap();
+    fs::write(libs.path().join("connect-api-4.3.0.jar"), "").unwrap();
+
+    // This `java.home` has no Java, so nothing tries to load the empty JAR.
+    let path = libs.path().to_str().unwrap();
+    let worker = Worker::new(&format!("embedded:{path}/data"), &[("java.libs", path), ("java.home", path)]);
+
+    for (version, differs) in [("3.9.2", true), ("7.6.0-ccs", true), ("4.0.0", false), ("8.1.0-ce", false)] {
+        let options = format!("--json --url {}", fake_java_worker(version));
+        let report = check_file(&worker, &options).await.expect(0, &[]).json().to_string();
+
+        assert_eq!(report.contains("has the JARs of Kafka 4"), differs, "{version}: {report}");
+    }
 }

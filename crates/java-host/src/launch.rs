@@ -3,6 +3,7 @@
 //! The JVM runs the host. The "archive" is a class data sharing archive, which speeds up JVM startup.
 
 mod inherited;
+mod kafka_version;
 mod libs;
 mod locale;
 mod native_libraries;
@@ -21,6 +22,7 @@ use connect_config::worker::JavaConfig;
 use connect_config::worker::java::JavaProcess;
 use twox_hash::XxHash3_64;
 
+pub use self::kafka_version::KafkaVersion;
 pub(crate) use self::native_libraries::unpack_native_libraries_in;
 use self::tools::MainTools;
 pub(crate) use self::tools::{ToolReservation, add_tool_options};
@@ -284,12 +286,7 @@ fn kafka_jars(libs: &Path) -> Result<Vec<PathBuf>, OpenError> {
 
 /// Returns whether `jar` is a connect-api jar older than [`KAFKA_MIN`].
 fn is_outdated_kafka_jar(jar: &str) -> bool {
-    let Some(version) = jar.strip_prefix("connect-api-") else { return false };
-    let mut numbers = version.split(['.', '-']).map_while(|part| part.parse::<u32>().ok());
-    let (Some(major), Some(minor)) = (numbers.next(), numbers.next()) else { return false };
-    // Confluent's major version is higher by four: Confluent 7.6 is Kafka 3.6.
-    let is_confluent = version.contains("-ccs") || version.contains("-ce");
-    (if is_confluent { major.saturating_sub(4) } else { major }, minor) < KAFKA_MIN
+    KafkaVersion::of_api_jar(jar).is_some_and(|version| (version.major, version.minor) < KAFKA_MIN)
 }
 
 fn is_log_binding(jar: &str) -> bool {

@@ -85,7 +85,7 @@ pub use data::{decode, encode};
 pub use fuzz::read_frame;
 pub use group_membership::{GroupMembership, Subscription};
 pub use kill_handle::KillHandle;
-pub use launch::{OpenError, find_kafka_libs};
+pub use launch::{KafkaVersion, OpenError, find_kafka_libs};
 pub use log::PLUGIN_LOG_TARGET;
 pub use login_handler::{HandlerError, HandlerToken, JavaLoginHandler};
 pub use preload::{Preload, PreloadedJvm};

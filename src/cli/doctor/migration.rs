@@ -14,6 +14,7 @@ use connect_config::WorkerConfig;
 use connect_config::connector::ConnectorKind;
 use connect_config::providers::hide;
 use connect_gossip::NODES_MAX;
+use connect_java_host::{KafkaVersion, find_kafka_libs};
 use connect_rest_model::{Check, ExpandedConnector, ServerInfo};
 use futures_util::FutureExt;
 use tokio::runtime::Runtime;
@@ -23,6 +24,7 @@ use super::connectors::{self, Blocked, Runnable};
 use super::logins::Logins;
 use crate::runtime::references;
 use crate::service::checks::ordering;
+use crate::service::checks::plugins::PLUGINS;
 
 pub const GROUP: &str = "group";
 
@@ -33,13 +35,14 @@ const TOPICS_MAX: usize = 20;
 pub struct SourceCluster {
     url: String,
     kind: ServerKind,
+    version: String,
     kafka_cluster_id: String,
     connectors: BTreeMap<String, ExpandedConnector>,
 }
 
 impl SourceCluster {
     pub fn read(client: &Client) -> Result<SourceCluster> {
-        let kafka_cluster_id = client.get::<ServerInfo>(&[])?.kafka_cluster_id;
+        let ServerInfo { version, kafka_cluster_id, .. } = client.get(&[])?;
         let list = |part| Request::get(&["connectors"]).query("expand", part);
         // Two requests, because a list with statuses omits the connectors that have none yet.
         let mut connectors: BTreeMap<String, ExpandedConnector> = client.fetch(&list("info"))?;
@@ -47,7 +50,13 @@ impl SourceCluster {
         for (name, connector) in &mut connectors {
             connector.status = statuses.remove(name).and_then(|it| it.status);
         }
-        Ok(SourceCluster { url: client.url().to_owned(), kind: client.server_kind()?, kafka_cluster_id, connectors })
+        Ok(SourceCluster {
+            url: client.url().to_owned(),
+            kind: client.server_kind()?,
+            version,
+            kafka_cluster_id,
+            connectors,
+        })
     }
 
     /// Returns the number of workers that run something. Kafka Connect's API does not list the others.
@@ -55,6 +64,27 @@ impl SourceCluster {
         let units = self.connectors.values().filter_map(|connector| connector.status.as_ref()).flat_map(units);
         units.filter(|unit| unit.state != "UNASSIGNED").map(|unit| &unit.worker_id).collect::<BTreeSet<_>>().len()
     }
+}
+
+/// Warns if Java plugins would run with another major version of Kafka's API than they do on the Java workers.
+pub fn check_kafka_libs(config: &WorkerConfig, source: &SourceCluster) -> Option<Check> {
+    if source.kind != ServerKind::Java {
+        return None;
+    }
+
+    let libs = find_kafka_libs(&config.java)?;
+    let ours = KafkaVersion::of_libs(&libs)?.major;
+    let theirs = KafkaVersion::parse(&source.version)?.major;
+
+    let message = format!(
+        "the Java workers run Kafka {theirs}, but {} has the JARs of Kafka {ours}, which may lack methods that \
+         plugins call",
+        libs.display()
+    );
+    let remedy =
+        "Test your Java plugins with these JARs, or set java.libs to the Java workers' JARs (Kafka 3.6 or later)";
+
+    (ours != theirs).then(|| Check::warning(PLUGINS, message, remedy))
 }
 
 /// Checks that the configuration describes the group to migrate, or else that no Java workers are in its way.
