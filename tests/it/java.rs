@@ -27,6 +27,7 @@ mod monitoring;
 mod providers;
 #[cfg(feature = "slow-tests")]
 mod reload;
+mod removed_callbacks;
 mod runtime;
 #[cfg(feature = "slow-tests")]
 mod rust;

@@ -7,7 +7,7 @@ import org.apache.kafka.connect.source.SourceTask;
 
 /**
  * Asks the Java side of connect-node whose `commitRecord` it calls: first a task that has none, then one that was
- * written for Kafka 3. The jars of Kafka 4 do not pass the call on to the latter, so no worker with these shows it.
+ * written for Kafka 3.
  */
 public final class OlderTask {
     private static class Plain extends SourceTask {

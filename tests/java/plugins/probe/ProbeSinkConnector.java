@@ -36,7 +36,7 @@ public class ProbeSinkConnector extends SinkConnector {
 
     @Override
     public Class<? extends Task> taskClass() {
-        return ProbeSinkTask.class;
+        return config != null && config.containsKey("kafka3") ? Kafka3Tasks.Sink.class : ProbeSinkTask.class;
     }
 
     @Override

@@ -55,7 +55,7 @@ public class ProbeSourceConnector extends SourceConnector {
     @Override
     public Class<? extends Task> taskClass() {
         if (config == null) throw new IllegalStateException("it has not started");
-        return ProbeSourceTask.class;
+        return config.containsKey("kafka3") ? Kafka3Tasks.Source.class : ProbeSourceTask.class;
     }
 
     @Override

@@ -64,6 +64,8 @@ final class Confirmations {
     }
 
     private final SourceTask task;
+    /** Null unless the task has only the `commitRecord` of Kafka 3. */
+    private final RemovedCallback oldCommitRecord;
     private final ExecutorService thread = Threads.turns("commitRecord");
     private final ArrayDeque<Entry> inOrder = new ArrayDeque<>();
     private final InFlight<Entry> sent = new InFlight<>();
@@ -76,12 +78,10 @@ final class Confirmations {
 
     Confirmations(SourceTask task) {
         this.task = task;
+        oldCommitRecord = RemovedCallback.forCommitRecord(task);
     }
 
-    /**
-     * Whether the class of the task has a `commitRecord` of its own. Otherwise nothing needs to be kept for it. With
-     * the jars of Kafka 3 it may be one that has the record alone: theirs, which is called here, calls it in turn.
-     */
+    /** Whether the class of the task has a `commitRecord` of its own. Otherwise nothing needs to be kept for it. */
     static boolean isWanted(SourceTask task) {
         try {
             for (Method method : task.getClass().getMethods()) {
@@ -132,7 +132,11 @@ final class Confirmations {
     private void confirm() {
         for (Entry entry = next(); entry != null; entry = next()) {
             try {
-                task.commitRecord(entry.record, entry.metadata());
+                if (oldCommitRecord == null) {
+                    task.commitRecord(entry.record, entry.metadata());
+                } else {
+                    oldCommitRecord.call(entry.record);
+                }
             } catch (Throwable error) {
                 // As in Kafka's worker: the record is in Kafka, and the task goes on.
                 Failure.haltIfBroken(error);

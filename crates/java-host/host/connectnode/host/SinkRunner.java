@@ -29,6 +29,9 @@ final class SinkRunner {
     private final Reports reports;
     private final SinkContext context;
     private final SinkTask task;
+    /** Null unless the task has only the callbacks of Kafka 3. */
+    private final RemovedCallback oldOpen;
+    private final RemovedCallback oldClose;
     private final Chain<SinkRecord> chain;
     private final SinkRecords records;
     private final boolean hasWindow;
@@ -44,6 +47,8 @@ final class SinkRunner {
         config = settings.below("config.");
         Supplier<SinkTask> factory = () -> loaders.make(settings, "task.", SinkTask.class).get();
         task = settings.has("member.group") ? new GroupMemberTask(factory, settings) : factory.get();
+        oldOpen = RemovedCallback.forOpen(task);
+        oldClose = RemovedCallback.forClose(task);
         chain = new Chain<>(line, loaders, settings, meters);
         In window = Window.open(settings);
         hasWindow = window != null;
@@ -80,7 +85,7 @@ final class SinkRunner {
         }
     }
 
-    private void obey(In in) {
+    private void obey(In in) throws Throwable {
         switch (in.kind()) {
             case Kind.OPEN -> open(in.partitions());
             case Kind.CLOSE -> close(in.partitions());
@@ -97,20 +102,28 @@ final class SinkRunner {
         }
     }
 
-    private void open(List<TopicPartition> partitions) {
+    private void open(List<TopicPartition> partitions) throws Throwable {
         context.assigned(partitions);
         if (reports != null) {
             reports.opened(partitions);
         }
         // Kafka's worker passes a set. The task gets a copy, which it may change.
-        task.open(new LinkedHashSet<>(partitions));
+        if (oldOpen == null) {
+            task.open(new LinkedHashSet<>(partitions));
+        } else {
+            oldOpen.call(new LinkedHashSet<>(partitions));
+        }
         done(null);
     }
 
-    private void close(List<TopicPartition> partitions) {
+    private void close(List<TopicPartition> partitions) throws Throwable {
         Set<TopicPartition> closed = new HashSet<>(partitions);
         batch.removeIf(record -> closed.contains(origin(record)));
-        task.close(new LinkedHashSet<>(partitions));
+        if (oldClose == null) {
+            task.close(new LinkedHashSet<>(partitions));
+        } else {
+            oldClose.call(new LinkedHashSet<>(partitions));
+        }
         context.revoked(partitions);
         done(null);
     }
