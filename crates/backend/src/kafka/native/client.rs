@@ -109,11 +109,11 @@ pub(super) struct Diagnostics {
     /// The source of the client's credentials, if they expire.
     login: Option<Arc<Login>>,
     /// Only a producer's connections are tracked.
-    connections: Arc<Connections>,
+    pub(super) connections: Arc<Connections>,
     expiry: ConnectionExpiry,
     coordinator_refusals: Mutex<CoordinatorRefusals>,
     pub(super) brokers: Brokers,
-    pub(super) guard: Option<ClusterGuard>,
+    pub(super) guard: Option<Arc<ClusterGuard>>,
     /// The `sockaddr` to which the guard's probe connects, whatever the broker's name resolves to.
     pub(super) fixed_address: Option<Vec<u8>>,
 }
@@ -177,9 +177,6 @@ impl OwnedClient {
 
 impl Drop for OwnedClient {
     fn drop(&mut self) {
-        if let Some(guard) = &self.diagnostics.guard {
-            guard.close();
-        }
         if let Some(credentials) = self.diagnostics.credentials() {
             credentials.receivers().remove(self.client);
         }
@@ -384,7 +381,7 @@ impl Client {
     /// Creates a client, which connects in the background.
     pub(in crate::kafka) fn new(kind: ClientKind, settings: &ClientSettings) -> Result<Client> {
         let login = Login::for_client(settings)?;
-        let guard = ClusterGuard::new(settings, login.clone());
+        let guard = ClusterGuard::new(settings, login.clone()).map(Arc::new);
         let expiry = ConnectionExpiry::new(kind, settings);
 
         Client::create(kind, settings, Diagnostics { login, guard, expiry, ..Diagnostics::default() })

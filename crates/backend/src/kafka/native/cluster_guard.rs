@@ -2,9 +2,10 @@
 //!
 //! librdkafka sends its queued requests as soon as a connection is up. It may not ask that broker for metadata at all,
 //! and only logs a changed cluster ID. It cannot be made to send a request first, so a temporary client, the *probe*,
-//! asks the same IP address while the connection waits.
+//! asks the same IP address from another thread, while the connection's first response is withheld.
 
 use std::ffi::{c_char, c_int, c_void};
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -13,6 +14,7 @@ use parking_lot::Mutex;
 use rdkafka::bindings as rd;
 
 use super::client::Client;
+use super::held_socket::HeldSocket;
 use super::interceptors::Endpoint;
 use super::text::{copy_c_string, milliseconds};
 use crate::kafka::background_drop::BackgroundDrop;
@@ -20,8 +22,8 @@ use crate::kafka::login::Login;
 use crate::kafka::{ClusterPin, client_config};
 use crate::{ClientSettings, reports_auth_failure};
 
-/// The same as librdkafka's default for setting up a connection.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Below the ten seconds that a client allows for setting up a connection, so that the probe's error is reported.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(9);
 /// How often a probe is checked for failure. A response ends the wait at once.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a rejected connection is held. librdkafka hardly backs off after a connection that was up.
@@ -33,7 +35,23 @@ pub(super) struct ClusterGuard {
     login: Option<Arc<Login>>,
     /// Why the last connection was rejected. librdkafka only sees that it was closed.
     rejection: Mutex<Option<String>>,
-    is_closing: AtomicBool,
+}
+
+/// The check of one connection.
+pub(super) struct ConnectionCheck {
+    socket: HeldSocket,
+    has_passed: AtomicBool,
+}
+
+impl ConnectionCheck {
+    /// Returns whether the connection is known to lead to the pinned cluster.
+    pub(super) fn has_passed(&self) -> bool {
+        self.has_passed.load(Ordering::SeqCst)
+    }
+
+    pub(super) fn cancel(&self) {
+        self.socket.release();
+    }
 }
 
 impl ClusterGuard {
@@ -44,19 +62,62 @@ impl ClusterGuard {
             probe_settings: client_config::probe(settings),
             login,
             rejection: Mutex::default(),
-            is_closing: AtomicBool::new(false),
         })
     }
 
-    /// Returns whether a connection is known to lead to the pinned cluster. Blocks.
-    pub(super) fn allows(&self, endpoint: &Endpoint) -> bool {
-        let checked = self.pin.check_connection(&endpoint.name, &endpoint.socket_address, || self.probe(endpoint));
+    /// Holds a connection that waits for its first response, and checks it in the background. Returns `None` if the
+    /// process is out of threads or file descriptors.
+    ///
+    /// # Safety
+    /// `socket` must stay open until [`ConnectionCheck::cancel`] has been called.
+    pub(super) unsafe fn start_check(
+        self: &Arc<Self>,
+        socket: c_int,
+        endpoint: Endpoint,
+    ) -> Option<Arc<ConnectionCheck>> {
+        // SAFETY: guaranteed by the caller.
+        let held = unsafe { HeldSocket::new(socket) };
+        let started = held.and_then(|socket| self.spawn_check(socket, endpoint));
+
+        if let Err(error) = &started {
+            *self.rejection.lock() = Some(format!("cannot start to check the cluster ID: {error}"));
+        }
+
+        started.ok()
+    }
+
+    fn spawn_check(self: &Arc<Self>, socket: HeldSocket, endpoint: Endpoint) -> io::Result<Arc<ConnectionCheck>> {
+        let check = Arc::new(ConnectionCheck { socket, has_passed: AtomicBool::new(false) });
+
+        let guard = Arc::clone(self);
+        let running = Arc::clone(&check);
+        let spawned = std::thread::Builder::new().name("kafka-guard".into()).spawn(move || {
+            // Only a response shows that a proxy has chosen the connection's broker.
+            let has_passed = running.socket.wait_for_response() && guard.allows(&endpoint, &running.socket);
+
+            running.has_passed.store(has_passed, Ordering::SeqCst);
+            running.socket.release();
+        });
+
+        spawned.inspect_err(|_| check.cancel())?;
+        Ok(check)
+    }
+
+    /// Returns whether a connection leads to the pinned cluster. Blocks.
+    fn allows(&self, endpoint: &Endpoint, socket: &HeldSocket) -> bool {
+        let look_up = || self.probe(endpoint, socket);
+        let checked = self.pin.check_connection(&endpoint.name, &endpoint.socket_address, look_up);
         let is_allowed = checked.is_ok();
+
+        // The result for a closed connection must not replace that of its successor.
+        if socket.is_released() {
+            return false;
+        }
 
         // The connection reports a rejected login itself.
         *self.rejection.lock() = checked.err().filter(|reason| !reports_auth_failure(reason));
 
-        if self.rejection().is_some() && !self.is_closing.load(Ordering::Relaxed) {
+        if self.rejection().is_some() {
             std::thread::sleep(REJECTION_DELAY);
         }
 
@@ -67,13 +128,12 @@ impl ClusterGuard {
         self.rejection.lock().clone()
     }
 
-    /// Ends the probes, because destroying the client waits for the threads that run them.
-    pub(super) fn close(&self) {
-        self.is_closing.store(true, Ordering::Relaxed);
-    }
+    /// Returns the cluster ID of a broker, if it has one. Gives up when the connection is closed.
+    fn probe(&self, endpoint: &Endpoint, socket: &HeldSocket) -> Result<Option<String>, String> {
+        if socket.is_released() {
+            return Err("the connection was closed".into());
+        }
 
-    /// Returns the cluster ID of a broker, if it has one.
-    fn probe(&self, endpoint: &Endpoint) -> Result<Option<String>, String> {
         let mut settings = self.probe_settings.clone();
         settings.insert("bootstrap.servers".into(), endpoint.name.clone());
         settings.insert("broker.address.family".into(), if endpoint.is_ipv4() { "v4" } else { "v6" }.into());
@@ -85,7 +145,7 @@ impl ClusterGuard {
         _ = probe.await_brokers_blocking(Duration::ZERO);
 
         let deadline = Instant::now() + PROBE_TIMEOUT;
-        while Instant::now() < deadline && !self.is_closing.load(Ordering::Relaxed) {
+        while Instant::now() < deadline && !socket.is_released() {
             let started_at = Instant::now();
             let id = cluster_id_blocking(&probe, POLL_INTERVAL);
 
@@ -178,6 +238,31 @@ mod tests {
         assert!(std::process::Command::new("ip").args(["link", "set", "lo", "up"]).status().unwrap().success());
 
         pinned_producer_writes_only_to_the_pinned_cluster();
+    }
+
+    /// Destroying a client waits for its broker threads.
+    #[test]
+    fn slow_check_withholds_the_connection_but_does_not_block_its_thread() {
+        let cluster = mock_cluster(1);
+        let address = cluster.bootstrap_servers();
+        let mut settings = ClientSettings::from([("bootstrap.servers".into(), address.clone())]);
+        ClusterPin::enable(&mut settings);
+
+        // The client's check waits for this lookup of the same address.
+        let checked = ClusterPin::of(&address).check_connection(&address, &[], || {
+            let client = Client::new(kafka::native::ClientKind::Admin, &settings).unwrap();
+            assert!(client.await_brokers_blocking(Duration::from_secs(1)).is_err());
+
+            let (destroyed, on_destroyed) = std::sync::mpsc::channel();
+            std::thread::spawn(move || {
+                drop(client);
+                destroyed.send(None)
+            });
+
+            on_destroyed.recv_timeout(TIMEOUT).map_err(|error| error.to_string())
+        });
+
+        assert_eq!(checked, Ok(()));
     }
 
     #[tokio::test]

@@ -1,20 +1,24 @@
 //! Follows a client's connections through their setup, for `brokers` and `cluster_guard`.
 //!
 //! librdkafka has one thread for each broker. That thread has at most one connection, and makes all the calls about it.
+//! None of these calls may block, because purges, timeouts and the client's shutdown all wait for that thread.
 
 use std::cell::RefCell;
 use std::ffi::{CStr, c_char, c_int, c_void};
+use std::sync::Arc;
 
 use rdkafka::bindings as rd;
 use rdkafka::bindings::rd_kafka_resp_err_t as Code;
 
-use super::client::diagnostics_of;
+use super::client::{Diagnostics, diagnostics_of};
+use super::cluster_guard::ConnectionCheck;
 
 const NAME: &CStr = c"connect-node";
 /// The key of the first request on each connection.
 const API_VERSIONS: i16 = 18;
 
 /// Where a connection leads.
+#[derive(Clone)]
 pub(super) struct Endpoint {
     /// The host and the port.
     pub name: String,
@@ -31,7 +35,17 @@ impl Endpoint {
 struct Connection {
     socket: c_int,
     endpoint: Endpoint,
-    is_allowed: bool,
+    check: Option<Arc<ConnectionCheck>>,
+}
+
+impl Connection {
+    fn is_allowed(&self, diagnostics: &Diagnostics) -> bool {
+        match &self.check {
+            // A cut does not reach a socket while it is held.
+            Some(check) => check.has_passed() && !diagnostics.connections.is_cut(),
+            None => diagnostics.guard.is_none(),
+        }
+    }
 }
 
 thread_local! {
@@ -41,7 +55,14 @@ thread_local! {
 
 /// Notes the socket that the calling broker thread is about to connect.
 pub(super) fn on_connect(socket: c_int, endpoint: Endpoint) {
-    CONNECTION.set(Some(Connection { socket, endpoint, is_allowed: false }));
+    CONNECTION.set(Some(Connection { socket, endpoint, check: None }));
+}
+
+/// Forgets the socket that the calling broker thread is about to close.
+pub(super) fn on_close() {
+    if let Some(check) = CONNECTION.take().and_then(|connection| connection.check) {
+        check.cancel();
+    }
 }
 
 /// # Safety
@@ -62,13 +83,13 @@ unsafe extern "C" fn on_new(
     unsafe {
         let opaque = rd::rd_kafka_opaque(client);
 
-        rd::rd_kafka_interceptor_add_on_response_received(client, NAME.as_ptr(), Some(on_response), opaque);
+        rd::rd_kafka_interceptor_add_on_request_sent(client, NAME.as_ptr(), Some(on_request_sent), opaque);
         rd::rd_kafka_interceptor_add_on_broker_state_change(client, NAME.as_ptr(), Some(on_state_change), opaque)
     }
 }
 
-/// Runs the guard's check after a connection's first response. librdkafka holds no lock here, so it may block.
-unsafe extern "C" fn on_response(
+/// Starts the guard's check after a connection's first request. librdkafka sends no other until it has the response.
+unsafe extern "C" fn on_request_sent(
     _client: *mut rd::rd_kafka_t,
     _socket: c_int,
     _broker_name: *const c_char,
@@ -77,8 +98,6 @@ unsafe extern "C" fn on_response(
     _api_version: i16,
     _correlation_id: i32,
     _bytes: usize,
-    _round_trip: i64,
-    code: Code,
     opaque: *mut c_void,
 ) -> Code {
     // SAFETY: `on_new` has passed the client's opaque pointer.
@@ -86,10 +105,14 @@ unsafe extern "C" fn on_response(
 
     if let Some(guard) = guard
         && api_key == API_VERSIONS
-        && code == Code::RD_KAFKA_RESP_ERR_NO_ERROR
         && let Some(mut connection) = CONNECTION.take()
     {
-        connection.is_allowed = connection.is_allowed || guard.allows(&connection.endpoint);
+        // The request is repeated in an older version if the broker needs that.
+        if connection.check.is_none() {
+            // SAFETY: the socket is open, and `on_close` cancels the check.
+            connection.check = unsafe { guard.start_check(connection.socket, connection.endpoint.clone()) };
+        }
+
         CONNECTION.set(Some(connection));
     }
 
@@ -113,7 +136,7 @@ unsafe extern "C" fn on_state_change(
     // SAFETY: the string is valid during the call.
     match unsafe { CStr::from_ptr(state) }.to_bytes() {
         b"UP" => CONNECTION.with_borrow(|connection| match connection {
-            Some(connection) if diagnostics.guard.is_some() && !connection.is_allowed => {
+            Some(connection) if !connection.is_allowed(diagnostics) => {
                 // SAFETY: the socket is open, because the connection is up.
                 unsafe { libc::shutdown(connection.socket, libc::SHUT_RDWR) };
             }

@@ -5,6 +5,7 @@
 //! * `client`: a client and its queues.
 //! * `connections`: cutting a producer's connections, so that its records do not arrive late.
 //! * `interceptors`: following connections, to track the connected `brokers` and to apply the `cluster_guard`.
+//! * `held_socket`: pausing the setup of a connection while the guard checks it.
 //! * `expiry`: keeping a client's abandoned requests from being delivered late.
 //! * `coordinator_refusals`: recognizing brokers that have no transaction coordinator.
 //! * `codes`, `errors`: the classification of error codes and their conversion to backend errors.
@@ -32,6 +33,7 @@ mod errors;
 pub(super) mod expiry;
 mod failures;
 mod ffi;
+mod held_socket;
 mod idempotence;
 mod interceptors;
 #[cfg(feature = "kerberos")]

@@ -167,6 +167,8 @@ unsafe extern "C" fn connect<const KIND: usize>(
 }
 
 unsafe extern "C" fn close(socket: c_int, opaque: *mut c_void) -> c_int {
+    interceptors::on_close();
+
     // SAFETY: librdkafka passes the client's opaque pointer.
     if let Some(connections) = unsafe { connections_of(opaque) } {
         connections.remove(socket);
