@@ -2,6 +2,7 @@
 //!
 //! Each flow gets a distributed worker in this process. `connect_mirror::dedicated` derives their settings.
 
+mod liveness;
 mod migration;
 
 use std::path::{Path, PathBuf};

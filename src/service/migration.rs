@@ -19,6 +19,7 @@ use connect_rest_model::{ComparisonProgress, ComparisonRequest, CutOverRequest, 
 use connect_storage::records::non_null_settings;
 
 use super::errors::connector_not_found;
+use super::mirror_tasks::MirrorTasks;
 use super::permissions::{check_migrated_groups, foreign_groups};
 use super::{ConnectService, HerderError, HerderResult, MigrationApi, Needs, Pending, RequestContext};
 use crate::runtime::connector_plugin;
@@ -130,6 +131,10 @@ impl FlowRequest {
         foreign_groups(deps, &author.caller, Role::View, state, "").collect()
     }
 
+    fn tasks(&self) -> MirrorTasks {
+        MirrorTasks::new(&self.connector, &self.context.state, &self.context.statuses, &[])
+    }
+
     async fn status(&self, groups: &[String]) -> HerderResult<MigrationStatus> {
         self.check_groups(Role::View, groups)?;
 
@@ -138,6 +143,7 @@ impl FlowRequest {
         migration.hide_groups(self.hidden_groups());
 
         let mut status = migration.status(groups).await;
+        self.tasks().annotate(&mut status);
         self.mask_status(&mut status);
         Ok(status)
     }
@@ -155,6 +161,7 @@ impl FlowRequest {
         };
 
         let mut response = migration.cut_over(request, is_dry_run).await;
+        self.tasks().annotate(&mut response.status);
         self.mask_status(&mut response.status);
 
         if let Some(entry) = entry.filter(|_| !response.changed_groups.is_empty()) {

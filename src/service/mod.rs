@@ -23,6 +23,8 @@ pub mod loggers;
 #[cfg(feature = "mirror")]
 mod migration;
 mod migration_api;
+#[cfg(feature = "mirror")]
+pub(crate) mod mirror_tasks;
 mod observe;
 mod offset_changes;
 mod offset_moves;

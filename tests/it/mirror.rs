@@ -8,6 +8,7 @@ mod data_loss;
 #[cfg(feature = "slow-tests")]
 mod failover;
 mod failures;
+mod halted;
 #[cfg(feature = "slow-tests")]
 mod java;
 #[cfg(feature = "slow-tests")]

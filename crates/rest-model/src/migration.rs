@@ -33,6 +33,17 @@ pub struct TopicMigration {
     pub state: String,
     /// The number of offsets at the ends of the partitions that have no copy yet, if that is known.
     pub uncopied: Option<u64>,
+    /// Why a topic in the state `copying` does not catch up: its connector or task is `paused`, `stopped`, `failed`,
+    /// `unassigned` or `unreachable`. It is omitted otherwise.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mirror_state: Option<String>,
+}
+
+impl TopicMigration {
+    /// Returns whether the copy only lacks records that a running mirror would add.
+    pub fn is_behind(&self) -> bool {
+        self.state == "copying"
+    }
 }
 
 /// Where a consumer group is in both clusters.

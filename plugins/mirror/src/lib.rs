@@ -35,7 +35,7 @@ use connect_api::Plugin;
 
 pub use connect_mirror_batches::{Controls, Permission};
 use connector::{Kind, MirrorConnector};
-pub use source::{BatchHost, BatchSetup, Gate, MirrorSourceTask, WORKER_TOPICS, Worker};
+pub use source::{ASSIGNED_PARTITIONS, BatchHost, BatchSetup, Gate, MirrorSourceTask, WORKER_TOPICS, Worker};
 
 pub const SOURCE_CONNECTOR: &str = "org.apache.kafka.connect.mirror.MirrorSourceConnector";
 pub const CHECKPOINT_CONNECTOR: &str = "org.apache.kafka.connect.mirror.MirrorCheckpointConnector";

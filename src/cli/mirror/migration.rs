@@ -18,7 +18,7 @@ use connect_storage::config_writes;
 use futures_util::FutureExt;
 use tokio::runtime::Runtime;
 
-use super::{CheckedFlow, load};
+use super::{CheckedFlow, liveness, load};
 use crate::cli::program::open_worker_backend;
 use crate::logins;
 use crate::plugins::Registry;
@@ -76,7 +76,10 @@ fn command_error(error: ConnectError) -> anyhow::Error {
 
 impl MirrorFlow for FileFlow {
     fn status(&mut self, groups: &[String]) -> Result<MigrationStatus> {
-        Ok(self.runtime.block_on(self.migration.status(groups).boxed_local()))
+        let mut status = self.runtime.block_on(self.migration.status(groups).boxed_local());
+        self.runtime.block_on(liveness::annotate(&self.worker, self.source_connector, &mut status).boxed_local());
+
+        Ok(status)
     }
 
     fn cut_over(&mut self, request: &CutOverRequest, is_dry_run: bool) -> Result<CutOverResponse> {

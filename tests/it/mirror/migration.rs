@@ -322,3 +322,22 @@ async fn record_without_a_timestamp_equals_its_copy() {
 
     flow.cut_over(" --compare").await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: starts two brokers"]
+async fn mirror_whose_process_has_ended_is_not_shown_as_copying() {
+    let mut flow = Move::start(Mode::File, false, false).await;
+    let file = flow.worker.properties().display().to_string();
+
+    flow.source.write(&numbered("orders", 0..10)).await;
+    flow.cut_over(" --dry-run").await;
+    flow.worker.terminate().await;
+    flow.source.write(&numbered("orders", 10..20)).await;
+    super::halted::wait_for_state(&flow.worker, &["--file", &file], "unassigned").await;
+
+    flow.worker.start();
+    flow.cut_over(" --dry-run").await;
+    flow.worker.kill().await;
+    flow.source.write(&numbered("orders", 20..30)).await;
+    super::halted::wait_for_state(&flow.worker, &["--file", &file], "unreachable").await;
+}

@@ -827,6 +827,7 @@ export interface TopicMigration {
   partitions: number;
   state: string;
   uncopied: number | null;
+  mirror_state?: string;
 }
 
 export interface GroupMigration {

@@ -43,7 +43,7 @@ fn table<const N: usize>(headings: [&str; N], numbers: &[usize], rows: impl Iter
 fn state(state: &str) -> Line {
     let style = match state {
         "complete" | "ready" | "committed" | "moved" => Style::Green,
-        "incomplete" | "suspended" | "blocked" => Style::Red,
+        "incomplete" | "suspended" | "failed" | "blocked" => Style::Red,
         _ => Style::Yellow,
     };
 
@@ -58,8 +58,9 @@ fn topics(status: &MigrationStatus) -> Vec<Line> {
     let rows = status.topics.iter().map(|topic| {
         let uncopied = topic.uncopied.map_or(NONE.to_owned(), count);
         let partitions = topic.partitions.to_string();
+        let state = state(topic.mirror_state.as_ref().unwrap_or(&topic.state));
 
-        [(&topic.topic).into(), (&topic.remote_topic).into(), partitions.into(), uncopied.into(), state(&topic.state)]
+        [(&topic.topic).into(), (&topic.remote_topic).into(), partitions.into(), uncopied.into(), state]
     });
 
     table(["TOPIC", "REMOTE TOPIC", "PARTITIONS", "UNCOPIED", "STATE"], &[2, 3], rows)

@@ -41,6 +41,7 @@ impl MirrorFlow for ScriptedFlow {
             partitions: 1,
             state: "complete".into(),
             uncopied: Some(0),
+            mirror_state: None,
         };
 
         Ok(MigrationStatus {

@@ -254,7 +254,14 @@ impl<'a> Assessor<'a> {
             _ => "copying",
         };
         let partitions = partitions.len() as i32;
-        TopicMigration { topic: topic.to_owned(), remote_topic, partitions, state: state.to_owned(), uncopied }
+        TopicMigration {
+            topic: topic.to_owned(),
+            remote_topic,
+            partitions,
+            state: state.to_owned(),
+            uncopied,
+            mirror_state: None,
+        }
     }
 
     fn check_progress(&mut self, subject: Subject<'a>, id: &TopicPartition, replica: &Replica, history: History) {

@@ -24,6 +24,7 @@ const TONES: Record<string, Tone> = {
   active: 'accent',
   incomplete: 'bad',
   suspended: 'bad',
+  failed: 'bad',
   blocked: 'bad',
 };
 
@@ -137,7 +138,7 @@ const TOPIC_COLUMNS: Column<TopicMigration>[] = [
   { header: 'Remote topic', cell: (topic) => visible(topic.remote_topic) },
   { header: 'Partitions', width: 100, numeric: true, cell: (topic) => formatCount(topic.partitions) },
   { header: 'Uncopied', width: 120, numeric: true, cell: (topic) => formatCount(topic.uncopied) },
-  { header: 'State', width: 120, cell: (topic) => <State state={topic.state} /> },
+  { header: 'State', width: 120, cell: (topic) => <State state={topic.mirror_state ?? topic.state} /> },
 ];
 
 function offsetColumns(nowMs: number): Column<OffsetRow>[] {
