@@ -388,11 +388,25 @@ fn source_delivery(
     let backend = clients::target_cluster(deps, connector).map_err(config_failure)?.backend;
     let (settings, max_bytes) =
         (deps.client_settings.shared(client.settings), buffer_bytes.unwrap_or(client.max_bytes));
-    let make_writer = Box::new(move || match copies_topics {
-        true => backend.striped_writer(&settings, max_bytes),
-        false => backend.spread_writer(&settings, max_bytes),
-    });
-    Ok((Delivery::new(make_writer, metrics).map_err(producer_failure)?, None))
+
+    // A connector that creates no topics may have unusable admin settings.
+    let admin = clients::target_topic_admin(deps, connector).unwrap_or_else(|_| backend.admin());
+
+    let open = move |batch_bytes: Option<usize>| {
+        let mut settings = connect_backend::ClientSettings::clone(&settings);
+        settings.extend(batch_bytes.map(|bytes| ("batch.size".to_owned(), bytes.to_string())));
+
+        match copies_topics {
+            true => backend.striped_writer(&settings, max_bytes),
+            false => backend.spread_writer(&settings, max_bytes),
+        }
+    };
+    let open_sized = open.clone();
+
+    let delivery = Delivery::new(Box::new(move || open(None)), metrics).map_err(producer_failure)?;
+    delivery.fit_batches_to_topics(admin, Box::new(move |bytes| open_sized(Some(bytes))));
+
+    Ok((delivery, None))
 }
 
 /// Sets up the creation of missing topics for a source, if its connector enables that.

@@ -9,7 +9,9 @@
 //! disk either returns `KAFKA_STORAGE_ERROR`, which the mock tests cover, or exits, which `kills/broker.rs` covers. The
 //! embedded backend has its own full-disk tests in `crates/backend/src/embedded/tests`.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+mod size_limits;
+
+use std::collections::{BTreeMap, HashSet};
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::PathBuf;
@@ -220,13 +222,7 @@ async fn oversized_record_fails_task_and_small_records_arrive() {
     files.source("small-records", &small, &lines, &[]).await;
     files.sink("copy", &small).await;
     files.wait_for_lines("copy", &lines).await;
-    // Lines may be duplicated, but their last occurrences must be in order.
-    let in_order = async || {
-        let copied = fs::read_to_string(files.path("copy")).unwrap();
-        let last: HashMap<&str, usize> = copied.lines().zip(0..).collect();
-        lines.lines().map(|line| last[line]).is_sorted()
-    };
-    files.0.eventually("the last occurrences of the lines are in order", in_order).await;
+    assert_eq!(fs::read_to_string(files.path("copy")).unwrap(), lines);
     let large = format!("{}\n", "x".repeat(5000));
     files.source("large-record", &small, &large, &[]).await;
     files.assert_task_fails("large-record", &TOO_LARGE, &small).await;

@@ -31,6 +31,7 @@ pub use group_fallback::{TransientOffsets, with_group_fallbacks};
 pub use in_transactions::pipelined_writer;
 pub use packed::{BlockAllocator, PackedRecords};
 pub use record::{Ack, ConsumerRecord, Header, ProducerRecord, ReadBatch};
+pub use striped::divert_topics;
 pub use topic_rules::{TopicRules, Verdict};
 pub use traits::{
     Backend, BrokersDescription, ClientSettings, CommittedOffsets, FoundTopic, GroupActivity, GroupDescription,

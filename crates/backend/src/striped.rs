@@ -11,6 +11,7 @@ mod runs;
 #[cfg(test)]
 mod tests;
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +27,21 @@ use crate::{Ack, BackendError, ProducerRecord, RecordWriter, Result, SendPermit}
 /// Opens the writer of the next lane.
 pub(crate) type OpenLane = Box<dyn FnMut() -> Result<Arc<dyn RecordWriter>> + Send>;
 
+/// Returns a writer that sends the records of `topics` through `other`, and the rest through `main`. Both must be new.
+pub fn divert_topics(
+    main: Arc<dyn RecordWriter>,
+    topics: HashSet<String>,
+    other: Arc<dyn RecordWriter>,
+) -> Arc<dyn RecordWriter> {
+    let no_more_lanes = Box::new(|| Err(BackendError::Rejected("the writer has all its lanes".into())));
+
+    let mut state = State::new(no_more_lanes, 1);
+    state.lanes.extend([main, other].map(|writer| Lane { writer, runs: Runs::default() }));
+    state.diverted_topics = Some(topics);
+
+    Arc::new(StripedWriter { state: Mutex::new(state), lane_opened: Notify::new(), max_bytes: usize::MAX })
+}
+
 /// A writer with up to `max_lanes` lanes, which it opens as it sees more partitions.
 pub(crate) struct StripedWriter {
     state: Mutex<State>,
@@ -39,6 +55,8 @@ struct State {
     lanes: Vec<Lane>,
     open_lane: OpenLane,
     assignment: Assignment,
+    /// If set, these topics take the second lane and all others the first, regardless of `assignment`.
+    diverted_topics: Option<HashSet<String>>,
     next_sequence: u64,
     /// The failures of a lane whose client is broken. The caller responds by resending all unacknowledged records, so
     /// these are withheld until the other lanes have none that the resent ones could duplicate or overtake.
@@ -56,16 +74,7 @@ struct Lane {
 impl StripedWriter {
     /// Creates a writer and opens its first lane.
     pub(crate) fn new(open_lane: OpenLane, max_lanes: usize, max_bytes: usize) -> Result<StripedWriter> {
-        let mut state = State {
-            lanes: Vec::new(),
-            open_lane,
-            assignment: Assignment::new(max_lanes),
-            next_sequence: 0,
-            withheld: Vec::new(),
-            permit: None,
-            is_purged: false,
-            is_revoked: false,
-        };
+        let mut state = State::new(open_lane, max_lanes);
         state.add_lane()?;
 
         Ok(StripedWriter { state: Mutex::new(state), lane_opened: Notify::new(), max_bytes })
@@ -97,6 +106,10 @@ impl StripedWriter {
 
     /// Returns the index of the record's lane, which is then open, or `None` if the record has to wait.
     fn lane_for(&self, state: &mut State, record: &ProducerRecord) -> Option<usize> {
+        if let Some(topics) = &state.diverted_topics {
+            return Some(usize::from(topics.contains(&*record.topic)));
+        }
+
         let are_other_lanes_idle = state.lanes[1..].iter().all(|lane| lane.runs.is_empty());
         let index = state.assignment.lane_of(record, are_other_lanes_idle)?;
 
@@ -116,6 +129,20 @@ impl StripedWriter {
 }
 
 impl State {
+    fn new(open_lane: OpenLane, max_lanes: usize) -> State {
+        State {
+            lanes: Vec::new(),
+            open_lane,
+            assignment: Assignment::new(max_lanes),
+            diverted_topics: None,
+            next_sequence: 0,
+            withheld: Vec::new(),
+            permit: None,
+            is_purged: false,
+            is_revoked: false,
+        }
+    }
+
     fn add_lane(&mut self) -> Result<()> {
         let writer = (self.open_lane)()?;
 
@@ -231,8 +258,15 @@ impl RecordWriter for StripedWriter {
         self.state.lock().lanes[0].writer.authentication_error()
     }
 
+    fn batch_bytes(&self) -> Option<usize> {
+        self.writers().iter().filter_map(|writer| writer.batch_bytes()).max()
+    }
+
     fn with_smaller_batches(&self) -> Option<Result<Arc<dyn RecordWriter>>> {
-        self.writers()[0].with_smaller_batches()
+        // The result replaces all lanes, so it has to suit the topics of each.
+        let smallest = self.writers().into_iter().min_by_key(|writer| writer.batch_bytes())?;
+
+        smallest.with_smaller_batches().or_else(|| self.writers()[0].with_smaller_batches())
     }
 
     fn stall_reason(&self) -> Option<String> {

@@ -159,6 +159,11 @@ pub trait RecordWriter: Send + Sync {
         None
     }
 
+    /// Returns the most bytes that a batch of several records has, or `None` if no topic can reject a batch.
+    fn batch_bytes(&self) -> Option<usize> {
+        None
+    }
+
     /// Returns a writer with the same settings but smaller batches, for records that failed with
     /// [`BackendError::BatchTooLarge`]. Returns `None` if batches cannot be made smaller.
     fn with_smaller_batches(&self) -> Option<Result<Arc<dyn RecordWriter>>> {

@@ -13,8 +13,10 @@
 //! The lock on this state is taken once per batch or flush and is never held across an await. A crash loses this state.
 //! That affects only records whose offsets are not durable yet, and the task reads those again.
 
+mod batch_sizing;
 mod known_topics;
 mod suspensions;
+mod topic_limits;
 mod transactions;
 
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -35,6 +37,7 @@ use super::phase::Phase;
 use super::stall::{Stall, StallCause};
 use super::submitted_records::{Committable, SubmissionId, SubmittedRecords};
 use super::task_acks::TaskAcks;
+use batch_sizing::BatchSizing;
 use suspensions::Suspensions;
 use transactions::{TransactionSignals, Transactions, closed_writer};
 pub(super) use transactions::{end_transaction, end_transaction_in_background};
@@ -124,6 +127,8 @@ struct Inner {
     oversized_handler: Option<Box<OversizedRecordHandler>>,
     /// Set only for a task that can suspend a source partition.
     suspensions: Option<Box<Suspensions>>,
+    /// Set only for a task that writes to Kafka without transactions.
+    sizing: Option<Box<BatchSizing>>,
     /// The records that are bound for the source's dead letter queue.
     dead_letter_ids: HashSet<SubmissionId>,
     /// The first error with which Kafka rejected a record permanently. It fails the task.
@@ -162,7 +167,13 @@ impl Inner {
                 Failpoint::DeadLetterWrite.hit();
                 self.dead_letter_ids.insert(submission_id);
             }
+
+            let may_be_rejected = self.sizing.as_ref().is_some_and(|sizing| sizing.limits.may_reject(&outgoing.record));
             self.outbox.push(outgoing.record, submission_id);
+            if may_be_rejected {
+                self.outbox.make_last_a_barrier();
+            }
+
             submission_id
         });
         if let Some(task_acks) = &mut self.task_acks {
@@ -188,7 +199,15 @@ impl Inner {
         loop {
             self.suspend_rejected_partitions();
 
-            match self.outbox.send(&*self.writer) {
+            let sent = match &self.sizing {
+                Some(sizing) => {
+                    let count = sizing.limits.sendable_count(self.outbox.topics());
+                    self.outbox.send_first(count, &*self.writer)
+                }
+                None => self.outbox.send(&*self.writer),
+            };
+
+            match sent {
                 Err(error) if self.note_rejection(self.outbox.next_sequence(), &error) => {
                     // Without records in flight, the partition is suspended at once, and the others can be sent.
                     if self.outbox.in_flight_count() > 0 {
@@ -206,15 +225,15 @@ impl Inner {
         }
     }
 
-    /// Replaces the writer, and schedules all unstored records for resending.
-    fn switch_writer(&mut self, writer: Arc<dyn RecordWriter>) {
+    /// Replaces the writer, and schedules all unstored records for resending. Returns how many others are repeated.
+    fn switch_writer(&mut self, writer: Arc<dyn RecordWriter>) -> usize {
         if let Some(permit) = &self.permit {
             writer.set_permit(permit.clone());
         }
 
         self.writer.revoke();
         self.writer = writer;
-        self.outbox.restart(FIRST_SEQUENCE);
+        self.outbox.restart(FIRST_SEQUENCE)
     }
 
     /// Returns the number of records in flight and the acknowledgements received. The count is read first, so if it is
@@ -334,6 +353,7 @@ impl Delivery {
             task_acks: None,
             oversized_handler: None,
             suspensions: None,
+            sizing: None,
             dead_letter_ids: HashSet::new(),
             permanent_error: None,
             writer_replacements: 0,
@@ -395,6 +415,7 @@ impl Delivery {
     pub(super) fn submit(&self, batch: Vec<Option<OutgoingRecord>>) -> Result<(), Failure> {
         let mut inner = self.lock();
         self.commit_timer.arm();
+        inner.note_topics(&batch);
 
         match inner.suspensions.as_ref().map(|suspensions| suspensions.gate.clone()) {
             _ if inner.batch_discarded => {}
@@ -417,6 +438,7 @@ impl Delivery {
     ) -> Result<(), Failure> {
         let mut inner = self.lock();
         self.commit_timer.arm();
+        inner.note_topics(&batch);
 
         if !inner.batch_discarded {
             for (record, outgoing) in records.into_iter().zip(batch) {
@@ -484,6 +506,7 @@ impl Delivery {
             return Err(Failure::from_message(Phase::Send, format!("records cannot be sent: {error}"))
                 .with_remedy(connect_api::Remedy::EditCredentials));
         }
+        self.apply_limits(inner)?;
         if inner.outbox.unsent_count() > 0 {
             // The lease can end at any time, also while the caller was waiting for something else.
             if inner.permit.as_ref().is_some_and(|permit| !permit.is_valid()) {
@@ -602,7 +625,13 @@ impl Delivery {
                 .with_diagnosis_of(&error)
         })?;
         tracing::info!(%error, "switching to smaller batches");
-        inner.switch_writer(writer);
+
+        let repeated = inner.switch_writer(writer);
+        if repeated > 0 {
+            self.report_repeated_records(&error);
+        }
+
+        inner.recheck_limits();
         Ok(())
     }
 
@@ -619,7 +648,7 @@ impl Delivery {
             );
             return Err(Failure::from_message(Phase::Send, message));
         }
-        let writer = (self.make_writer)().map_err(|error| {
+        let writer = self.open_writer(inner).map_err(|error| {
             Failure::from_message(Phase::Send, format!("the producer failed and a new one cannot be created: {error}"))
                 .with_diagnosis_of(&error)
         })?;

@@ -99,6 +99,14 @@ impl Outbox {
         }
     }
 
+    /// Makes barriers of the records that match.
+    pub(crate) fn make_barriers(&mut self, matches: impl Fn(&ProducerRecord) -> bool) {
+        for (record, state) in self.records.iter().zip(&mut self.send_states) {
+            state.is_barrier |= matches(record);
+            self.may_have_barrier |= state.is_barrier;
+        }
+    }
+
     /// Returns how many of the leading records the writer may have.
     fn sendable_count(&mut self) -> usize {
         if !self.may_have_barrier {
@@ -158,7 +166,12 @@ impl Outbox {
 
     /// Passes as many records to the writer as it accepts.
     pub fn send(&mut self, writer: &dyn RecordWriter) -> Result<(), BackendError> {
-        let sendable_count = self.sendable_count();
+        self.send_first(usize::MAX, writer)
+    }
+
+    /// Like [`Outbox::send`], but only for the first `count` unacknowledged records.
+    pub(crate) fn send_first(&mut self, count: usize, writer: &dyn RecordWriter) -> Result<(), BackendError> {
+        let sendable_count = self.sendable_count().min(count);
         while !self.draining && self.unsent_count() > 0 && self.accepted < sendable_count {
             let (front, back) = self.records.as_slices();
             let unsent = match front.get(self.accepted..) {
@@ -296,8 +309,8 @@ impl Outbox {
     }
 
     /// Schedules all unstored records for resending to a writer whose next sequence number is `next_sequence`. Stored
-    /// records that have overtaken one of them are resent too.
-    pub fn restart(&mut self, next_sequence: u64) {
+    /// records that have overtaken one of them are resent too, and their number is returned.
+    pub fn restart(&mut self, next_sequence: u64) -> usize {
         let repeated = self.repeat_overtaking_records();
         if repeated > 0 && self.repeat_warnings.allows(true) {
             tracing::warn!(
@@ -313,6 +326,8 @@ impl Outbox {
         self.first_sequence = next_sequence;
         self.accepted = 0;
         self.draining = false;
+
+        repeated
     }
 
     /// Marks the stored records that follow a failed one in its partition as not stored, and returns their number. A

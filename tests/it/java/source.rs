@@ -227,6 +227,26 @@ async fn commit_waits_for_commit_record_calls() {
     probe.request("DELETE", "").await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: runs in .ci/full"]
+async fn batches_fit_the_limit_of_the_topic() {
+    let probe = Probe::new("small").await;
+    let settings = [
+        ("topic.creation.default.partitions", "1"),
+        ("topic.creation.default.replication.factor", "1"),
+        ("topic.creation.default.max.message.bytes", "4000"),
+        ("count", "201"),
+        ("batch", "50"),
+        ("padding", "500"),
+    ];
+    probe.put(SOURCE, &settings).await;
+    probe.wait_for_journal("SourceTask.commitRecord 200").await;
+
+    assert_eq!(numbers(&probe.worker, &probe.topic).await, Vec::from_iter(0..201));
+    assert!(!probe.worker.log().contains("switching to smaller batches"), "{}", probe.worker.log_tail());
+    probe.request("DELETE", "").await;
+}
+
 /// Topic creation works the same for Java sources as for native ones.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: runs in .ci/full"]

@@ -710,6 +710,10 @@ impl RecordWriter for KafkaWriter {
             .filter(|error| matches!(error, BackendError::Rejected(_)))
     }
 
+    fn batch_bytes(&self) -> Option<usize> {
+        Some(self.producer.shared.batch_bytes)
+    }
+
     fn with_smaller_batches(&self) -> Option<Result<Arc<dyn RecordWriter>>> {
         let producers = self.origin.as_ref()?;
         let smaller = client_config::with_smaller_batches(&self.producer.settings)?;

@@ -313,3 +313,18 @@ fn permit_and_revocation_reach_every_lane() {
     }
     assert!(matches!(fixture.writer.send(&[record(99, 0)]), Err(BackendError::Revoked)));
 }
+
+#[test]
+fn only_diverted_topics_take_the_other_writer() {
+    let [main, other] = [(); 2].map(|()| Fixture::new(1, usize::MAX).lanes.lock().remove(0));
+    let writer = divert_topics(main.clone(), HashSet::from(["small".to_owned()]), other.clone());
+
+    let records = ["a", "small", "b"].map(|topic| ProducerRecord::keyed(topic, "key", None));
+    assert_eq!(writer.send(&records).unwrap(), 3);
+    assert_eq!((main.in_flight(), other.in_flight()), (2, 1));
+
+    let mut acks = Vec::new();
+    other.fail_all(&BackendError::Purged);
+    writer.take_acks(&mut acks);
+    assert!(matches!(acks[..], [Ack::Failed { sequence: 1, .. }]), "{acks:?}");
+}

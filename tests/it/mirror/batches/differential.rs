@@ -28,8 +28,6 @@ const TOPICS: [(&str, &[(&str, &str)]); 3] = [
 ];
 /// The limit of the remote topics, which many source batches exceed.
 const REMOTE_LIMIT: (&str, &str) = ("max.message.bytes", "4000");
-/// Keeps the record path within that limit. Records that overtake a rejected batch would be written twice.
-const SMALL_BATCHES: (&str, &str) = ("producer.override.batch.size", "3000");
 const BATCHES_PER_TOPIC: usize = 15;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -186,11 +184,7 @@ async fn copy(
         ("source.consumer.isolation.level", isolation),
         ("sync.topic.configs.enabled", "false"),
     ];
-    let mut config = [flow.config("MirrorSourceConnector"), settings.to_vec()].concat();
-    if as_batches == "false" {
-        config.push(SMALL_BATCHES);
-    }
-
+    let config = [flow.config("MirrorSourceConnector"), settings.to_vec()].concat();
     worker.put_config(&connector, &config).await;
     wait_for_path(worker, &connector, if as_batches == "true" { AS_BATCHES } else { "record by record" }).await;
 
