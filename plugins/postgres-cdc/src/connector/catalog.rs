@@ -166,10 +166,12 @@ fn published_tables_query(version: u32) -> String {
         _ => "NULL::text[], NULL::text".to_owned(),
     };
 
+    // `OFFSET 0` keeps the planner, which expects few tables, from comparing each one with every member.
     format!(
         "{} SELECT c.oid, n.nspname::text, c.relname::text, c.relkind = 'p', {columns_and_row_filter} \
          FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
-         LEFT JOIN pg_catalog.pg_publication_rel r ON r.prrelid = c.oid AND r.prpubid = (SELECT id FROM pub) \
+         LEFT JOIN LATERAL (SELECT * FROM pg_catalog.pg_publication_rel m \
+         WHERE m.prrelid = c.oid AND m.prpubid = (SELECT id FROM pub) OFFSET 0) r ON true \
          WHERE c.oid = ANY(ARRAY(SELECT id FROM published WHERE $2 IS NULL OR id = $2)) ORDER BY 2, 3",
         with_published(version)
     )
