@@ -1,5 +1,6 @@
 //! Generates the statements that change the existing columns or the key of a table.
 
+use super::native::MYSQL_LONG_TEXT;
 use super::{Dialect, Product};
 use crate::table::{Column, Table, TableDetails, TableName};
 
@@ -15,6 +16,8 @@ pub(crate) enum Alteration {
         type_name: String,
     },
     DropNotNull(Column),
+    /// Turns strings into `LONGTEXT`, which MySQL can store outside the row.
+    ShortenRows(Vec<Column>),
     /// Adds a label to a PostgreSQL enum, whose name is quoted.
     AddLabel {
         type_name: String,
@@ -32,6 +35,7 @@ impl Alteration {
                 format!("column {} of type {} is too narrow for its values", column.name, column.type_name)
             }
             Alteration::DropNotNull(column) => format!("column {} is NOT NULL, but rows lack a value", column.name),
+            Alteration::ShortenRows(_) => "the VARCHAR columns exceed the size of a row".to_owned(),
             Alteration::AddLabel { type_name, .. } => format!("the enum {type_name} lacks a label"),
             Alteration::SetKey(keys) => format!("the primary key is not that of the records ({})", keys.join(", ")),
         }
@@ -51,12 +55,11 @@ impl Dialect {
             }
             (_, Alteration::DropNotNull(column)) => format!("ALTER COLUMN {} DROP NOT NULL", self.quote(&column.name)),
             (Product::Sqlite, _) => return self.rebuild(table, details, alteration),
-            (Product::MySql, Alteration::Widen { column, type_name }) => {
-                let attributes = without_option(mysql_attributes(details, column), " CHARACTER SET ");
-                let keeps_collation = type_name.ends_with("utf8mb4") && attributes.starts_with(" COLLATE utf8mb4");
-                let attributes = if keeps_collation { attributes } else { without_option(attributes, " COLLATE ") };
+            (Product::MySql, Alteration::Widen { column, type_name }) => self.mysql_modify(details, column, type_name),
+            (_, Alteration::ShortenRows(columns)) => {
+                let clauses = columns.iter().map(|column| self.mysql_modify(details, column, MYSQL_LONG_TEXT));
 
-                format!("MODIFY {} {type_name}{attributes}", self.quote(&column.name))
+                clauses.collect::<Vec<_>>().join(", ")
             }
             (Product::Postgres, Alteration::Widen { column, type_name }) => {
                 let name = self.quote(&column.name);
@@ -77,6 +80,14 @@ impl Dialect {
         };
 
         format!("ALTER TABLE {} {clause}", self.quote_table(&table.name))
+    }
+
+    fn mysql_modify(&self, details: &TableDetails, column: &Column, type_name: &str) -> String {
+        let attributes = without_option(mysql_attributes(details, column), " CHARACTER SET ");
+        let keeps_collation = type_name.ends_with("utf8mb4") && attributes.starts_with(" COLLATE utf8mb4");
+        let attributes = if keeps_collation { attributes } else { without_option(attributes, " COLLATE ") };
+
+        format!("MODIFY {} {type_name}{attributes}", self.quote(&column.name))
     }
 
     /// Returns false if the SQL for an alteration may lose a part of the table's definition.

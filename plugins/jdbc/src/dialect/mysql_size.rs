@@ -2,7 +2,8 @@
 //!
 //! The figures are those of `utf8mb4`, and of InnoDB with its default page size and row format.
 
-use crate::table::{Column, Table};
+use super::{Dialect, Product};
+use crate::table::{Column, Table, TableDetails};
 
 /// The limit of a key is 3,072 bytes. The rest lets its numbers be widened.
 pub(crate) const KEY_BYTES: u32 = 3_040;
@@ -65,23 +66,28 @@ pub(crate) fn row_fits(columns: &[ColumnSize]) -> bool {
     total(columns, |size| size.row) <= ROW_BYTES && total(columns, |size| size.page) <= PAGE_BYTES
 }
 
-/// Returns the `VARCHAR` that, as a `LONGTEXT`, frees the most space under the limit to which the table is nearest.
-pub(crate) fn costliest_varchar(table: &Table) -> Option<&Column> {
-    let is_key = |column: &Column| table.primary_key.contains(&column.name);
-    let size = |column: &Column| ColumnSize::of(&column.type_name, is_key(column));
+pub(crate) fn table_fits(table: &Table) -> bool {
+    let size = |column: &Column| ColumnSize::of(&column.type_name, table.primary_key.contains(&column.name));
     let sizes: Vec<ColumnSize> = table.columns.iter().map(size).collect();
 
-    let page_share = f64::from(total(&sizes, |size| size.page)) / f64::from(PAGE_BYTES);
-    let row_share = f64::from(total(&sizes, |size| size.row)) / f64::from(ROW_BYTES);
-    let saving = |column: &Column| match page_share > row_share {
-        true => size(column).page.saturating_sub(INLINE_VALUE_BYTES),
-        false => size(column).row.saturating_sub(REFERENCE_BYTES),
+    row_fits(&sizes)
+}
+
+/// Returns the `VARCHAR` columns that would take less space as a `LONGTEXT`, which can have no index or plain default.
+pub(crate) fn movable_varchars(table: &Table, details: &TableDetails) -> Vec<Column> {
+    let is_indexed = |column: &Column| {
+        let name = Dialect::new(Product::MySql).quote(&column.name);
+
+        details.definition.lines().any(|line| line.contains(" KEY ") && line.contains(&name))
+    };
+    let is_movable = |column: &&Column| {
+        let is_key = false;
+        let is_long = ColumnSize::of(&column.type_name, is_key).row > INLINE_VALUE_BYTES;
+
+        column.type_word() == "varchar" && is_long && !column.has_default && !is_indexed(column)
     };
 
-    let varchars = table.columns.iter().filter(|column| column.type_word() == "varchar" && !is_key(column));
-
-    // MySQL rejects a literal as the default of a `LONGTEXT`.
-    varchars.filter(|column| saving(column) > 0).max_by_key(|column| (!column.has_default, saving(column)))
+    table.columns.iter().filter(is_movable).cloned().collect()
 }
 
 fn total(columns: &[ColumnSize], bytes: fn(&ColumnSize) -> u32) -> u32 {

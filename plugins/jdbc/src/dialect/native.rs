@@ -17,6 +17,7 @@ const POSTGRES_SHAPES: [&str; 7] = ["BOX", "CIRCLE", "LINE", "LSEG", "PATH", "PO
 const MYSQL_KEY_CHARS: u32 = KEY_BYTES / CHAR_BYTES;
 /// Longer strings get a `LONGTEXT`, which does not count towards MySQL's limit for the size of a row.
 const MYSQL_VARCHAR_CHARS: u32 = 255;
+pub(super) const MYSQL_LONG_TEXT: &str = "LONGTEXT CHARACTER SET utf8mb4";
 
 /// The kind of database that change events come from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -184,7 +185,7 @@ impl<'a> NativeTypes<'a> {
 
         match length {
             Some(length) if length <= self.varchar_chars => format!("VARCHAR({length}) CHARACTER SET utf8mb4"),
-            _ => "LONGTEXT CHARACTER SET utf8mb4".to_owned(),
+            _ => MYSQL_LONG_TEXT.to_owned(),
         }
     }
 

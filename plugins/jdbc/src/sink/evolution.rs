@@ -7,7 +7,7 @@ use super::capacity::Capacity;
 use super::cells::Binding;
 use super::statement::StatementRows;
 use super::targets::SinkTarget;
-use crate::dialect::{Alteration, Dialect, NativeTypes, NewColumn, Origin, mysql_size};
+use crate::dialect::{Alteration, Dialect, NativeTypes, NewColumn, Origin};
 use crate::error::Result;
 use crate::table::{Table, TableDetails, is_same_key};
 use crate::{Column, Product, WriteAction, Zone};
@@ -131,6 +131,7 @@ impl Evolution<'_> {
                 Capacity::Float32 | Capacity::Float64 => type_name.to_ascii_lowercase().starts_with("double"),
                 _ => true,
             },
+            Alteration::ShortenRows(_) => false,
             Alteration::DropNotNull(_) | Alteration::AddLabel { .. } => true,
         }
     }
@@ -208,15 +209,6 @@ impl Evolution<'_> {
 
         let types = self.types();
         widen_with(types).or_else(|| widen_with(types.with_longest_key(&self.target.layout.new_columns(), table)))
-    }
-
-    /// Returns an alteration that frees space in the rows of a MySQL table.
-    pub fn shorten_rows(&self, table: &Table) -> Option<Alteration> {
-        let column = mysql_size::costliest_varchar(table)?.clone();
-        let is_key = false;
-        let type_name = self.types().for_type(&FieldType::Text, SourceColumn::default(), is_key);
-
-        Some(Alteration::Widen { column, type_name })
     }
 }
 

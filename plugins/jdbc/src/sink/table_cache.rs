@@ -12,7 +12,7 @@ use super::settings::AUTO_EVOLVE;
 use super::statement::StatementRows;
 use super::tables::{DdlPolicy, PrepareStep, plan_step};
 use super::targets::SinkTarget;
-use crate::dialect::{Alteration, NewColumn};
+use crate::dialect::{Alteration, NewColumn, mysql_size};
 use crate::error::{ErrorReason, Result, SqlError};
 use crate::table::{Table, TableDetails, TableName};
 use crate::{Database, Product, WriteAction, grants};
@@ -35,6 +35,8 @@ pub(super) struct TableCache {
     is_refreshed: bool,
     /// Whether a `NOT NULL` constraint may have rejected a row of the current `put`.
     has_rejected_null: bool,
+    /// Whether MySQL has rejected a row of the current `put` for its size.
+    has_rejected_size: bool,
     /// The setting that keeps `auto.evolve` from changing existing columns.
     columns_fixed_by: Option<&'static str>,
     /// MySQL's collation for the keys of change events, once it is known.
@@ -85,6 +87,7 @@ impl TableCache {
             cached: HashMap::new(),
             is_refreshed: false,
             has_rejected_null: false,
+            has_rejected_size: false,
             columns_fixed_by,
             key_collation: None,
             rejections: vec![],
@@ -95,6 +98,7 @@ impl TableCache {
     pub fn start_put(&mut self) {
         self.is_refreshed = false;
         self.has_rejected_null = false;
+        self.has_rejected_size = false;
         self.rejections.retain(|rejection| rejection.time.elapsed() < REJECTION_DURATION);
     }
 
@@ -103,6 +107,11 @@ impl TableCache {
         // SQLite's triggers cannot fill a column, so any null in a required one fails.
         if !self.has_rejected_null && (product == Product::Sqlite || error.is_null_violation()) {
             self.has_rejected_null = true;
+            self.is_refreshed = false;
+        }
+
+        if !self.has_rejected_size && error.is_row_too_large() {
+            self.has_rejected_size = true;
             self.is_refreshed = false;
         }
     }
@@ -164,11 +173,15 @@ impl TableCache {
                 Plan::Alter(alteration) => self.alter(database, target, alteration, reports).await,
             };
 
-            let outdated = self.cached.remove(name);
-            match ddl_result {
+            let ddl_result = match ddl_result {
                 Err(error) if error.is_row_too_large() && target.change.origin.is_some() => {
-                    self.shorten_rows(database, target, outdated).await?;
+                    Box::pin(self.shorten_rows(database, target, reports)).await
                 }
+                result => result,
+            };
+
+            self.cached.remove(name);
+            match ddl_result {
                 // Another task made the same change first.
                 Err(error) if error.reason() == ErrorReason::AlreadyExists => {}
                 result => result?,
@@ -234,6 +247,15 @@ impl TableCache {
             PrepareStep::AddColumns(columns) => return Ok(Plan::AddColumns(columns)),
         };
 
+        // MariaDB adds columns without checking that a full row still fits.
+        if self.has_rejected_size
+            && target.change.origin.is_some()
+            && !mysql_size::table_fits(&rows.table)
+            && let Some(alteration) = self.shorter_rows(&target.table)
+        {
+            return Ok(Plan::Alter(alteration));
+        }
+
         let details = self.details(&target.table);
         let mut unmet = vec![];
         for alteration in self.evolution(database, target).alterations(&rows, details, self.has_rejected_null) {
@@ -291,17 +313,22 @@ impl TableCache {
     }
 
     /// Frees space in a MySQL table that has rejected a change for the size of its rows.
-    async fn shorten_rows(&self, database: &Database, target: &SinkTarget, cached: Option<CachedTable>) -> Result<()> {
-        let dialect = database.dialect();
+    async fn shorten_rows(&mut self, database: &Database, target: &SinkTarget, reports: &mut Reports) -> Result<()> {
+        if let Some(alteration) = self.shorter_rows(&target.table) {
+            let result = self.alter(database, target, alteration, reports).await;
 
-        if let Some(CachedTable { table, details: Some(details) }) = cached
-            && let Some(alteration) = self.evolution(database, target).shorten_rows(&table)
-            && dialect.alters_safely(&details, &alteration)
-        {
-            return database.change_schema(&dialect.alter(&table, &details, &alteration)).await;
+            if !result.as_ref().is_err_and(SqlError::is_row_too_large) {
+                return result;
+            }
         }
 
         Err(SqlError::new(ErrorReason::Rejected, TOO_WIDE).in_table(&target.table))
+    }
+
+    fn shorter_rows(&self, name: &TableName) -> Option<Alteration> {
+        let columns = mysql_size::movable_varchars(&self.cached.get(name)?.table, self.details(name));
+
+        (!columns.is_empty()).then_some(Alteration::ShortenRows(columns))
     }
 
     /// Makes an alteration, or notes that the rows have to be written without it.
