@@ -173,7 +173,7 @@ fn every_line_arrives_once_across_compressing_rotations() {
                 lines.extend(log.drain());
 
                 // Until the first line is read, an older file that gets a new modification time counts as unread.
-                if tool == Kubelet && first.is_empty() && task != Task::Running {
+                if tool == Kubelet && first.is_empty() && matches!(task, Task::Restarting | Task::Stopped) {
                     assert_eq!(lines.remove(0), "older", "{case}");
                 }
                 assert_eq!(lines.join("\n"), format!("{first}line2\nline3\nline4\nlast"), "{case}");
