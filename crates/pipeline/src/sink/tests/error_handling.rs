@@ -545,7 +545,8 @@ async fn retry_state_is_not_applied_to_a_different_record() {
     let settings = ErrorSettings { retry_timeout: None, ..tolerant() };
     let errors = ErrorHandling { settings, ..ErrorHandling::disabled(metrics.clone()) };
     let remote_chain = Chain::Remote(Box::new(chain.clone()));
-    let mut batch = CurrentBatch::new(remote_chain, TopicTracker::disabled(), metrics, Prefetcher::default());
+    let backoff = crate::sink::backoff::PutBackoff::new(SECOND);
+    let mut batch = CurrentBatch::new(remote_chain, TopicTracker::disabled(), metrics, Prefetcher::default(), backoff);
     for (first, is_filled) in [(0, false), (1, true)] {
         let record = |offset| ConsumerRecord {
             partition_index: 0,
