@@ -123,8 +123,7 @@ pub fn assess(facts: &ConnectorFacts, criteria: Criteria) -> Assessment {
             (note().or_else(|| Some("it has no tasks".to_owned())), String::new())
         }
         (Health::Quiet, ..) => {
-            let unconfirmed = facts.unconfirmed_ms().map(describe_unconfirmed);
-            (unconfirmed.or(quiet_ms.map(describe_quiet)).or(reason), String::new())
+            (describe_flushes(&facts.tasks).or(quiet_ms.map(describe_quiet)).or(reason), String::new())
         }
         (Health::Healthy | Health::Paused | Health::Stopped, ..) => (note(), String::new()),
         _ => {
@@ -189,7 +188,7 @@ fn overall_health(facts: &ConnectorFacts, findings: &[Finding]) -> Health {
     let is_confirmed = !facts.expects_reports || facts.reports.iter().any(|report| report.is_caught_up);
 
     match health {
-        Some(Health::Quiet) if has_working_task && has_all_reports && facts.unconfirmed_ms().is_none() => {
+        Some(Health::Quiet) if has_working_task && has_all_reports && describe_flushes(&facts.tasks).is_none() => {
             Health::Healthy
         }
         Some(Health::Healthy) if facts.tasks.is_empty() && !is_confirmed => Health::Quiet,
@@ -315,12 +314,6 @@ fn assess_progress(
     let is_recent = |time_ms: i64| criteria.now_ms.saturating_sub(time_ms) < REJECTIONS_RECENT_MS;
     let rejecting = |has_queue| if has_queue { Health::DeadLetters } else { Health::DroppingRecords };
 
-    // The status gets this stall only after another commit interval.
-    if let Some(failure) = unit.usage.as_ref().and_then(|usage| usage.flush_failure.as_ref()) {
-        let reason = format!("cannot flush to the target: {}", failure.cause);
-        return Finding::problem(Health::Stalled, &reason, Some(failure.since_ms));
-    }
-
     if let Some(latest) = unit.rejections().filter(|latest| is_recent(latest.last_ms)) {
         let reason = describe_rejections(latest, std::slice::from_ref(unit));
         return Finding::problem(rejecting(facts.has_queue), &reason, Some(latest.since_ms));
@@ -354,13 +347,14 @@ fn assess_progress(
         return Finding::problem(Health::Stalled, reason, Some(restart.since_ms));
     }
 
-    let quiet_reason = usage.unconfirmed_ms.map(describe_unconfirmed).or(usage.quiet_ms.map(describe_quiet));
+    let quiet_reason = describe_flushes(std::slice::from_ref(unit)).or(usage.quiet_ms.map(describe_quiet));
+    let failing_since_ms = usage.flush_failure.as_ref().map(|failure| failure.since_ms);
 
     match (usage.lag_ms, quiet_reason) {
         (Some(lag_ms), _) if lag_ms > criteria.lag_max_ms => {
             Finding::problem(Health::Behind, &describe_lag(lag_ms, facts.connector_type), usage.behind_since_ms)
         }
-        (_, Some(reason)) => Finding::problem(Health::Quiet, &reason, None),
+        (_, Some(reason)) => Finding::problem(Health::Quiet, &reason, failing_since_ms),
         _ => Finding::plain(Health::Healthy),
     }
 }
@@ -401,8 +395,17 @@ fn describe_quiet(quiet_ms: u64) -> String {
     format!("no records for {}", describe_minutes(quiet_ms))
 }
 
-fn describe_unconfirmed(unconfirmed_ms: u64) -> String {
-    format!("no writes confirmed for {}", describe_minutes(unconfirmed_ms))
+/// Says why the flushes of these tasks do not show that they work. A failure is not a problem yet, because the next
+/// flush may succeed. If it lasts, the task reports a stall.
+fn describe_flushes(tasks: &[UnitFacts]) -> Option<String> {
+    let usages = || tasks.iter().filter_map(|task| task.usage.as_ref());
+
+    if let Some(failure) = usages().find_map(|usage| usage.flush_failure.as_ref()) {
+        return Some(format!("the last flush failed: {}", failure.cause));
+    }
+
+    let unconfirmed_ms = usages().filter_map(|usage| usage.unconfirmed_ms).max()?;
+    Some(format!("no writes confirmed for {}", describe_minutes(unconfirmed_ms)))
 }
 
 fn describe_minutes(ms: u64) -> String {

@@ -47,11 +47,6 @@ impl ConnectorFacts {
         self.units().any(|unit| unit.failure.is_some() || unit.stall.is_some())
     }
 
-    /// Returns the longest time for which a task has confirmed no records.
-    pub(crate) fn unconfirmed_ms(&self) -> Option<u64> {
-        self.tasks.iter().filter_map(|task| task.usage.as_ref()?.unconfirmed_ms).max()
-    }
-
     pub(crate) fn units(&self) -> impl Iterator<Item = &UnitFacts> {
         std::iter::once(&self.instance).chain(&self.tasks)
     }

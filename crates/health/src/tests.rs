@@ -262,6 +262,15 @@ fn task_that_confirms_nothing_makes_its_sink_quiet() {
 }
 
 #[test]
+fn failed_flush_is_shown_but_is_not_a_problem_yet() {
+    let mut facts = connector("c", &[json!({}), json!({})]);
+    usage(&mut facts, 1).flush_failure = Some(Box::new(crate::FlushFailure::new("disk full", 0)));
+
+    assert_eq!(verdict(&facts), (Health::Quiet, "the last flush failed: disk full".into()));
+    assert_eq!(problems(&facts), []);
+}
+
+#[test]
 fn connector_without_tasks_is_healthy_only_if_its_instance_confirms_that() {
     let mut facts = ConnectorFacts { expects_reports: true, ..connector("c", &[]) };
     assert_eq!(verdict(&facts), (Health::Quiet, "it has no tasks".into()));

@@ -243,12 +243,38 @@ async fn failed_flush_shows_before_the_status_has_a_stall() {
     ];
     node.create(&name, &sink).await;
 
-    let is_shown = |reason: &String| reason.starts_with("cannot flush to the target: ");
+    let is_shown = |reason: &String| reason.starts_with("the last flush failed: ");
     let summary =
         health_when(&node, &name, |it| it.summary.backlog.is_some() && it.summary.reason.iter().any(is_shown))
             .await
             .summary;
 
-    assert_eq!(summary.health, Health::Stalled);
+    assert_eq!(summary.health, Health::Quiet);
     assert!(summary.reason.as_ref().unwrap().contains("[hidden]"), "{summary:?}");
+}
+
+#[tokio::test]
+async fn sink_is_quiet_until_it_confirms_its_records() {
+    let setup = Setup::memory().with("offset.flush.interval.ms", 100);
+    let node = setup.start().await;
+    setup.create_topic("feed", 1).await;
+    setup.write(&vec![record("feed", "1"); 2]).await;
+
+    let name = unique("holding");
+    let outage = tempfile::NamedTempFile::new().unwrap();
+    let sink = [
+        ("connector.class", SINK),
+        ("topics", "feed"),
+        ("value.converter", "org.apache.kafka.connect.storage.StringConverter"),
+        ("sink.holds.while", outage.path().to_str().unwrap()),
+    ];
+    node.create(&name, &sink).await;
+
+    let is_shown = |reason: &String| reason.starts_with("no writes confirmed for ");
+    let summary = health_when(&node, &name, |it| it.summary.reason.iter().any(is_shown)).await.summary;
+    assert_eq!(summary.health, Health::Quiet);
+    assert_eq!(summary.backlog.unwrap().records, Some(2));
+
+    drop(outage);
+    health_when(&node, &name, |it| it.summary.health == Health::Healthy && it.summary.backlog.is_none()).await;
 }

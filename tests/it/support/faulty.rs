@@ -393,6 +393,8 @@ pub struct FaultySinkTask<const BLOCKING: bool, const EARLY: usize> {
     fail_every: Option<i64>,
     /// Whether to store only the offsets.
     offsets_only: bool,
+    /// `sink.holds.while`: `pre_commit` confirms nothing while this file exists.
+    hold_file: Option<PathBuf>,
 }
 
 impl<const BLOCKING: bool, const EARLY: usize> FaultySinkTask<BLOCKING, EARLY> {
@@ -438,6 +440,7 @@ impl<const BLOCKING: bool, const EARLY: usize> SinkTask for FaultySinkTask<BLOCK
         self.report_every = offset("sink.reports.every")?;
         self.failing_offset = offset("sink.fails")?;
         self.fail_every = offset("sink.fails.every")?;
+        self.hold_file = props.get("sink.holds.while").map(PathBuf::from);
         self.offsets_only = props.contains_key("sink.offsets.only");
         let task = string_setting(&props, "task.id", "0");
         self.file = props.get("sink.dir").map(|dir| PathBuf::from(dir).join(format!("{}-{task}", self.fault.key)));
@@ -476,7 +479,9 @@ impl<const BLOCKING: bool, const EARLY: usize> SinkTask for FaultySinkTask<BLOCK
     async fn pre_commit(&mut self, offsets: &Offsets) -> Result<Offsets> {
         self.fault.enter::<BLOCKING>("pre_commit").await?;
         self.flush(offsets).await?;
-        Ok(offsets.clone())
+
+        let is_holding = self.hold_file.as_ref().is_some_and(|file| file.exists());
+        Ok(if is_holding { Offsets::new() } else { offsets.clone() })
     }
 
     async fn close(&mut self, _partitions: &[TopicPartition]) -> Result<()> {
