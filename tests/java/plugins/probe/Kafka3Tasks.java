@@ -1,5 +1,7 @@
 package probe;
 
+import java.lang.invoke.MethodHandles;
+import java.lang.invoke.MethodType;
 import java.util.Collection;
 import java.util.List;
 import java.util.Map;
@@ -13,10 +15,24 @@ import org.apache.kafka.connect.source.SourceTask;
 
 /** Tasks with the callbacks that Kafka 4 has removed. The connector setting `kafka3` selects them. */
 public final class Kafka3Tasks {
+    /** Has the effect of `super.NAME(argument)`, which does not compile against Kafka 4. */
+    private static void callSuper(MethodHandles.Lookup caller, Object task, String name, Object argument) {
+        Class<?> owner = caller.lookupClass();
+        Class<?> parameter = argument instanceof SourceRecord ? SourceRecord.class : Collection.class;
+        MethodType type = MethodType.methodType(void.class, parameter);
+
+        try {
+            caller.findSpecial(owner.getSuperclass(), name, type, owner).invoke(task, argument);
+        } catch (Throwable error) {
+            throw new IllegalStateException(error);
+        }
+    }
+
     abstract static class Acknowledging extends SourceTask {
         final Journal journal = new Journal();
 
         public final void commitRecord(SourceRecord record) {
+            callSuper(MethodHandles.lookup(), this, "commitRecord", record);
             journal.write("acknowledged " + record.value());
         }
     }
@@ -63,14 +79,12 @@ public final class Kafka3Tasks {
         }
 
         public void onPartitionsAssigned(Collection<TopicPartition> partitions) {
+            callSuper(MethodHandles.lookup(), this, "onPartitionsAssigned", partitions);
             journal.write("assigned " + partitions);
-
-            // The effect of a call to `super`, which does not compile against Kafka 4.
-            throw new NoSuchMethodError(
-                "'void org.apache.kafka.connect.sink.SinkTask.onPartitionsAssigned(java.util.Collection)'");
         }
 
         public void onPartitionsRevoked(Collection<TopicPartition> partitions) {
+            callSuper(MethodHandles.lookup(), this, "onPartitionsRevoked", partitions);
             journal.write("revoked " + partitions);
         }
 

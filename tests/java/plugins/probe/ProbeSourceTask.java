@@ -251,11 +251,11 @@ public class ProbeSourceTask extends SourceTask {
         }
     }
 
-    /** On another thread than `poll`, which may be waiting for it. */
     public void commitRecord(SourceRecord record) {
         journal.write("SourceTask.commitRecord of Kafka 3, although the task overrides its replacement");
     }
 
+    /** On another thread than `poll`, which may be waiting for it. */
     @Override
     public void commitRecord(SourceRecord record, RecordMetadata metadata) {
         String place = metadata == null ? "dropped" : metadata.topic() + "-" + metadata.partition() + "@" + metadata.offset();

@@ -44,7 +44,7 @@ record ClassHeader(String name, int flags, List<String> parents) {
     }
 
     /** Where each constant begins, behind its tag. The sizes are those of chapter 4.4 of the JVM's specification. */
-    private static int[] constants(ByteBuffer file) {
+    static int[] constants(ByteBuffer file) {
         int[] places = new int[file.getShort() & 0xffff];
         for (int i = 1; i < places.length; i++) {
             int tag = file.get();

@@ -29,6 +29,7 @@ public final class Host {
 
     private Host(Path socket) throws IOException {
         this.socket = socket;
+        DebeziumTrustStore.setDirectory(socket.getParent());
         control = new Line(socket, 0);
     }
 
@@ -38,6 +39,7 @@ public final class Host {
             end("connect-node starts this program, with the path of a socket", null);
         }
         try {
+            RestoredMethods.install();
             run(Path.of(arguments[0]));
         } catch (Throwable error) {
             end("The connection to the worker has failed", error);

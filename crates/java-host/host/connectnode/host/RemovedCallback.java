@@ -10,19 +10,15 @@ import org.apache.kafka.clients.producer.RecordMetadata;
 import org.apache.kafka.connect.sink.SinkTask;
 import org.apache.kafka.connect.source.SourceRecord;
 import org.apache.kafka.connect.source.SourceTask;
-import org.slf4j.LoggerFactory;
 
 /**
  * A task's callback that Kafka 4 has removed. Kafka 3 calls it from the default implementation of its replacement, so
  * the host calls it instead of a replacement that the task does not override. The factories return null otherwise.
  */
 final class RemovedCallback {
-    private final String name;
     private final MethodHandle method;
-    private boolean hasWarned;
 
-    private RemovedCallback(String name, MethodHandle method) {
-        this.name = name;
+    private RemovedCallback(MethodHandle method) {
         this.method = method;
     }
 
@@ -52,7 +48,7 @@ final class RemovedCallback {
     private static RemovedCallback find(Object task, String name, Class<?> parameter) {
         MethodHandle method = findOverride(task, name, parameter);
 
-        return method == null ? null : new RemovedCallback(name, method.bindTo(task));
+        return method == null ? null : new RemovedCallback(method.bindTo(task));
     }
 
     /** Unlike reflection, this works for a class whose other methods mention a missing optional dependency. */
@@ -74,20 +70,6 @@ final class RemovedCallback {
     }
 
     void call(Object argument) throws Throwable {
-        try {
-            method.invoke(argument);
-        } catch (NoSuchMethodError error) {
-            // A call to `super` must not fail a task that runs on a Kafka 4 worker, which skips the whole callback.
-            if (!String.valueOf(error.getMessage()).contains("." + name + "(")) {
-                throw error;
-            }
-
-            if (!hasWarned) {
-                hasWarned = true;
-                LoggerFactory.getLogger(RemovedCallback.class).warn("The task calls super.{}, which Kafka 4 has "
-                    + "removed, so any code after that call is skipped; upgrade the plugin, or set java.libs to the "
-                    + "JARs of Kafka 3", name, error);
-            }
-        }
+        method.invoke(argument);
     }
 }
