@@ -322,6 +322,8 @@ pub struct Delivery {
     /// Set only for a transactional task.
     transaction_signals: Option<Arc<TransactionSignals>>,
     flush_signal: Notify,
+    /// Signals that records no longer wait for the limit of their topic.
+    lookup_signal: Notify,
     flush_lock: tokio::sync::Mutex<()>,
     /// Armed from a submission until a flush leaves nothing to write. Both happen under the lock on `inner`.
     commit_timer: CommitTimer,
@@ -374,6 +376,7 @@ impl Delivery {
             inner: Mutex::new(inner),
             transaction_signals,
             flush_signal: Notify::new(),
+            lookup_signal: Notify::new(),
             flush_lock: Default::default(),
             commit_timer: CommitTimer::default(),
         });
@@ -679,7 +682,12 @@ impl Delivery {
     /// Waits until acknowledgements or writer capacity may be available.
     pub(super) async fn changed(&self) {
         let writer = self.lock().writer.clone();
-        writer.changed().await;
+
+        tokio::select! {
+            biased;
+            () = writer.changed() => {}
+            () = self.lookup_signal.notified() => {}
+        }
     }
 
     /// Waits until records may need sending or the task may need notifying. If no records are waiting to be sent and
@@ -692,7 +700,7 @@ impl Delivery {
             (inner.writer.clone(), has_backlog || inner.task_acks.is_some())
         };
         match wake_on_any_ack {
-            true => writer.changed().await,
+            true => self.changed().await,
             false => writer.wait_for_failure().await,
         }
     }

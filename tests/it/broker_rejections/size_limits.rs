@@ -1,8 +1,9 @@
 //! Tests that a source with default settings keeps its order in a topic with a low `max.message.bytes`.
 
 use std::ops::Range;
+use std::time::{Duration, Instant};
 
-use super::{FileWorker, TOO_LARGE, admin, topic};
+use super::{FileWorker, TOO_LARGE, admin, topic, unique};
 use crate::acl;
 use crate::support::broker::{Broker, BrokerOptions, broker};
 use crate::support::node::Setup;
@@ -108,7 +109,7 @@ async fn records_that_a_lowered_limit_repeats_are_noted() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: runs in .ci/full"]
-async fn limit_that_may_not_be_read_is_noted() {
+async fn limit_that_may_not_be_read_is_logged() {
     let broker = acl::broker().await;
     let small = topic(broker, "undescribed", 1, &[LIMIT]).await;
     let files = FileWorker::start(broker.bootstrap(), &[AS_TEXT]).await;
@@ -123,8 +124,8 @@ async fn limit_that_may_not_be_read_is_noted() {
     ];
     files.source("source", &small, &lines(0..300), &settings).await;
 
-    files.wait_for_note("source", &format!("cannot read max.message.bytes of topic {small}")).await;
     files.wait_for_end(broker, &small, 290..300).await;
+    assert!(files.0.log().contains(&format!("cannot read max.message.bytes of topic {small}")));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -138,6 +139,30 @@ async fn lookups_without_a_response_do_not_slow_a_source_for_long() {
     let address = silent.local_addr().unwrap().to_string();
     files.source("source", &name, &lines(0..2000), &[LINGER, ("admin.override.bootstrap.servers", &address)]).await;
 
-    files.wait_for_note("source", "cannot read max.message.bytes").await;
     assert_eq!(files.wait_for_end(broker, &name, 0..2000).await, 2000);
+    assert!(files.0.log().contains("cannot read max.message.bytes"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: creates many topics"]
+async fn new_topics_do_not_wait_for_each_other() {
+    let broker = broker().await;
+    let files = FileWorker::start(broker.bootstrap(), &[AS_TEXT]).await;
+
+    // Waiting for one acknowledgement per topic would take 30 seconds.
+    let settings = [
+        ("producer.override.linger.ms", "1000"),
+        ("transforms", "route"),
+        ("transforms.route.type", "Expression"),
+        ("transforms.route.topic", "value"),
+    ];
+    let prefix = unique("many");
+    let names: String = (0..30).map(|number| format!("{prefix}-{number}\n").repeat(3)).collect();
+
+    let started_at = Instant::now();
+    files.source("source", &prefix, &names, &settings).await;
+
+    let is_complete = async || Setup::on(broker.bootstrap()).count(&format!("{prefix}-29")).await == 3;
+    files.0.eventually("the last topic has its records", is_complete).await;
+    assert!(started_at.elapsed() < Duration::from_secs(20), "{:?}", started_at.elapsed());
 }

@@ -5,9 +5,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use connect_api::Condition;
-use connect_backend::{BackendError, RecordWriter, Result, TopicAdmin, TopicSettings, divert_topics};
+use connect_backend::{BackendError, RecordWriter, Result, SettingSource, TopicAdmin, TopicSettings, divert_topics};
 use futures_util::FutureExt;
 use tokio::time::{Instant, sleep, timeout};
+use tracing::Instrument;
 
 use super::topic_limits::TopicLimits;
 use super::{Delivery, Inner};
@@ -15,18 +16,20 @@ use crate::failure::Failure;
 use crate::outgoing::OutgoingRecord;
 use crate::phase::Phase;
 
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 /// The bounds of the delay before pending topics are looked up again.
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(10);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(1);
 /// How long failing lookups may slow down a task. An outage, in which no record is stored either, does not count.
-const SLOWDOWN_MAX: Duration = Duration::from_secs(10);
+const SLOWDOWN_MAX: Duration = LOOKUP_TIMEOUT;
 /// How often a task that has records reads the limits again.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(300);
 const REFRESHED_TOPICS_PER_REQUEST: usize = 200;
 
-/// The keys of the conditions.
-const UNKNOWN_LIMIT: &str = "worker.unknown-topic-limit";
+/// The topic settings that limit the size of a batch.
+const LIMIT_SETTINGS: [&str; 2] = ["max.message.bytes", "segment.bytes"];
+
+/// The key of the condition.
 const REPEATED_RECORDS: &str = "worker.repeated-records";
 
 /// Opens a writer whose batches have at most this many bytes.
@@ -39,6 +42,8 @@ pub(super) struct BatchSizing {
     admin: Arc<dyn TopicAdmin>,
     make_writer: SizedWriterFactory,
     delivery: Weak<Delivery>,
+    /// The batch size since the last rejection. It is all that is known about a limit that cannot be read.
+    reduced_batch_bytes: Option<usize>,
     is_looking_up: bool,
     refresh_at: Instant,
 }
@@ -61,6 +66,8 @@ impl Inner {
     pub(super) fn recheck_limits(&mut self) {
         let Some(sizing) = &mut self.sizing else { return };
 
+        sizing.reduced_batch_bytes = self.writer.batch_bytes();
+
         self.outbox.topics().for_each(|topic| sizing.limits.forget(topic));
         sizing.limits.add(self.outbox.topics());
     }
@@ -78,6 +85,7 @@ impl Delivery {
             admin,
             make_writer,
             delivery: Arc::downgrade(self),
+            reduced_batch_bytes: None,
             is_looking_up: false,
             refresh_at: Instant::now() + REFRESH_INTERVAL,
         }));
@@ -89,7 +97,7 @@ impl Delivery {
 
         if sizing.limits.needs_lookup() && !sizing.is_looking_up {
             sizing.is_looking_up = true;
-            tokio::spawn(look_up_limits(sizing.delivery.clone(), sizing.admin.clone()).boxed());
+            tokio::spawn(look_up_limits(sizing.delivery.clone(), sizing.admin.clone()).in_current_span().boxed());
         }
 
         if !sizing.limits.needs_new_writer || inner.outbox.is_draining() {
@@ -112,8 +120,12 @@ impl Delivery {
 
     /// Opens a writer that fits the known limits.
     pub(super) fn open_writer(&self, inner: &mut Inner) -> Result<Arc<dyn RecordWriter>> {
-        let mut writer = (self.make_writer)()?;
-        let Some(sizing) = &mut inner.sizing else { return Ok(writer) };
+        let Some(sizing) = &mut inner.sizing else { return (self.make_writer)() };
+
+        let mut writer = match sizing.reduced_batch_bytes {
+            Some(batch_bytes) if sizing.limits.has_unknown => (sizing.make_writer)(batch_bytes)?,
+            _ => (self.make_writer)()?,
+        };
 
         if let Some((topics, batch_bytes)) = sizing.limits.small_topics() {
             writer = divert_topics(writer, topics, (sizing.make_writer)(batch_bytes)?);
@@ -129,20 +141,10 @@ impl Delivery {
 
         let message = format!(
             "some records were written twice, the first time too early, because a batch before them was rejected; \
-             batches are smaller now, and a restart clears this note: {error}"
+             batches are smaller until the next restart. Unless the topic's limit has just changed, allow \
+             DescribeConfigs on the topic, or set producer.override.batch.size below its limit: {error}"
         );
         metrics.health().set(REPEATED_RECORDS, Condition::info(message));
-    }
-
-    fn report_unknown_limits(&self, limits: &TopicLimits) {
-        let Some(metrics) = &self.metrics else { return };
-        let Some((topic, reason)) = limits.first_unknown() else { return metrics.health().clear(UNKNOWN_LIMIT) };
-
-        let message = format!(
-            "cannot read max.message.bytes of topic {topic}, so records can be repeated out of order if the batch size \
-             exceeds it; allow DescribeConfigs on the topic, or keep the batch size below the limit: {reason}"
-        );
-        metrics.health().set(UNKNOWN_LIMIT, Condition::info(message).with_setting("producer.override.batch.size"));
     }
 
     /// Returns the topics to look up, or ends the lookups.
@@ -164,8 +166,13 @@ impl Delivery {
         let mut errors = Vec::new();
         for topic in topics {
             match limit_of(topic, response) {
-                Ok(limit) => limits.set_limit(topic, limit),
+                Ok((limit, SettingSource::Topic)) => limits.set_limit(topic, limit),
+                Ok((limit, _)) => {
+                    limits.default_limit = Some(limit);
+                    limits.set_limit(topic, limit);
+                }
                 Err(BackendError::UnknownPartition(_)) if !waiting.contains(topic.as_str()) => limits.forget(topic),
+                Err(BackendError::UnknownPartition(_)) if limits.assume_default(topic) => {}
                 Err(error @ (BackendError::UnknownPartition(_) | BackendError::Retriable(_))) => errors.push(error),
                 Err(error) => limits.set_unknown(topic, &error.to_string()),
             }
@@ -177,14 +184,16 @@ impl Delivery {
         }
 
         outbox.make_barriers(|record| limits.may_reject(record));
-        self.report_unknown_limits(limits);
+
+        if has_settled || is_last_attempt {
+            self.lookup_signal.notify_one();
+        }
 
         has_settled
     }
 }
 
-/// Runs until no lookup is due, or the delivery is gone. It need not wake the runner, because a record is only held
-/// back while another one awaits its acknowledgement.
+/// Runs until no lookup is due, or the delivery is gone.
 async fn look_up_limits(delivery: Weak<Delivery>, admin: Arc<dyn TopicAdmin>) -> Option<()> {
     let oldest_record = || delivery.upgrade()?.lock().outbox.front().map(|(id, _)| id);
     let mut delay = Duration::ZERO;
@@ -212,11 +221,14 @@ async fn look_up_limits(delivery: Weak<Delivery>, admin: Arc<dyn TopicAdmin>) ->
     }
 }
 
-fn limit_of(topic: &str, response: &Response) -> Result<usize> {
+fn limit_of(topic: &str, response: &Response) -> Result<(usize, SettingSource)> {
     let not_reported = || BackendError::Rejected("the brokers do not report it".into());
 
     let described = response.as_ref().map_err(BackendError::clone)?;
     let settings = described.get(topic).ok_or_else(not_reported)?.as_ref().map_err(BackendError::clone)?;
 
-    settings.get("max.message.bytes").and_then(|setting| setting.value.trim().parse().ok()).ok_or_else(not_reported)
+    let reported = LIMIT_SETTINGS.iter().filter_map(|name| settings.get(*name));
+    let limits = reported.filter_map(|setting| Some((setting.value.trim().parse::<usize>().ok()?, setting.source)));
+
+    limits.min_by_key(|(limit, _)| *limit).ok_or_else(not_reported)
 }

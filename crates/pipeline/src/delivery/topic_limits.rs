@@ -4,7 +4,7 @@
 //! a topic is *pending* until its limit has been looked up, and gets one record at a time. The first record also lets
 //! the brokers create a missing topic. A *small* topic, whose limit is below the batch size, then gets smaller batches.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 
 use connect_backend::ProducerRecord;
 
@@ -15,6 +15,8 @@ use crate::topic_tracker::{TOPICS_MAX, new_topics};
 const OVERHEAD_BYTES: usize = 128;
 /// The most that the length fields of a header add to a record.
 const HEADER_OVERHEAD_BYTES: usize = 10;
+/// The client's default limit for a record. Larger ones are usually compressed, so their size says little.
+const DEFAULT_RECORD_BYTES_MAX: usize = 1024 * 1024;
 
 pub(super) struct TopicLimits {
     /// The batch size for the topics that are not small.
@@ -26,8 +28,10 @@ pub(super) struct TopicLimits {
     limits: HashMap<String, usize>,
     /// No limit is lower than this.
     lowest_limit: usize,
-    /// Why a topic's limit could not be read.
-    unknown: BTreeMap<String, String>,
+    /// The limit of the topics that have none of their own, once one has been seen.
+    pub(super) default_limit: Option<usize>,
+    /// Whether the limit of some topic could not be read.
+    pub(super) has_unknown: bool,
     /// Whether lookups fail although records are stored. No topic becomes pending then.
     has_given_up: bool,
     /// Whether the small topics or their limits have changed since the writer was opened.
@@ -43,7 +47,8 @@ impl TopicLimits {
             stale: Vec::new(),
             limits: HashMap::new(),
             lowest_limit: usize::MAX,
-            unknown: BTreeMap::new(),
+            default_limit: None,
+            has_unknown: false,
             has_given_up: false,
             needs_new_writer: false,
         }
@@ -54,7 +59,6 @@ impl TopicLimits {
         if self.seen.len() > TOPICS_MAX {
             self.seen.clear();
             self.stale.clear();
-            self.unknown.clear();
             self.limits.retain(|_, limit| *limit < self.batch_bytes);
         }
 
@@ -75,8 +79,9 @@ impl TopicLimits {
         self.pending.remove(topic);
     }
 
+    /// Schedules a lookup of the known limits. The brokers would log each denial for the others.
     pub(super) fn mark_all_stale(&mut self) {
-        self.stale = self.seen.iter().cloned().collect();
+        self.stale = self.seen.iter().filter(|topic| self.limits.contains_key(*topic)).cloned().collect();
     }
 
     pub(super) fn needs_lookup(&self) -> bool {
@@ -96,7 +101,6 @@ impl TopicLimits {
 
     pub(super) fn set_limit(&mut self, topic: &str, limit: usize) {
         self.pending.remove(topic);
-        self.unknown.remove(topic);
         self.has_given_up = false;
         self.lowest_limit = self.lowest_limit.min(limit);
 
@@ -104,22 +108,30 @@ impl TopicLimits {
         self.needs_new_writer |= previous.min(self.batch_bytes) != limit.min(self.batch_bytes);
     }
 
+    /// Gives a missing topic the limit with which the brokers would create it, and returns whether that is known.
+    /// Waiting for each topic instead would create them one after another.
+    pub(super) fn assume_default(&mut self, topic: &str) -> bool {
+        let Some(limit) = self.default_limit else { return false };
+
+        self.set_limit(topic, limit);
+        true
+    }
+
     pub(super) fn set_unknown(&mut self, topic: &str, reason: &str) {
         self.pending.remove(topic);
-        self.unknown.insert(topic.to_owned(), reason.to_owned());
+
+        if !std::mem::replace(&mut self.has_unknown, true) {
+            tracing::info!(reason, "cannot read max.message.bytes of topic {topic}; assuming that the batches fit");
+        }
     }
 
     /// Stops waiting for lookups until one succeeds.
     pub(super) fn give_up(&mut self, reason: &str) {
         for topic in std::mem::take(&mut self.pending) {
             self.set_unknown(&topic, reason);
+            self.stale.push(topic);
             self.has_given_up = true;
         }
-    }
-
-    /// Returns a topic whose limit could not be read, and the reason.
-    pub(super) fn first_unknown(&self) -> Option<(&String, &String)> {
-        self.unknown.first_key_value()
     }
 
     /// Returns how many of the unacknowledged records, which have these topics, may be in flight.
@@ -135,8 +147,9 @@ impl TopicLimits {
     /// Returns whether a record may be too large even in a batch of its own.
     pub(super) fn may_reject(&self, record: &ProducerRecord) -> bool {
         let bytes = record.size() + OVERHEAD_BYTES + record.headers.len() * HEADER_OVERHEAD_BYTES;
+        let is_too_low = |limit: &usize| *limit < bytes.min(DEFAULT_RECORD_BYTES_MAX);
 
-        bytes > self.lowest_limit && self.limits.get(&*record.topic).is_some_and(|limit| bytes > *limit)
+        is_too_low(&self.lowest_limit) && self.limits.get(&*record.topic).is_some_and(is_too_low)
     }
 
     /// Returns the small topics, if any, and a batch size that fits them all. It is a power of two, because each size
@@ -169,8 +182,20 @@ mod tests {
         limits.give_up("timed out");
         limits.add(["c"].into_iter());
         assert_eq!(limits.sendable_count(topics().chain(["c", "c"])), usize::MAX);
-        assert_eq!(limits.next_lookup(10), ["c"]);
-        assert_eq!(limits.first_unknown().unwrap().0, "b");
+        assert_eq!(limits.next_lookup(1), ["c"]);
+        assert_eq!(limits.next_lookup(1), ["b"]);
+
+        limits.mark_all_stale();
+        assert_eq!(limits.next_lookup(10), ["a"]);
+    }
+
+    #[test]
+    fn large_records_for_an_ordinary_topic_are_pipelined() {
+        let mut limits = TopicLimits::new(1_000_000);
+        limits.set_limit("ordinary", 1_048_588);
+
+        let record = ProducerRecord::keyed("ordinary", "key", Some(vec![0_u8; 2_000_000].into()));
+        assert!(!limits.may_reject(&record));
     }
 
     #[test]
