@@ -132,7 +132,7 @@ impl FlowRequest {
     }
 
     fn tasks(&self) -> MirrorTasks {
-        MirrorTasks::new(&self.connector, &self.context.state, &self.context.statuses, &[])
+        MirrorTasks::new(&self.connector, &self.context.state, &self.context.statuses, None)
     }
 
     async fn status(&self, groups: &[String]) -> HerderResult<MigrationStatus> {

@@ -1,6 +1,6 @@
 //! Adds to the status of a move which of its topics no task is copying. The two clusters do not show that.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use connect_mirror::ASSIGNED_PARTITIONS;
 use connect_rest_model::MigrationStatus;
@@ -26,7 +26,9 @@ impl Halt {
             Halt::Paused => ("paused", "resume it"),
             Halt::Stopped => ("stopped", "resume it"),
             Halt::Failed => ("failed", "fix the cause in its health or its log, and restart it"),
-            Halt::Unassigned => ("unassigned", "start the mirror, or a worker that may run it"),
+            Halt::Unassigned => {
+                ("unassigned", "unless it is restarting, start the mirror, or a worker that may run it")
+            }
             Halt::Unreachable => ("unreachable", "its worker does not respond, so check that the process runs"),
         }
     }
@@ -38,18 +40,31 @@ pub(crate) struct MirrorTasks {
     /// Applies to the topics that no task has.
     connector: Option<Halt>,
     topics: HashMap<String, Option<Halt>>,
+    /// The partitions of the tasks that run, such as `orders-0`.
+    running: HashSet<String>,
 }
 
 impl MirrorTasks {
     pub(crate) fn never_started(name: &str) -> MirrorTasks {
-        MirrorTasks { name: name.to_owned(), connector: Some(Halt::Unassigned), topics: HashMap::new() }
+        MirrorTasks {
+            name: name.to_owned(),
+            connector: Some(Halt::Unassigned),
+            topics: HashMap::new(),
+            running: HashSet::new(),
+        }
     }
 
-    /// `unreachable` has the IDs of the workers whose statuses may be outdated.
-    pub(crate) fn new(name: &str, state: &ClusterState, statuses: &StatusState, unreachable: &[&str]) -> MirrorTasks {
+    /// `reachable` has the IDs of the workers that respond, if the statuses of others may be outdated.
+    pub(crate) fn new(
+        name: &str,
+        state: &ClusterState,
+        statuses: &StatusState,
+        reachable: Option<&[&str]>,
+    ) -> MirrorTasks {
         let halt_of = |unit: UnitId| {
             let status = statuses.unit(&unit).map(|status| &status.reported);
-            let is_unreachable = status.is_some_and(|status| unreachable.contains(&status.worker_id.as_str()));
+            let is_unreachable =
+                status.zip(reachable).is_some_and(|(status, ids)| !ids.contains(&status.worker_id.as_str()));
 
             match (state.target_state(name), status.map(|status| status.state)) {
                 (TargetState::Stopped, _) | (_, Some(UnitState::Stopped)) => Some(Halt::Stopped),
@@ -61,9 +76,14 @@ impl MirrorTasks {
         };
 
         let mut topics: HashMap<String, Option<Halt>> = HashMap::new();
+        let mut running = HashSet::new();
         for (task, config) in (0..).zip(state.tasks(name)) {
             let halt = halt_of(UnitId::Task(name.to_owned(), task));
             let partitions = non_null_settings(&**config).remove(ASSIGNED_PARTITIONS).unwrap_or_default();
+
+            if halt.is_none() {
+                running.extend(partitions.split(',').map(|partition| partition.trim().to_owned()));
+            }
 
             for (topic, _) in partitions.split(',').filter_map(|partition| partition.trim().rsplit_once('-')) {
                 let known = topics.entry(topic.to_owned()).or_default();
@@ -71,19 +91,18 @@ impl MirrorTasks {
             }
         }
 
-        MirrorTasks { name: name.to_owned(), connector: halt_of(UnitId::Connector(name.to_owned())), topics }
+        MirrorTasks { name: name.to_owned(), connector: halt_of(UnitId::Connector(name.to_owned())), topics, running }
     }
 
-    /// Returns whether a task with a partition of this topic does not run.
-    pub(crate) fn is_halted(&self, topic: &str) -> bool {
-        self.halt_of(topic).is_some()
+    /// Returns whether a partition's task seems not to run, without a definite cause.
+    pub(crate) fn is_in_doubt(&self, topic: &str, partition: i32) -> bool {
+        matches!(self.halt_of(topic), Some(Halt::Unassigned | Halt::Unreachable))
+            && !self.running.contains(&format!("{topic}-{partition}"))
     }
 
-    /// Overrules the statuses for a topic whose copy was seen to grow, unless they name a definite cause.
+    /// Overrules the statuses for a topic, because the copy of a partition in doubt has grown.
     pub(crate) fn note_progress(&mut self, topic: &str) {
-        if matches!(self.halt_of(topic), Some(Halt::Unassigned | Halt::Unreachable)) {
-            self.topics.insert(topic.to_owned(), None);
-        }
+        self.topics.insert(topic.to_owned(), None);
     }
 
     /// Marks the topics that wait for a copy in vain. That is a warning, because a problem would change exit codes.

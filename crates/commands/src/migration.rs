@@ -27,6 +27,9 @@ pub trait MirrorFlow {
     /// Makes one attempt.
     fn cut_over(&mut self, request: &CutOverRequest, is_dry_run: bool) -> Result<CutOverResponse>;
 
+    /// Marks the topics that no task is copying, if that takes too long to be part of each attempt.
+    fn check_liveness(&mut self, _status: &mut MigrationStatus) {}
+
     /// Starts or continues a comparison, and works on it for a moment.
     fn compare(&mut self, request: &ComparisonRequest) -> Result<ComparisonProgress>;
 

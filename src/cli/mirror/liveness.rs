@@ -61,11 +61,11 @@ async fn read_tasks(backend: &Arc<dyn Backend>, worker: &WorkerConfig, connector
     let client = &certificates.map(|certificates| certificates.client()).unwrap_or_default();
     let probes = state.members().map(|(id, member)| async move {
         let is_alive = probe::is_alive(client, &member.record.rest_url, member.record.nonce).await;
-        (!is_alive).then_some(id)
+        is_alive.then_some(id)
     });
-    let unreachable: Vec<&str> = join_all(probes).await.into_iter().flatten().collect();
+    let reachable: Vec<&str> = join_all(probes).await.into_iter().flatten().collect();
 
-    Ok(MirrorTasks::new(connector, &state, &statuses.snapshot(), &unreachable))
+    Ok(MirrorTasks::new(connector, &state, &statuses.snapshot(), Some(reachable.as_slice())))
 }
 
 /// Looks for new copies, because a firewall may hide a worker that runs.
@@ -75,8 +75,8 @@ async fn watch_copies(backend: &dyn Backend, status: &MigrationStatus, tasks: &m
 
     // Without a count of the uncopied records, a remote partition may be missing.
     let has_copy = |topic: &&TopicMigration| topic.is_behind() && topic.uncopied.is_some();
-    for topic in status.topics.iter().filter(has_copy).filter(|topic| tasks.is_halted(&topic.topic)) {
-        for number in 0..topic.partitions {
+    for topic in status.topics.iter().filter(has_copy) {
+        for number in (0..topic.partitions).filter(|number| tasks.is_in_doubt(&topic.topic, *number)) {
             topics.push(&topic.topic);
             partitions.push(TopicPartition::new(topic.remote_topic.as_str(), number));
         }

@@ -77,9 +77,13 @@ fn command_error(error: ConnectError) -> anyhow::Error {
 impl MirrorFlow for FileFlow {
     fn status(&mut self, groups: &[String]) -> Result<MigrationStatus> {
         let mut status = self.runtime.block_on(self.migration.status(groups).boxed_local());
-        self.runtime.block_on(liveness::annotate(&self.worker, self.source_connector, &mut status).boxed_local());
+        self.check_liveness(&mut status);
 
         Ok(status)
+    }
+
+    fn check_liveness(&mut self, status: &mut MigrationStatus) {
+        self.runtime.block_on(liveness::annotate(&self.worker, self.source_connector, status).boxed_local());
     }
 
     fn cut_over(&mut self, request: &CutOverRequest, is_dry_run: bool) -> Result<CutOverResponse> {

@@ -340,4 +340,8 @@ async fn mirror_whose_process_has_ended_is_not_shown_as_copying() {
     flow.worker.kill().await;
     flow.source.write(&numbered("orders", 20..30)).await;
     super::halted::wait_for_state(&flow.worker, &["--file", &file], "unreachable").await;
+
+    let (code, report) = flow.run("cutover --quiet-period 1s --dry-run").await;
+    let mut topics = report["status"]["topics"].as_array().unwrap().iter();
+    assert!(code == 3 && topics.any(|topic| topic["mirror_state"] == "unreachable"), "{report:#}");
 }

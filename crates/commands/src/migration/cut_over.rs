@@ -120,6 +120,8 @@ impl Driver<'_> {
             }
         }
 
+        self.flow.check_liveness(&mut outcome.status);
+
         outcome.changed_groups = self.changed_groups.iter().cloned().collect();
         Ok(Report { dry_run, outcome, comparison })
     }
