@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use connect_api::testing::props;
 use connect_node::config::WorkerConfig;
-use connect_node::rest::Limits;
+use connect_node::rest::{HANDSHAKE_TIMEOUT, Limits};
 use connect_node::tls::{Certificates, TlsClient};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -44,22 +44,27 @@ async fn send_https(server: &Server, method: &str, target: &str, headers: &str, 
 
 #[tokio::test]
 async fn stalled_handshake_does_not_block_other_clients() {
-    let patient_server = server(Limits { handshake_timeout: 2 * WAIT_TIMEOUT, ..Limits::default() }).await;
-    let silent_client = TcpStream::connect(patient_server.address).await.unwrap();
-    assert_eq!(send_https(&patient_server, "GET", "/connectors", "", "").await.status, 200);
-    drop(silent_client);
+    // With only one slot, the new connection replaces the stalled one.
+    for connections in [2, 1] {
+        let server = server(Limits { connections, handshake_timeout: 2 * WAIT_TIMEOUT, ..Limits::default() }).await;
+        let _silent_client = TcpStream::connect(server.address).await.unwrap();
 
-    // The second client's handshake has to fit into this timeout too.
-    let limits = Limits { connections: 1, handshake_timeout: Duration::from_secs(2), ..Limits::default() };
-    let single_slot_server = server(limits).await;
-    let (started_at, silent_client) = (Instant::now(), TcpStream::connect(single_slot_server.address).await.unwrap());
-    assert_eq!(
-        send_https(&single_slot_server, "GET", "/connectors", "", "").await.status,
-        200,
-        "the only connection slot should be released"
-    );
-    assert!(started_at.elapsed() >= limits.handshake_timeout, "{:?}", started_at.elapsed());
-    drop(silent_client);
+        assert_eq!(send_https(&server, "GET", "/connectors", "", "").await.status, 200);
+    }
+}
+
+#[tokio::test]
+async fn stalled_handshake_times_out() {
+    let limits = Limits { handshake_timeout: Duration::from_millis(200), ..Limits::default() };
+    let server = server(limits).await;
+
+    let started_at = Instant::now();
+    let mut silent_client = TcpStream::connect(server.address).await.unwrap();
+    let closed = timeout(WAIT_TIMEOUT, silent_client.read_to_end(&mut Vec::new())).await;
+    assert!(closed.is_ok(), "the server should close the connection");
+
+    let elapsed = started_at.elapsed();
+    assert!((limits.handshake_timeout..HANDSHAKE_TIMEOUT).contains(&elapsed), "{elapsed:?}");
 }
 
 #[tokio::test]
