@@ -12,7 +12,7 @@ import { waitFor } from '../support/wait';
 
 /** The page itself, its files, and one request for each kind of data. */
 const LOAD_REQUESTS_MAX = 15;
-const LOAD_BYTES_MAX = 2_000_000;
+const LOAD_BYTES_MAX = 1_200_000;
 /** Six polls of the overview, two of the series and one of the identity, and one more of each at the window's edge. */
 const IDLE_REQUESTS_MAX = 12;
 /** Less than one response with all rows. */
