@@ -35,7 +35,7 @@ Result = tuple[str, bool]
 
 class BoundBroker(Broker):
     def __init__(self, work: Path) -> None:
-        super().__init__(work)
+        super().__init__(work)  # type: ignore[no-untyped-call]
         self.java: list[str] = [*BOUND, *self.java]
 
     def create_topic(self, name: str) -> None:

@@ -41,7 +41,7 @@ class OrdersBroker(Broker):
     """Creates topics with the worker's binary, so that the benchmark needs no other build."""
 
     def __init__(self, work: Path, node: str) -> None:
-        super().__init__(work)
+        super().__init__(work)  # type: ignore[no-untyped-call]
         self.java: list[str] = [*BOUND, *self.java]
         self.topics = [node, "topics", "--bootstrap-servers", self.address]
 

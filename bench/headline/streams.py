@@ -79,7 +79,7 @@ def mirror_topic(context: Context, exactly_once: bool) -> Iterator[Workload]:
     backlog.grow_to(int(ORDERS * context.scale))
 
     support = "enabled" if exactly_once else "disabled"
-    config = mirror.config(context, "native", backlog.topic.name)
+    config = mirror.config(context.broker, "native", backlog.topic.name)
     config["producer.override.compression.type"] = context.compression
     if exactly_once:
         config |= {"exactly.once.support": "required", "source.consumer.isolation.level": "read_committed"}

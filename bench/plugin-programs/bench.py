@@ -35,7 +35,7 @@ SIDES = {
 
 class ManagedBroker(Broker):
     def __init__(self, work: Path) -> None:
-        super().__init__(work)
+        super().__init__(work)  # type: ignore[no-untyped-call]
         self.java: list[str] = [*BOUND, *self.java]
         self.admin = AdminClient({"bootstrap.servers": self.address, "log_level": 0})
 
@@ -87,7 +87,7 @@ def running(bench: Bench, worker: Any, name: str, config: dict[str, Any]) -> Ite
         return
 
     topic_and_file = [config["topics"], bench.records, config["file"]] if "topics" in config else [name, bench.records]
-    command = [*BOUND, sys.executable, HERE / "bare.py", bench.broker.address, *map(str, topic_and_file)]
+    command = [*BOUND, sys.executable, str(HERE / "bare.py"), bench.broker.address, *map(str, topic_and_file)]
     with subprocess.Popen(command) as client:
         try:
             yield

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 import harness
-from common import EXAMPLES, Process, floor
+from common import EXAMPLES, Broker, Process, floor
 from harness import Bench, Contender, Progress, Samples, measure, verify
 from topics import delete
 from worker import BOUND
@@ -54,7 +54,7 @@ class Backlog:
                 samples = copy_with_client(bench, topic, target, progress, count)
             else:
                 with bench.worker(side, name) as worker:
-                    worker.create(name, {**config(bench, side, topic), **distant})
+                    worker.create(name, {**config(bench.broker, side, topic), **distant})
                     samples = measure(Contender.of_worker(name, worker), progress, count)
             verify(name, progress.records, count)
 
@@ -80,7 +80,7 @@ def add_ratios(results: dict[str, Samples], baseline: str, keys: list[str]) -> N
             samples[f"{key}_to_{baseline}"] = [samples[key][0] / results[baseline][key][0]]
 
 
-def config(bench: Bench, alias: str, topic: str) -> dict[str, object]:
+def config(broker: Broker, alias: str, topic: str) -> dict[str, object]:
     return {
         # In a connector's configuration, this fails instead of falling back to the JAR.
         **({"plugin.runtime": "native"} if alias in harness.BUILT_IN_SIDES else {}),
@@ -88,9 +88,9 @@ def config(bench: Bench, alias: str, topic: str) -> dict[str, object]:
         "connector.class": "org.apache.kafka.connect.mirror.MirrorSourceConnector",
         "tasks.max": 2,
         "source.cluster.alias": alias,
-        "source.cluster.bootstrap.servers": bench.broker.address,
+        "source.cluster.bootstrap.servers": broker.address,
         "target.cluster.alias": f"{alias}-{topic}-copy",
-        "target.cluster.bootstrap.servers": bench.broker.address,
+        "target.cluster.bootstrap.servers": broker.address,
         "topics": topic,
         "replication.factor": 1,
         "offset-syncs.topic.replication.factor": 1,

@@ -27,7 +27,7 @@ def measure(bench: Bench, side: str, topic: str) -> Samples:
     bench.create_topic(target)
 
     with bench.worker(side, topic) as worker:
-        worker.create(topic, mirror.config(bench, side, topic))
+        worker.create(topic, mirror.config(bench.broker, side, topic))
         worker.wait(PHASE_SECONDS, "running tasks", lambda: set(task_states(worker, topic)) == {"RUNNING"})
         count = max(100, int(RECORDS * bench.scale))
         latencies = floor("latency", bench.broker.address, topic, bench.partitions, target, count)

@@ -61,7 +61,9 @@ def subscription(bench: Bench, name: str, _worker: Worker | None) -> Iterator[Pi
 
 
 @contextlib.contextmanager
-def node(bench: Bench, name: str, worker: Worker) -> Iterator[Pipeline]:
+def node(bench: Bench, name: str, worker: Worker | None) -> Iterator[Pipeline]:
+    assert worker is not None
+
     command = [bench.node, "replicate", url(bench.source), url(bench.target), f"--name={name}", "--yes", "--wait=0"]
     command += [f"--url=http://127.0.0.1:{worker.port}", *bench.replicate_options]
 
@@ -76,7 +78,9 @@ def node(bench: Bench, name: str, worker: Worker) -> Iterator[Pipeline]:
 
 
 @contextlib.contextmanager
-def java(bench: Bench, name: str, worker: Worker) -> Iterator[Pipeline]:
+def java(bench: Bench, name: str, worker: Worker | None) -> Iterator[Pipeline]:
+    assert worker is not None
+
     source = {
         "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
         **bench.source.login(),

@@ -18,8 +18,8 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 import common
-from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
-from confluent_kafka.admin import AdminClient, NewTopic
+from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition  # type: ignore[import-not-found]
+from confluent_kafka.admin import AdminClient, NewTopic  # type: ignore[import-not-found]
 from relay import Relay, Rule
 from worker import BOUND
 

@@ -49,7 +49,7 @@ class Broker(common.Broker):
 
     def __init__(self, work: pathlib.Path, node: str) -> None:
         self.relay = Relay(common.free_port())
-        super().__init__(work, {"RELAY": self.relay.port})
+        super().__init__(work, {"RELAY": self.relay.port})  # type: ignore[no-untyped-call]
         self.relay.target = self.ports["RELAY"]
         self.node = node
 
