@@ -683,11 +683,15 @@ impl Delivery {
     pub(super) async fn changed(&self) {
         let writer = self.lock().writer.clone();
 
-        tokio::select! {
-            biased;
-            () = writer.changed() => {}
-            () = self.lookup_signal.notified() => {}
-        }
+        // Boxed to keep the future of an idle task small.
+        Box::pin(async move {
+            tokio::select! {
+                biased;
+                () = writer.changed() => {}
+                () = self.lookup_signal.notified() => {}
+            }
+        })
+        .await;
     }
 
     /// Waits until records may need sending or the task may need notifying. If no records are waiting to be sent and
@@ -700,7 +704,7 @@ impl Delivery {
             (inner.writer.clone(), has_backlog || inner.task_acks.is_some())
         };
         match wake_on_any_ack {
-            true => self.changed().await,
+            true => writer.changed().await,
             false => writer.wait_for_failure().await,
         }
     }
