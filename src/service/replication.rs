@@ -147,6 +147,7 @@ impl RequestContext {
 
         let sink_test = ConnectionTest::default();
         if let Some(tables) = source_test.captured_tables().filter(|_| !plan.source.exists) {
+            planner.check_target_schema(&mut plan.sink, &tables);
             sink_test.set_captured_tables(tables);
         }
         self.test_planned(&mut plan.sink, "connection.password", &sink_test, slots).await?;

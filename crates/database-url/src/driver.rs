@@ -17,9 +17,7 @@ const MYSQL_PARAMETERS: &str = "sslMode useSSL requireSSL verifyServerCertificat
 pub enum Client {
     BuiltIn,
     /// Debezium's JAR for MySQL or MariaDB.
-    Debezium {
-        has_truststore: bool,
-    },
+    Debezium,
 }
 
 /// The parameters of a URL, as a connector takes them.
@@ -32,6 +30,8 @@ pub struct DriverOptions {
     pub current_schema: Option<String>,
     /// The mode that the URL asks for, if any.
     pub tls_mode: Option<TlsMode>,
+    /// The file of trusted authorities, for Debezium. The built-in connectors get it as a parameter.
+    pub truststore: Option<String>,
     pub problems: Vec<UrlProblem>,
 }
 
@@ -53,8 +53,8 @@ impl DriverOptions {
             options.parameters.set("sslmode", mode.word(product));
         }
 
-        if let Client::Debezium { has_truststore } = client {
-            options.limit_to_debezium(url, has_truststore);
+        if client == Client::Debezium {
+            options.limit_to_debezium(url);
         }
 
         if product == Product::Postgres {
@@ -110,13 +110,8 @@ impl DriverOptions {
     }
 
     /// Debezium reads the log with a second client, which gets none of the driver's parameters.
-    fn limit_to_debezium(&mut self, url: &DatabaseUrl, has_truststore: bool) {
-        if self.parameters.take("sslrootcert").is_some() && !has_truststore {
-            let message = "Debezium cannot verify the server with the PEM file in ssl-ca";
-            let remedy = "Import it with `keytool -importcert`, and pass the source settings database.ssl.truststore \
-                          and database.ssl.truststore.password.";
-            self.problems.push(UrlProblem::fatal(message, remedy));
-        }
+    fn limit_to_debezium(&mut self, url: &DatabaseUrl) {
+        self.truststore = self.parameters.take("sslrootcert");
 
         if url.location.hosts.len() > 1 {
             self.problems.push(UrlProblem::fatal("Debezium reads the log of only one server", "Name one host."));

@@ -3,7 +3,7 @@
 
 use crate::location::{DEFAULT_SOCKET_DIRECTORY, LOCALHOST};
 use crate::syntax::{UrlParts, unescape_until};
-use crate::{DatabaseUrl, Host, Product};
+use crate::{DatabaseUrl, Host, Product, TlsMode};
 
 /// Each variable of `psql`, with its parameter and then the other parameters that override it.
 const POSTGRES_VARIABLES: [(&str, &[&str]); 17] = [
@@ -36,6 +36,8 @@ pub struct CompletedUrl {
     pub text: String,
     /// The variables that have been used.
     pub variables: Vec<&'static str>,
+    /// The variables that `psql` would also have used.
+    pub ignored_variables: Vec<&'static str>,
     /// The password file that the URL or a variable names.
     pub password_file: Option<String>,
 }
@@ -51,12 +53,18 @@ pub fn complete(
     let mut parts = UrlParts::parse(text).ok().filter(|parts| parts.product != Product::Sqlite)?;
     let mut text = text.trim().to_owned();
     let mut variables = Vec::new();
+    let mut ignored_variables = Vec::new();
+
+    let is_full_url = parts.get("user").is_some() && !parts.hosts.is_empty() && !parts.path.is_empty();
 
     let of_client = if parts.product == Product::Postgres { &POSTGRES_VARIABLES[..] } else { &[] };
     for (name, parameters) in of_client.iter().chain(&ACCOUNT_VARIABLES) {
         let is_given = parameters.iter().any(|it| parts.get(it).is_some() || parts.parameters.get(it).is_some());
+        let Some(value) = variable(name).filter(|_| !is_given) else { continue };
 
-        if !is_given && let Some(value) = variable(name) {
+        if is_full_url && redirects_or_weakens(name, &value) {
+            ignored_variables.push(*name);
+        } else {
             text += &parts.append(parameters[0], &value);
             variables.push(*name);
         }
@@ -70,7 +78,16 @@ pub fn complete(
     }
 
     let password_file = parts.get("passfile").or_else(|| variable("PGPASSFILE"));
-    Some(CompletedUrl { text, variables, password_file })
+    Some(CompletedUrl { text, variables, ignored_variables, password_file })
+}
+
+/// Version 0.4 accepted a full URL and read no variables. Its scripts must reach the same server, and keep their TLS.
+fn redirects_or_weakens(variable: &str, value: &str) -> bool {
+    match variable {
+        "PGPORT" => value != "5432",
+        "PGSSLMODE" => TlsMode::parse(value) == Some(TlsMode::Disabled),
+        _ => false,
+    }
 }
 
 /// Finds the password in the content of a `.pgpass` file. A connector sends one password to all of its hosts, so they

@@ -41,6 +41,10 @@ impl Location {
         }
 
         let names = parts.get("host").or_else(|| parts.get("hostaddr")).unwrap_or_default();
+        if names.is_empty() && parts.get("service").is_some() {
+            return Err(format!("has no host, and service files are not read; {FORMS}"));
+        }
+
         let socket = socket(parts, &names);
 
         let names = if socket.is_some() { LOCALHOST } else { &names };

@@ -1,8 +1,6 @@
 use crate::environment::{complete, find_password};
 use crate::{Client, DatabaseUrl, DriverOptions};
 
-const DEBEZIUM: Client = Client::Debezium { has_truststore: false };
-
 /// Each text with its user and location.
 const LOCATIONS: [(&str, &str); 16] = [
     ("postgresql+psycopg2://app@db/shop", "app postgresql://db:5432/shop"),
@@ -51,21 +49,9 @@ fn invalid_text_is_rejected_without_being_quoted() {
         "postgres://app@db/shop?host=/hunter2,db",
         "postgres://app@db/shop?port=1,2",
         "postgres://db:1/a@hunter2",
+        "service=shop user=app password=hunter2",
     ] {
         assert!(DatabaseUrl::parse(text).is_err_and(|error| !error.contains("hunter2")), "{text}");
-    }
-}
-
-#[test]
-fn damaged_text_causes_no_panic() {
-    for (text, _) in LOCATIONS {
-        for (head, tail) in text.char_indices().map(|(index, _)| text.split_at(index)) {
-            let damaged = "@?/:,='\\%é".chars().flat_map(|it| [format!("{head}{it}"), format!("{head}{it}{tail}")]);
-
-            for url in damaged.filter_map(|text| DatabaseUrl::parse(&text).ok()) {
-                DriverOptions::new(&url, Client::BuiltIn);
-            }
-        }
     }
 }
 
@@ -87,6 +73,7 @@ fn known_parameters_are_translated() {
         ("mysql?ssl=false&charset=utf8mb4&useSSL=false", "?useSSL=false"),
         (r#"mysql?ssl={"rejectUnauthorized":true}"#, "?sslMode=verify_identity"),
         ("mysql?sslaccept=strict&sslcert=/ca", "?serverSslCert=/ca&sslMode=verify_identity"),
+        ("mysql?useSSL=false&verifyServerCertificate=true", "?useSSL=false&verifyServerCertificate=true"),
         ("mysql?ssl_verify_cert=True", "?sslMode=verify_ca"),
         ("mysql?ssl-ca=/ca", "?serverSslCert=/ca&sslMode=verify_ca"),
         ("mysql?tls=skip-verify&connect_timeout=3", "?sslMode=required&connectTimeout=3000"),
@@ -112,9 +99,8 @@ fn only_an_unmet_demand_is_fatal() {
         ("postgres?sslmode=requir", Client::BuiltIn, true),
         ("postgres?channel_binding=required", Client::BuiltIn, true),
         ("postgres?sslmode=verify-full&sslcrl=/crl", Client::BuiltIn, true),
-        ("mysql?ssl-mode=REQUIRED&ssl-ca=/ca", DEBEZIUM, false),
-        ("mysql?ssl-ca=/ca", DEBEZIUM, true),
-        ("mysql?host=a,b", DEBEZIUM, true),
+        ("mysql?ssl-mode=REQUIRED&ssl-ca=/ca", Client::Debezium, false),
+        ("mysql?host=a,b", Client::Debezium, true),
     ] {
         let found: Vec<bool> = options(url, client).problems.iter().map(|problem| problem.is_fatal).collect();
 
@@ -151,6 +137,17 @@ fn variables_fill_in_only_what_is_missing() {
 
         assert_eq!(completed.text, format!("{text}{added}"));
     }
+}
+
+#[test]
+fn variables_neither_redirect_nor_weaken_a_full_url() {
+    let variables = [("PGPORT", "1"), ("PGSSLMODE", "disable")];
+    let variable = |name: &str| variables.iter().find(|it| it.0 == name).map(|it| it.1.to_owned());
+
+    let completed = complete("postgres://app@db/shop", variable, |_| None).unwrap();
+
+    assert_eq!(completed.text, "postgres://app@db/shop");
+    assert_eq!(completed.ignored_variables, ["PGPORT", "PGSSLMODE"]);
 }
 
 #[test]

@@ -27,7 +27,7 @@ const FLAGS: [(&str, TlsMode); 10] = [
     ("ssl-verify-server-cert", TlsMode::VerifyFull),
 ];
 
-/// The flags that Java's drivers ignore if the URL has a mode.
+/// The flags that Java's drivers ignore if the URL has a mode or `useSSL=false`.
 const SUPERSEDED_FLAGS: [&str; 3] = ["useSSL", "requireSSL", "verifyServerCertificate"];
 
 /// Parameters that restrict the accepted certificates, and that no connector supports.
@@ -128,6 +128,7 @@ fn take_named_mode(parameters: &mut Parameters, problems: &mut Vec<UrlProblem>) 
 
 fn take_flags(product: Product, parameters: &mut Parameters, has_mode: bool) -> Option<TlsMode> {
     let trusts_server = parameters.get("trustServerCertificate").is_some_and(|value| is_true(&value));
+    let is_superseded = has_mode || parameters.get("useSSL").is_some_and(|value| value.eq_ignore_ascii_case("false"));
     let mut strongest = None;
 
     for (name, if_true) in FLAGS {
@@ -142,7 +143,7 @@ fn take_flags(product: Product, parameters: &mut Parameters, has_mode: bool) -> 
 
         let demand = flag_demand(&value, if_true);
         let is_for_java = product != Product::Postgres && SUPERSEDED_FLAGS.contains(&name);
-        if demand >= TlsMode::Required && !(is_for_java && has_mode) {
+        if demand >= TlsMode::Required && !(is_for_java && is_superseded) {
             strongest = strongest.max(Some(demand));
         }
 

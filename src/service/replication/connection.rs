@@ -21,11 +21,8 @@ pub(super) struct PlannedConnection {
 impl PlannedConnection {
     pub(super) fn source(mut url: DatabaseUrl, request: &ReplicationDatabase) -> Self {
         let product = url.product();
-        let client = match product {
-            Product::Postgres => Client::BuiltIn,
-            _ => Client::Debezium { has_truststore: request.settings.contains_key("database.ssl.truststore") },
-        };
-        let DriverOptions { parameters, schema, mut problems, .. } = DriverOptions::new(&url, client);
+        let client = if product == Product::Postgres { Client::BuiltIn } else { Client::Debezium };
+        let DriverOptions { parameters, schema, truststore, mut problems, .. } = DriverOptions::new(&url, client);
 
         if client != Client::BuiltIn {
             url.location.socket = None;
@@ -34,6 +31,7 @@ impl PlannedConnection {
         let mut settings: Props =
             parameters.iter().map(|(name, value)| (source_setting(product, name), value)).collect();
         settings.extend(login("database", &url, request));
+        settings.extend(truststore.map(|file| ("database.ssl.truststore".to_owned(), file)));
         settings.extend(url.location.socket.clone().map(|socket| (SOURCE_SOCKET.to_owned(), socket)));
 
         if let [first, others @ ..] = &url.location.hosts[..] {

@@ -1,12 +1,12 @@
 //! Derives the two connectors of a copy from a request and the worker's settings. It does no I/O.
 
-use connect_api::Props;
+use connect_api::{CapturedTables, Props};
 use connect_config::WorkerConfig;
 use connect_database_url::{DatabaseUrl, Product};
 use connect_rest_model::{CheckOutcome, ConnectionCheck, PlannedConnector, ReplicationPlan, ReplicationRequest};
 use twox_hash::XxHash3_64;
 
-use super::connection::{PlannedConnection, SOURCE_SOCKET, TARGET_SOCKET};
+use super::connection::{PlannedConnection, SOURCE_SOCKET, TABLE_NAME_FORMAT, TARGET_SOCKET};
 use super::table_list::{include_list, literal};
 
 pub(super) const TABLE_LIST: &str = "table.include.list";
@@ -186,6 +186,28 @@ impl<'a> Planner<'a> {
         let sink = self.finish(self.plan_sink(name), &self.request.target.settings);
 
         ReplicationPlan { name: name.to_owned(), source, sink }
+    }
+
+    /// Withdraws the schema of the target's URL if it would merge several schemas, or become a part of each name.
+    pub(super) fn check_target_schema(&self, sink: &mut PlannedConnector, source: &CapturedTables) {
+        let settings = &self.request.target.settings;
+        if sink.exists || settings.contains_key(TABLE_NAME_FORMAT) {
+            return;
+        }
+
+        let reason = if source.tables.windows(2).any(|pair| pair[0].0 != pair[1].0) {
+            "the source's tables are in several schemas"
+        } else if settings.get("table.name.normalize").is_some_and(|value| value.trim().eq_ignore_ascii_case("true")) {
+            "table.name.normalize is set"
+        } else {
+            return;
+        };
+
+        if sink.config.remove(TABLE_NAME_FORMAT).is_some() {
+            let message = format!("the schema in the URL is not applied, because {reason}");
+            let remedy = "Choose the names with the sink setting table.name.format.";
+            sink.checks.push(check(CheckOutcome::Warning, URL_CHECK, &message, remedy));
+        }
     }
 
     fn plan_source(&self, name: &str) -> PlannedConnector {

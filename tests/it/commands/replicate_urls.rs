@@ -55,6 +55,19 @@ async fn copy_uses_a_socket_a_schema_and_the_environment_of_the_command() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn schema_of_the_target_does_not_merge_those_of_the_source() {
+    let (server, name) = databases().await;
+    server.run_in(&name, "CREATE SCHEMA sales; CREATE TABLE sales.people (id int PRIMARY KEY)");
+
+    let node = Setup::memory().start().await;
+    let source = format!("postgres://postgres@127.0.0.1:{}/{name}", server.port);
+    let target = format!("{source}_copy?currentSchema=reports");
+
+    let planned = run(&node.url, &["replicate", &source, &target, "--print"]).await;
+    planned.expect(0, &["several schemas", "public.people, sales.people"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn demand_for_tls_fails_a_new_copy_and_is_named_for_an_older_one() {
     let (server, name) = databases().await;
     let node = Setup::memory().start().await;

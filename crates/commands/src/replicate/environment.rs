@@ -22,6 +22,10 @@ pub(super) fn apply(database: &mut ReplicationDatabase, console: &Console) {
         console.note(format!("Using {} for {}.", completed.variables.join(", "), url.location));
     }
 
+    for name in completed.ignored_variables {
+        console.warn(format!("{name} is ignored for {}; put its value into the URL", url.location));
+    }
+
     if url.product() == Product::Postgres {
         warn_about_unused_defaults(&url, console);
     }
@@ -52,8 +56,11 @@ fn warn_about_unused_defaults(url: &DatabaseUrl, console: &Console) {
     }
 
     let has_authority = env::home_dir().is_some_and(|home| home.join(".postgresql/root.crt").exists());
-    if has_authority && DriverOptions::new(url, Client::BuiltIn).tls_mode == Some(TlsMode::Required) {
-        console.warn(format!("~/.postgresql/root.crt is not used to verify {location}; name it in sslrootcert"));
+    let options = DriverOptions::new(url, Client::BuiltIn);
+    let names_authority = options.parameters.iter().any(|(name, _)| name == "sslrootcert");
+
+    if has_authority && !names_authority && options.tls_mode >= Some(TlsMode::Required) {
+        console.warn(format!("~/.postgresql/root.crt is not passed on to verify {location}; name it in sslrootcert"));
     }
 }
 
