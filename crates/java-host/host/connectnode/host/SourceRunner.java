@@ -132,7 +132,7 @@ final class SourceRunner {
         }
 
         task.initialize(new Context());
-        task.start(new HashMap<>(config));
+        task.start(DebeziumTrustStore.convert(task, config));
 
         if (debezium != null) {
             debezium.taskStarted();

@@ -44,7 +44,7 @@ final class Validate {
             try {
                 Map<String, String> config = about.below(prefix + "config.");
                 if (plugin.get() instanceof Connector connector) {
-                    ask(connector, config, answer);
+                    ask(connector, DebeziumTrustStore.convert(connector, config), answer);
                 } else {
                     askLink(plugin, config, answer);
                 }
