@@ -27,6 +27,7 @@ use connect_config::connector_file::ConnectorFile;
 use connect_config::{properties, settings_file};
 use connect_converters::json::{JsonConverter, SCHEMA_CONTENT_CONFIG, SCHEMAS_ENABLE_CONFIG, STRICT_CONFIG};
 use connect_converters::simple_header::{self, SimpleHeaderConverter};
+use connect_database_url::{Client, DatabaseUrl, DriverOptions, environment};
 use connect_gossip::{GossipKeys, TestEndpoint};
 use connect_json::{Json, NameCache, Parser};
 use connect_mirror::formats::{Checkpoint, CheckpointDetails, OffsetSync, SyncDetails};
@@ -91,6 +92,7 @@ pub const ALL: &[Decoder] = &[
     Decoder { name: "pem", decode: pem, allowance: BASE_ALLOWANCE },
     Decoder { name: "key_stores", decode: key_stores, allowance: BASE_ALLOWANCE },
     Decoder { name: "jaas", decode: jaas, allowance: BASE_ALLOWANCE },
+    Decoder { name: "database_urls", decode: database_urls, allowance: BASE_ALLOWANCE },
     Decoder { name: "access_files", decode: access_files, allowance: BASE_ALLOWANCE },
     Decoder { name: "secrets", decode: secrets, allowance: BASE_ALLOWANCE },
     Decoder { name: "changes", decode: changes, allowance: BASE_ALLOWANCE },
@@ -323,6 +325,20 @@ fn key_stores(input: &[u8]) {
     let store = [&b"\xfe\xed\xfe\xed"[..], input].concat();
     _ = connect_keystores::trusted(&store, "");
     _ = connect_keystores::identity(&store, "", "changeit");
+}
+
+/// The first line is a URL, and the rest is a password file.
+fn database_urls(input: &[u8]) {
+    let text = String::from_utf8_lossy(input);
+    let (url, passwords) = text.split_once('\n').unwrap_or((&text, ""));
+
+    _ = environment::complete(url, |_| Some("1".to_owned()), |path| Some(format!("/{path}")));
+
+    if let Ok(url) = DatabaseUrl::parse(url) {
+        _ = DriverOptions::new(&url, Client::BuiltIn);
+        _ = DriverOptions::new(&url, Client::Debezium);
+        _ = environment::find_password(passwords, &url);
+    }
 }
 
 fn jaas(input: &[u8]) {

@@ -40,6 +40,12 @@ const PEM: &str = "-----BEGIN CERTIFICATE-----\nQUJD\n-----END CERTIFICATE-----\
     -----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n\nQUE=\n-----END RSA PRIVATE KEY-----\n";
 const JAAS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required /* me */ username=\"me\" \
     password='a\\\"b\\101';";
+const DATABASE_URLS: [&str; 4] = [
+    "postgresql+psycopg2://app:p%40ß@a:1,[::1]/shop?sslrootcert=ca&options=-c+search_path=%22A%22,b\n*:*:shop:app:a\\:b",
+    r"host=/sockets port = 1 dbname='my sh\'öp' user=a\ b sslmode=require",
+    r#"mysql://db/shop?user=a@b&ssl={"rejectUnauthorized":true}&ssl-ca=${env:CA}&connect_timeout=3"#,
+    "sqlite:///copy.db?synchronous=off",
+];
 const ACCESS_FILE: &str =
     "ops=admin+records\nann=edit shop-[a-z]*, view\ngroup.Data\\ Team=operate\nanonymous=monitor\n";
 const USERS_FILE: &str = "ann=hunter2\nci=sha256:ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad\n";
@@ -224,6 +230,7 @@ pub fn for_decoder(name: &str) -> Vec<Vec<u8>> {
         "pem" => vec![PEM.as_bytes().to_vec()],
         "key_stores" => KEY_STORES.iter().map(|store| store[4..].to_vec()).collect(),
         "jaas" => vec![JAAS.as_bytes().to_vec()],
+        "database_urls" => DATABASE_URLS.map(|text| text.as_bytes().to_vec()).into(),
         "access_files" => [ACCESS_FILE, USERS_FILE].map(|text| text.as_bytes().to_vec()).into(),
         "secrets" => SECRETS.iter().map(|(name, value)| joined(name.as_bytes(), value.as_bytes())).collect(),
         "changes" => vec![changes()],
