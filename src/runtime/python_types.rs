@@ -5,6 +5,7 @@
 use connect_api::Props;
 use connect_config::WorkerConfig;
 use connect_config::connector::aliases;
+use connect_program_host::IS_FOLLOWED;
 
 use super::task_runner::converter_settings;
 use crate::plugins::{PluginCategory, Registry};
@@ -13,7 +14,6 @@ use crate::plugins::{PluginCategory, Registry};
 const PARTITIONS: &str = "task.partitions";
 
 const KEEPS_TYPES: &str = "task.keeps.types";
-const IS_FOLLOWED: &str = "task.is.followed";
 
 /// The classes that accept such values.
 const TYPED_PLUGINS: [&str; 5] = ["StringConverter", "String", "TimestampConverter", "Cast", "Expression"];

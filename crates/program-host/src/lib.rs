@@ -34,7 +34,7 @@ pub use discovery::{ProgramPlugin, discover, find_directories, fingerprint};
 pub use output::PROGRAM_LOG_TARGET;
 pub use sink::ProgramSinkTask;
 pub use source::ProgramSourceTask;
-pub use transformation::ProgramTransformation;
+pub use transformation::{IS_FOLLOWED, ProgramTransformation};
 pub use unit::UnitPrograms;
 
 /// Runs a future on a thread and runtime of its own, so that the caller may be inside any runtime, or in none.

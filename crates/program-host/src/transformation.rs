@@ -12,6 +12,9 @@ use crate::ProgramPlugin;
 use crate::connection::{Connection, broken_protocol, started, unexpected_response};
 use crate::events::{Context, Events};
 
+/// The setting that tells the Python SDK that another transformation follows.
+pub const IS_FOLLOWED: &str = "task.is.followed";
+
 type Outcome = Result<Option<Record>>;
 
 pub struct ProgramTransformation {
@@ -35,6 +38,12 @@ impl Transformation for ProgramTransformation {
     fn configure(&mut self, props: &Props) -> Result<()> {
         self.plugin.settings.parse(props)?;
         self.settings = props.clone();
+
+        // Any other program would take it for one of its own settings.
+        if !self.plugin.program.is_python {
+            self.settings.remove(IS_FOLLOWED);
+        }
+
         Ok(())
     }
 
