@@ -17,10 +17,11 @@ use crate::node::Node;
 use crate::temporal::{MILLISECOND, Temporal};
 use crate::val::{Val, data_ref, lookup};
 
-pub enum Outcome {
-    Assigned,
-    /// The record has become a tombstone, after a call or a condition got a null from `.?`.
-    ImplicitTombstone,
+pub struct Outcome {
+    /// Whether a call or a condition got a null from `.?`.
+    pub has_absorbed_null: bool,
+    /// Whether the record has become a tombstone.
+    pub has_lost_value: bool,
 }
 
 pub enum Target {
@@ -86,7 +87,7 @@ impl Assignment {
         statement.apply(record, budget, evaluate, plan).map_err(|error| error.at(&statement.place))?;
 
         let has_lost_value = had_value && record.value.value.is_null();
-        Ok(if has_absorbed_null && has_lost_value { Outcome::ImplicitTombstone } else { Outcome::Assigned })
+        Ok(Outcome { has_absorbed_null, has_lost_value })
     }
 }
 

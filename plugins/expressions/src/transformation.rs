@@ -9,7 +9,7 @@ use connect_api::{
 };
 use connect_transforms::support::RecordPart;
 
-use crate::assignment::{Assignment, Outcome, Target};
+use crate::assignment::{Assignment, Target};
 use crate::budget::Budget;
 use crate::compile;
 use crate::error::{self, fail, unless_tombstone};
@@ -166,14 +166,23 @@ impl Transformation for ExpressionTransformation {
 
 impl ExpressionTransformation {
     fn edit(&mut self, record: &mut Record, budget: &Budget) -> Result<()> {
+        // The null can reach the value through a field.
+        let mut has_absorbed_null = false;
+
         for (assignment, warnings) in &mut self.assignments {
             warnings.check_types(SET.name, assignment.node(), record, &self.health);
 
             let applied = unless_tombstone(SET.name, assignment.apply(record, budget, self.skips_tombstones))?;
             match (applied, identifying_part(assignment.target())) {
                 (None, Some(part)) => warnings.report_skipped_tombstone(SET.name, part, &self.health),
-                (Some(Outcome::ImplicitTombstone), _) => warnings.report_implicit_tombstone(SET.name, &self.health),
-                _ => {}
+                (None, None) => {}
+                (Some(outcome), _) => {
+                    has_absorbed_null |= outcome.has_absorbed_null;
+
+                    if has_absorbed_null && outcome.has_lost_value {
+                        warnings.report_implicit_tombstone(SET.name, &self.health);
+                    }
+                }
             }
         }
 

@@ -112,6 +112,9 @@ fn tombstone_from_a_skipped_call_causes_a_notice() {
         assert_eq!(severities(&[("set", text), ("tombstones", "evaluate")], record("null")), [], "{text}");
     }
 
+    let through_field = "value.parsed = parseJson(value.?payload); value = value.parsed";
+    assert_eq!(severities(&[("set", through_field)], record("{}")), [Severity::Info]);
+
     for text in [
         "value = has(value.payload) ? parseJson(value.payload) : null",
         "value = parseJson(value.?payload).orValue(value)",
