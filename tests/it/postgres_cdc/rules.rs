@@ -31,6 +31,7 @@ async fn rules_follow_renames_until_they_are_removed() {
 
     db.run(&["ALTER TABLE people RENAME ssn TO a; UPDATE people SET age = 31"]).await;
     assert_eq!(next_events(&mut source, 1).await, ["u Struct{id=1,pin=***,age=31}"]);
+    source.commit().await.unwrap();
 
     db.run(&[
         "ALTER TABLE people RENAME a TO b; ALTER TABLE people RENAME pin TO c; ALTER TABLE people RENAME TO brief",
