@@ -13,7 +13,14 @@ use crate::plugins::InstalledPlugin;
 const DEFAULT_RECORD_BYTES: &str = "1048576";
 
 /// The converters whose output is at least as long as the line.
-const VERBATIM_CONVERTERS: [&str; 4] = ["StringConverter", "String", "JsonConverter", "Json"];
+const VERBATIM_CONVERTERS: [&str; 6] = [
+    "org.apache.kafka.connect.storage.StringConverter",
+    "org.apache.kafka.connect.json.JsonConverter",
+    "StringConverter",
+    "String",
+    "JsonConverter",
+    "Json",
+];
 
 /// Sets the default of the task's line limit, if a longer line is certain to fail the task.
 pub fn apply_default(worker: &WorkerConfig, plugin: &InstalledPlugin, connector: &Props, task: &mut Props) {
@@ -22,8 +29,14 @@ pub fn apply_default(worker: &WorkerConfig, plugin: &InstalledPlugin, connector:
     }
 
     let setting = |name: &str| connector.get(name).map_or("", |value| value.trim());
-    let (converter, _) = converter_settings(&worker.value_converter, connector, "value.converter");
-    let is_verbatim = converter.trim().rsplit('.').next().is_some_and(|name| VERBATIM_CONVERTERS.contains(&name));
+    let (converter, converter_props) = converter_settings(&worker.value_converter, connector, "value.converter");
+
+    // A change of the encoding can shorten a line.
+    let is_utf8 = |name: &str| ["", "UTF-8", "UTF8"].iter().any(|utf8| name.trim().eq_ignore_ascii_case(utf8));
+    let keeps_encoding = is_utf8(setting("file.charset"))
+        && converter_props.iter().all(|(name, value)| !name.ends_with("encoding") || is_utf8(value.as_str()));
+
+    let is_verbatim = keeps_encoding && VERBATIM_CONVERTERS.contains(&converter.trim());
     if !is_verbatim || !setting("transforms").is_empty() || setting("errors.tolerance").eq_ignore_ascii_case("all") {
         return;
     }

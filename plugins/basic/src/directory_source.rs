@@ -534,7 +534,7 @@ impl SourceTask for DirectorySourceTask {
     }
 
     fn reached(&mut self) -> Option<(SourcePartition, SourceOffset)> {
-        self.running.as_ref()?.reached.offered()
+        self.running.as_mut()?.reached.deliver()
     }
 
     fn take_flush_request(&mut self) -> bool {
@@ -604,8 +604,9 @@ impl TaskState {
         match describe_unreadable(files.long_line_errors()) {
             Some(problem) => {
                 let message = format!(
-                    "{problem}, so the file is not read further; move its offset past the line, or raise \
-                     producer.override.max.request.size and any {MAX_LINE_BYTES_SETTING}"
+                    "{problem}, so the file is not read further; raise producer.override.max.request.size and any \
+                     {MAX_LINE_BYTES_SETTING}, or skip such lines with errors.tolerance=all and no \
+                     {MAX_LINE_BYTES_SETTING}"
                 );
                 self.health.set(LONG_LINE_CONDITION, Condition::warning(message).with_setting(MAX_LINE_BYTES_SETTING));
             }

@@ -362,7 +362,7 @@ impl SourceTask for FileStreamSourceTask {
     }
 
     fn reached(&mut self) -> Option<(SourcePartition, SourceOffset)> {
-        self.running.as_ref()?.reached.offered()
+        self.running.as_mut()?.reached.deliver()
     }
 
     fn take_flush_request(&mut self) -> bool {

@@ -99,9 +99,14 @@ impl Decompressor {
 
 /// Returns the first [`HEAD_BYTES`] of the content. Fails with [`ErrorKind::WouldBlock`] if they are not written yet.
 pub fn head(file: &File) -> io::Result<Vec<u8>> {
+    first_bytes(file, HEAD_BYTES)
+}
+
+/// Like [`head`], for any length.
+pub fn first_bytes(file: &File, length: usize) -> io::Result<Vec<u8>> {
     let mut head = Vec::new();
 
-    match decoder(file).and_then(|decoder| decoder.take(HEAD_BYTES as u64).read_to_end(&mut head)) {
+    match decoder(file).and_then(|decoder| decoder.take(length as u64).read_to_end(&mut head)) {
         Err(error) if error.kind() == ErrorKind::UnexpectedEof => Err(incomplete(&file.metadata()?)),
         result => result.map(|_| head),
     }

@@ -157,7 +157,7 @@ pub struct FileFollower {
     inherited: Vec<File>,
     /// Whether no offset is stored and no file has been opened.
     lacks_offset: bool,
-    /// The offset at the start of the first file, until it is taken.
+    /// The offset at which the first file was opened, if no stored one identifies that file.
     first_offset: Option<FieldMap>,
     /// Whether the checkpoint has changed in a way that no record's offset shows.
     is_offset_outdated: bool,
@@ -269,13 +269,13 @@ impl FileFollower {
         FileFollower { was_away: files.is_empty(), inherited: files, ..self }
     }
 
-    /// Returns the open files that no later follower could open, and that have or may still receive unread lines.
+    /// Returns the open files that no later follower would open, and that have or may still receive unread lines.
     pub fn deleted_files(self) -> Vec<File> {
         let recently = microseconds(SystemTime::now() - ROTATED_FILE_WAIT);
         let is_needed = |reader: &&FileReader| {
             reader.metadata().is_ok_and(|metadata| {
                 let is_active = metadata.len() > reader.read_position() || FileTimes::of(&metadata).changed > recently;
-                metadata.nlink() == 0 && is_active
+                is_active && (metadata.nlink() == 0 || self.is_rotated_without_successor(reader, &metadata))
             })
         };
 
@@ -519,6 +519,7 @@ impl FileFollower {
                 self.close_current();
                 return Ok(LineBatch::default());
             }
+            Err(failure) if current_metadata.is_none() => return Err(self.rotated_error(self.position(), failure)),
             Err(failure) => return Err(self.follow_error("read", failure)),
         };
         if lines.is_empty() {
@@ -607,13 +608,24 @@ impl FileFollower {
                     self.rotated.remove(index);
                     continue;
                 }
-                Err(ReadError::Io(error)) => {
+                // On a network file system, this is the normal result of compressing the file.
+                Err(ReadError::Io(error)) if error.kind() == io::ErrorKind::StaleNetworkFileHandle => {
                     warn!(file = %self.path.display(), %error,
                         "a rotated file is no longer readable; any further lines written to it are lost");
                     self.rotated.remove(index);
                     continue;
                 }
-                Err(failure) => return Err(self.follow_error("read", failure)),
+                Err(ReadError::Io(error)) => {
+                    let message = format!(
+                        "cannot read a rotated version of {} after byte {}: {error}; recover any later lines manually",
+                        self.path.display(),
+                        reader.position()
+                    );
+                    self.report(IncidentKind::Loss, message, now);
+                    self.rotated.remove(index);
+                    continue;
+                }
+                Err(failure) => return Err(self.rotated_error(self.rotated[index].reader.position(), failure)),
             };
             if reader.read_position() != previous_end || !lines.is_empty() {
                 *last_grew_at = now;
@@ -634,9 +646,13 @@ impl FileFollower {
                 continue;
             }
             if reader.has_incomplete_line() {
-                warn!(file = %self.path.display(), bytes = reader.pending_bytes(),
-                    "skipping the unterminated last line of a rotated file; set incomplete.line.timeout.ms to send \
-                     such lines");
+                let message = format!(
+                    "skipping the unterminated last line of a rotated file ({} bytes, written to {}); set \
+                     incomplete.line.timeout.ms to send such lines",
+                    reader.pending_bytes(),
+                    self.path.display()
+                );
+                self.report(IncidentKind::Loss, message, now);
             }
             self.rotated.remove(index);
             self.is_offset_outdated = true;
@@ -696,7 +712,14 @@ impl FileFollower {
     }
 
     fn follow_error(&self, action: &str, failure: ReadError) -> FollowError {
-        let (file, position) = (self.path.display(), self.position());
+        Self::error_at(action, &self.path.to_string_lossy(), self.position(), failure)
+    }
+
+    fn rotated_error(&self, position: u64, failure: ReadError) -> FollowError {
+        Self::error_at("read", &format!("a rotated version of {}", self.path.display()), position, failure)
+    }
+
+    fn error_at(action: &str, file: &str, position: u64, failure: ReadError) -> FollowError {
         match failure {
             ReadError::Io(error) => {
                 let message = format!("cannot {action} {file} (at byte {position}): {error}");

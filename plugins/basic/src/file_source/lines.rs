@@ -40,6 +40,8 @@ pub struct LineSplitter {
     sent_unterminated: bool,
     /// The configured maximum length of a line.
     limit: Option<usize>,
+    /// Whether a line may be sent without its terminator. Otherwise the limit applies only once the line is complete.
+    sends_incomplete: bool,
 }
 
 /// Why input cannot be split into lines.
@@ -69,8 +71,8 @@ impl LineSplitter {
 
     /// Sets the maximum length of a line. It must be at least the number of bytes that are appended at a time, because
     /// only the first line of a buffer is checked.
-    pub fn with_limit(self, limit: Option<usize>) -> Self {
-        LineSplitter { limit, ..self }
+    pub fn with_limit(self, limit: Option<usize>, sends_incomplete: bool) -> Self {
+        LineSplitter { limit, sends_incomplete, ..self }
     }
 
     /// Returns the position after the last line returned, which is where an incomplete line starts.
@@ -138,7 +140,9 @@ impl LineSplitter {
             return Ok(Lines::default());
         }
         let Some(end) = self.end_of_lines(&buffer) else {
-            self.check_limit(&buffer)?;
+            if self.sends_incomplete || matches!(buffer[..], [.., b'\r'] | [.., b'\r', 0]) {
+                self.check_limit(&buffer)?;
+            }
             if buffer.len() > MAX_LINE_BYTES {
                 return Err(SplitError::TooLong { position: self.position });
             }
@@ -158,6 +162,13 @@ impl LineSplitter {
 
     fn check_limit(&self, buffer: &[u8]) -> Result<(), SplitError> {
         let Some(limit) = self.limit else { return Ok(()) };
+
+        let mark: &[u8] = match self.charset {
+            Charset::Utf16 { big_endian: true } => b"\xfe\xff",
+            Charset::Utf16 { big_endian: false } => b"\xff\xfe",
+            _ => b"\xef\xbb\xbf",
+        };
+        let buffer = buffer.strip_prefix(mark).unwrap_or(buffer);
 
         // The record of a UTF-16 line can be half as long as the line.
         let allowed = if matches!(self.charset, Charset::Utf16 { .. }) { limit.saturating_mul(2) } else { limit };

@@ -23,6 +23,8 @@ pub struct ReachedOffsets {
     /// Whether the runtime asks for flush requests. With exactly-once delivery it does not, and commits the first lines
     /// of a file together with their offset.
     can_flush: bool,
+    /// Whether the runtime has yet to take the offered offset. It does not after a poll during which it was paused.
+    is_undelivered: bool,
     needs_flush: bool,
     flushed_at: Option<Instant>,
 }
@@ -38,10 +40,15 @@ impl ReachedOffsets {
 
     /// Selects the next offset. If there is one, the poll must return no records.
     pub fn offer_next(&mut self) -> bool {
+        if self.is_undelivered && self.can_flush {
+            return true;
+        }
+
         let mut queued = std::iter::from_fn(|| self.queue.pop_front());
         let next = queued.find(|(_, reached)| self.can_flush || !reached.has_lines);
 
         self.offered = next.map(|(partition, reached)| (partition, Arc::new(reached.offset)));
+        self.is_undelivered = self.offered.is_some();
         self.needs_flush |= self.offered.is_some();
         if self.queue.is_empty() {
             self.queue.shrink_to_fit();
@@ -52,6 +59,11 @@ impl ReachedOffsets {
 
     pub fn offered(&self) -> Option<(SourcePartition, SourceOffset)> {
         self.offered.clone()
+    }
+
+    pub fn deliver(&mut self) -> Option<(SourcePartition, SourceOffset)> {
+        self.is_undelivered = false;
+        self.offered()
     }
 
     pub fn take_flush_request(&mut self) -> bool {
@@ -66,5 +78,22 @@ impl ReachedOffsets {
         }
 
         is_due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn offset_is_offered_until_it_is_delivered() {
+        let mut offsets = ReachedOffsets::default();
+        offsets.take_flush_request();
+        offsets.push(&Arc::new(FieldMap::new()), ReachedOffset { offset: FieldMap::new(), has_lines: false });
+
+        assert!(offsets.offer_next());
+        assert!(offsets.offer_next());
+        assert!(offsets.deliver().is_some());
+        assert!(!offsets.offer_next());
     }
 }

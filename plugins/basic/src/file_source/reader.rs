@@ -216,8 +216,13 @@ impl FileReader {
     }
 
     /// Sets the maximum length of a line. Lines of up to one block are always accepted.
-    pub fn with_line_limit(self, limit: Option<usize>) -> FileReader {
-        FileReader { splitter: self.splitter.with_limit(limit.map(|limit| limit.max(BLOCK_BYTES))), ..self }
+    pub fn with_line_limit(self, limit: Option<usize>, has_line_timeout: bool) -> FileReader {
+        let sends_incomplete = has_line_timeout || self.is_compressed();
+
+        FileReader {
+            splitter: self.splitter.with_limit(limit.map(|limit| limit.max(BLOCK_BYTES)), sends_incomplete),
+            ..self
+        }
     }
 
     /// Records the modification time for later checkpoints.

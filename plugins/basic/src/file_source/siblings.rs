@@ -4,7 +4,7 @@
 //! A renamed file is recognized by its inode, under any name. A copy is only recognized under the names that such tools
 //! use, because an unrelated file may start with the same lines.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirEntryExt, MetadataExt};
@@ -21,6 +21,8 @@ pub const MAX_ENTRIES: usize = 100_000;
 const MAX_LISTINGS: usize = 3;
 /// How much older than its original a copy may be. The original is still written to until it is truncated.
 const MAX_COPY_AGE: i64 = 60 * SECOND;
+/// How much of a compressed file is compared with a possible original. This must exceed any common header.
+const COMPARED_BYTES: usize = 64 << 10;
 
 /// A rotation tool is moving or writing the files, so the search has to be repeated later.
 pub struct RotationInProgress;
@@ -50,11 +52,24 @@ impl Sibling {
     }
 
     /// Returns whether `original` has all of the content. Of a compressed file, only the first bytes are compared.
-    pub fn is_copy_of(&self, original: &File) -> io::Result<bool> {
+    fn is_copy_of(&self, original: &File) -> io::Result<bool> {
         match self.version.is_compressed {
-            true => Ok(bytes_at(original, 0, HEAD_BYTES)?.starts_with(&self.head()?)),
+            true => {
+                let start = compressed::first_bytes(&self.open()?, COMPARED_BYTES)?;
+                Ok(bytes_at(original, 0, start.len())? == start)
+            }
             false => is_prefix_of(&self.open()?, original),
         }
+    }
+
+    /// Returns whether this is a copy of `original`, and not an earlier log that has the same lines.
+    pub fn is_backup_of(&self, original: &File) -> bool {
+        let times = original.metadata().ok().map(|metadata| FileTimes::of(&metadata));
+        let started = times.and_then(|times| Some(times.created?.min(times.modified)));
+        let is_earlier =
+            self.version.is_compressed && started.is_some_and(|time| !self.version.times.is_modified_since(time));
+
+        !is_earlier && self.is_copy_of(original).unwrap_or(false)
     }
 
     /// Returns whether the content is that of the checkpoint's file, although it may end before the position.
@@ -104,12 +119,16 @@ impl Siblings {
             }
         }
 
-        // While a file is being compressed, it exists in both forms.
-        let plain = files.iter().filter(|file| !file.version.is_compressed);
-        let plain_names: HashSet<String> = plain.map(|file| file.version.name.clone()).collect();
-        files.retain(|file| !file.version.is_compressed || !plain_names.contains(&file.version.name));
-
         files.retain(|file| links::may_be_version(path, &file.path, allowed_paths));
+
+        // While a file is being compressed, it exists in both forms. A plain file with other content is a leftover.
+        let plain = files.iter().filter(|file| !file.version.is_compressed);
+        let plain_paths: HashMap<_, _> = plain.map(|file| (file.version.name.clone(), file.path.clone())).collect();
+        files.retain(|file| {
+            let plain = plain_paths.get(&file.version.name).filter(|_| file.version.is_compressed);
+            plain.is_none_or(|path| matches!(File::open(path).and_then(|plain| file.is_copy_of(&plain)), Ok(false)))
+        });
+
         files.sort_by_key(|file| (file.version.times.modified, file.version.times.created));
 
         let is_inode_unchanged = fs::metadata(path).is_ok_and(|metadata| has_inode(checkpoint, metadata.ino()));
@@ -124,6 +143,18 @@ impl Siblings {
         is_rotated(&file.version.name, &self.base_name)
     }
 
+    /// Returns whether the file is named like `app.log.1`, as opposed to `app.1.log` or `app.log.1.gz`.
+    pub fn is_plain_with_suffix(&self, file: &Sibling) -> bool {
+        !file.version.is_compressed && file.version.name.starts_with(&self.base_name)
+    }
+
+    /// Returns whether the checkpoint's file still exists under a new name, or compressed with the same timestamp.
+    pub fn reaches_back_to(&self, checkpoint: &Checkpoint) -> Result<bool, RotationInProgress> {
+        let has_same_time = self.files.iter().any(|file| Some(file.version.times.modified) == checkpoint.modified);
+
+        Ok(has_same_time || self.find_renamed(checkpoint)?.is_some())
+    }
+
     /// Finds a file that is open.
     pub fn find_open(&self, metadata: &Metadata) -> Option<&Sibling> {
         self.files.iter().find(|file| (file.metadata.dev(), file.metadata.ino()) == (metadata.dev(), metadata.ino()))
@@ -134,9 +165,10 @@ impl Siblings {
         // At position 0, no content shows that a later file has reused the inode.
         let is_later = |file: &Sibling| {
             checkpoint.position == 0
-                && checkpoint
-                    .modified
-                    .is_some_and(|time| file.version.times.created > Some(time.saturating_add(SECOND)))
+                && checkpoint.modified.is_some_and(|time| match file.version.times.created {
+                    Some(created) => created > time.saturating_add(SECOND),
+                    None => !self.is_rotated(file),
+                })
         };
         let candidates = self.files.iter().filter(|file| has_inode(checkpoint, file.metadata.ino()));
         let candidates = candidates.filter(|file| !file.version.is_compressed && !is_later(file));

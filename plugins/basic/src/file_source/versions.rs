@@ -68,11 +68,20 @@ impl Version {
     /// change the modification time, files can be compressed in any order, and Log4j gives the newest file the highest
     /// counter.
     pub fn follows(&self, last: &Version, base_name: &str, last_is_empty: bool) -> bool {
+        let by_modification = self.times.modified.cmp(&last.times.modified);
+
         if is_dated(&self.name, base_name) && is_dated(&last.name, base_name) {
+            // Local time repeats an hour when daylight saving time ends.
+            let is_close = (1..2 * 3600 * SECOND)
+                .contains(&self.times.modified.saturating_sub(last.times.modified).saturating_abs());
+            let are_plain = !self.is_compressed && !last.is_compressed;
+            if is_close && are_plain && self.times.created.cmp(&last.times.created) == by_modification {
+                return by_modification.is_gt();
+            }
+
             return numbers(&self.name, base_name) > numbers(&last.name, base_name);
         }
 
-        let by_modification = self.times.modified.cmp(&last.times.modified);
         let by_counter = match (&numbers(&self.name, base_name)[..], &numbers(&last.name, base_name)[..]) {
             ([own @ ..1000], [other @ ..1000]) => other.cmp(own),
             _ => Ordering::Equal,
@@ -230,6 +239,7 @@ mod tests {
             ("Log4j without creation times", ("a-1.log", 0, 1, 1), ("a-2.log", 0, 2, 2)),
             ("kubelet", ("a.log.20261221-101010.gz", 8, 8, 8), ("a.log.20261221-111111", 3, 4, 7)),
             ("Logback", ("a.2026-12-21.9.log.gz", 1, 1, 1), ("a.2026-12-21.10.log.gz", 1, 1, 1)),
+            ("clocks go back", ("a.log.20261025-025000", 1, 2, 2), ("a.log.20261025-021000", 3, 4, 4)),
             ("day first", ("a.log-20122026", 1, 2, 2), ("a.log-20012027", 3, 4, 4)),
         ] {
             assert!(version(newer).follows(&version(older), "a.log", false), "{case}");

@@ -10,8 +10,8 @@ use std::time::Instant;
 
 use tracing::info;
 
-use super::{CurrentFile, FileFollower, FollowError, MAX_ROTATED_FILES, RotatedFile, may_grow};
-use crate::file_source::checkpoint::{Checkpoint, matches_inode};
+use super::{CurrentFile, FileFollower, FollowError, MAX_ROTATED_FILES, RotatedFile, encode_rotated, may_grow};
+use crate::file_source::checkpoint::{Checkpoint, HEAD_BYTES, matches_inode};
 use crate::file_source::incidents::IncidentKind;
 use crate::file_source::reader::{ContentMatch, FileReader, ReadError, match_checkpoint};
 use crate::file_source::siblings::{RotationInProgress, Sibling, Siblings, has_directory_changed};
@@ -154,16 +154,24 @@ impl FileFollower {
     /// Like [`FileFollower::resume_elsewhere`], for a file of which nothing has been read.
     fn resume_unread(&mut self, checkpoint: &Checkpoint, file_at_path: Option<&File>, now: Instant) -> Switched {
         let siblings = self.siblings(checkpoint);
+        let later = siblings.since(checkpoint, None)?;
 
-        // The previous file may have been compressed to an unsupported format after it was read.
         if let Some(previous) = checkpoint.previous.as_deref()
             && siblings.find_copy(previous)?.is_none()
-            && let Some((copy, _)) = take_unreadable_copy(&siblings, &mut siblings.since(previous, None)?)?
         {
-            self.passed.push(version_key(&copy.metadata));
+            if let Some((copy, _)) = take_unreadable_copy(&siblings, &mut siblings.since(previous, None)?)? {
+                // The previous file may have been compressed to an unsupported format after it was read.
+                self.passed.push(version_key(&copy.metadata));
+            } else if later.iter().any(|file| !self.is_followed_elsewhere(file))
+                && !siblings.reaches_back_to(checkpoint)?
+                && siblings.find_renamed(previous)?.is_none()
+            {
+                // The previous file has expired, so this one may have too.
+                self.give_up_file(now);
+            }
         }
 
-        if self.start_oldest(&siblings, siblings.since(checkpoint, None)?, file_at_path, now)? {
+        if self.start_oldest(&siblings, later, file_at_path, now)? {
             return Ok(true);
         }
 
@@ -202,7 +210,13 @@ impl FileFollower {
         let siblings = self.siblings(&checkpoint);
         let Ok(rotated) = find_rotated(&siblings, &metadata, &checkpoint) else { return Ok(false) };
 
-        if !current.is_copy && rotated.is_none() && current.reader.read_position() > 0 {
+        // A compressed copy is only a backup if the new file continues the old one.
+        let is_saved = rotated.is_some_and(|copy| copy.version.is_compressed && siblings.after(copy).is_empty())
+            && checkpoint.position > HEAD_BYTES as u64
+            && !checkpoint.tail.is_empty()
+            && match_checkpoint(&file, &checkpoint).map_err(examine_error)? == ContentMatch::Same;
+
+        if !current.is_copy && (rotated.is_none() || is_saved) && current.reader.read_position() > 0 {
             match match_checkpoint(&file, &checkpoint).map_err(examine_error)? {
                 ContentMatch::Same => {
                     info!(file = %self.path.display(), position = checkpoint.position,
@@ -283,6 +297,11 @@ impl FileFollower {
             self.give_up_file(now);
         }
 
+        // A job may archive each new file under a dated name before it moves the file into place.
+        if let Ok(Some(new)) = self.open_file() {
+            later.retain(|file| siblings.is_plain_with_suffix(file) || !file.is_backup_of(&new));
+        }
+
         let original = self.current.as_ref().and_then(|current| current.reader.plain_file());
         self.start_oldest(siblings, later, original.as_ref(), now)
     }
@@ -305,7 +324,7 @@ impl FileFollower {
         let start = self.current_checkpoint().successor();
         while let Some(index) = siblings.oldest(&versions) {
             let next = versions.remove(index);
-            if original.is_some_and(|original| next.is_copy_of(original).unwrap_or(false)) {
+            if original.is_some_and(|original| next.is_backup_of(original)) {
                 continue;
             }
 
@@ -355,6 +374,9 @@ impl FileFollower {
 
         if std::mem::take(&mut self.lacks_offset) {
             self.first_offset = Some(reader.checkpoint().to_first_offset());
+        } else if self.current_checkpoint().modified.is_none() && is_recognizable(&reader) {
+            // The stored offset is from Java, a user or an earlier release.
+            self.first_offset = Some(reader.checkpoint().to_offset(&encode_rotated(&self.rotated, None)));
         }
 
         let is_copy = false;
@@ -371,7 +393,7 @@ impl FileFollower {
         self.is_offset_outdated |= is_other_file || left.is_finished;
         self.checkpoint.is_finished = false;
 
-        let reader = reader.with_line_limit(self.options.max_line_bytes);
+        let reader = self.limit_lines(reader);
         if let Some(previous) = self.current.replace(CurrentFile { reader, is_copy, last_grew_at: now })
             && !previous.is_copy
         {
@@ -389,7 +411,7 @@ impl FileFollower {
     pub(super) fn reopen_rotated_files(&mut self, now: Instant) -> Result<(), RotationInProgress> {
         while let Some(checkpoint) = self.unopened_rotated.first().cloned() {
             if let Some(reader) = self.reopen_rotated(&checkpoint, now)? {
-                let reader = reader.with_line_limit(self.options.max_line_bytes);
+                let reader = self.limit_lines(reader);
                 self.rotated.push(RotatedFile { reader, last_grew_at: now });
             }
 
@@ -428,6 +450,10 @@ impl FileFollower {
         Ok(None)
     }
 
+    fn limit_lines(&self, reader: FileReader) -> FileReader {
+        reader.with_line_limit(self.options.max_line_bytes, self.options.incomplete_line_timeout.is_some())
+    }
+
     fn take_inherited(&mut self, checkpoint: &Checkpoint) -> Option<File> {
         let fingerprint = checkpoint.fingerprint?;
         let index = self.inherited.iter().position(|file| {
@@ -436,6 +462,16 @@ impl FileFollower {
         })?;
 
         Some(self.inherited.swap_remove(index))
+    }
+
+    /// Returns whether an open file was rotated with `nocreate`, so that a directory scan no longer finds its name.
+    pub(super) fn is_rotated_without_successor(&self, reader: &FileReader, metadata: &Metadata) -> bool {
+        if self.path.exists() {
+            return false;
+        }
+
+        let siblings = self.siblings(&reader.checkpoint());
+        siblings.find_open(metadata).is_some_and(|file| siblings.is_rotated(file) && !self.is_followed_elsewhere(file))
     }
 
     fn siblings(&self, checkpoint: &Checkpoint) -> Siblings {
@@ -505,6 +541,13 @@ impl FileFollower {
         info!(file = %self.path.display(), position = self.position(), next = %next.display(),
             "the file was rotated or replaced; reading the next file from the start");
     }
+}
+
+/// Returns whether the reader's offset would match its file after a restart. One in the middle of a line does not.
+fn is_recognizable(reader: &FileReader) -> bool {
+    let stored = Checkpoint { tail: Vec::new(), ..reader.checkpoint() };
+
+    reader.plain_file().is_some_and(|file| matches!(match_checkpoint(&file, &stored), Ok(ContentMatch::Same)))
 }
 
 /// Finds what rotation has made of an open file. Logback gives it a temporary name while it compresses it.

@@ -364,6 +364,145 @@ fn expired_file_is_reported_and_its_successors_are_read() {
 }
 
 #[test]
+fn expiry_of_a_file_that_was_empty_is_reported() {
+    let mut log = LogFixture::new("0\n");
+    log.drain();
+    log.rotate(Tool::Compress, 1, gzip);
+    log.drain();
+
+    for round in 2..5 {
+        log.append(&format!("{round}\n"));
+        log.rotate(Tool::Compress, round, gzip);
+    }
+    for name in ["app.log.3.gz", "app.log.4.gz"] {
+        fs::remove_file(log.sibling(name)).unwrap();
+    }
+    log.restart();
+
+    assert_eq!(log.drain(), ["3", "4"]);
+    assert!(log.incidents().contains("may be lost"));
+}
+
+#[test]
+fn leftover_plain_file_does_not_hide_an_archive() {
+    let mut log = LogFixture::new("");
+    append(&log.sibling("app.log.2"), "stale\n");
+    log.wait_for_new_timestamp();
+    log.append("0\n");
+    log.drain();
+
+    for round in 1..4 {
+        log.rotate(Tool::Compress, round, gzip);
+        log.append(&format!("{round}\n"));
+    }
+    log.restart();
+
+    assert_eq!(log.drain(), ["1", "2", "3"]);
+}
+
+#[test]
+fn archives_of_a_replaced_file_are_not_sent() {
+    let old = numbered_lines(20);
+
+    for (name, archive, new) in [
+        ("app-2026-12-21.log", b"new\n".to_vec(), "new\n".to_owned()),
+        ("app.log.1.gz", gzip(old.as_bytes()), format!("{old}new\n")),
+    ] {
+        let mut log = LogFixture::new(&old);
+        log.drain();
+        log.wait_for_new_timestamp();
+
+        append(&log.sibling("next"), &new);
+        fs::write(log.sibling(name), archive).unwrap();
+        log.rename("next", "app.log");
+
+        assert_eq!(log.drain(), ["new"], "{name}");
+    }
+}
+
+#[test]
+fn offset_with_only_a_position_survives_a_later_rotation() {
+    let mut log = LogFixture::new("1\n");
+    log.offset = Some(Arc::new(FieldMap::new().with("position", 2i64)));
+    log.restart();
+    assert!(log.drain().is_empty());
+
+    log.append("2\n");
+    log.rotate(Tool::Compress, 1, gzip);
+    log.append("3\n4\n");
+    log.restart();
+
+    assert_eq!(log.drain(), ["2", "3", "4"]);
+}
+
+#[test]
+fn unread_version_that_starts_like_the_new_file_is_read() {
+    let header = numbered_lines(20);
+
+    for (tool, old, new) in [(Tool::CopyTruncate, "old\n", "new\n"), (Tool::Compress, "same\n", "same\n")] {
+        let mut log = LogFixture::new("");
+        log.drain();
+        log.append(&format!("{header}{old}"));
+        log.rotate(tool, 1, gzip);
+        log.append(&format!("{header}{new}"));
+        log.restart();
+
+        assert_eq!(log.drain().len(), 42, "{tool:?}");
+    }
+}
+
+#[test]
+fn file_that_was_rotated_without_a_successor_is_handed_over() {
+    let mut log = LogFixture::new("1\n");
+    log.drain();
+    log.append("2\n");
+    log.rename("app.log", "app.log.1");
+
+    let next = FileFollower::new(log.path.clone(), log.offset.as_deref(), FollowOptions::default(), log.now).unwrap();
+    let files = log.follower.deleted_files();
+    assert_eq!(files.len(), 1);
+
+    log.follower = next.inherit(files);
+    assert_eq!(log.drain(), ["2"]);
+}
+
+#[test]
+fn long_line_is_located_in_its_rotated_file() {
+    let mut log = LogFixture::with("1\n", FollowOptions { max_line_bytes: Some(1), ..FollowOptions::default() });
+    log.drain();
+    log.rotate(Tool::DelayCompress, 1, gzip);
+    log.drain();
+    append(&log.sibling("app.log.1"), &("x".repeat(1 << 20) + "\n"));
+
+    assert!(log.follower.read(log.now).is_err());
+    assert!(log.follower.read_error().unwrap().contains("at byte 2 of a rotated version"));
+}
+
+#[test]
+fn line_limit_ignores_bytes_that_are_not_sent() {
+    let longest = "x".repeat(1 << 20);
+    let options = FollowOptions { max_line_bytes: Some(longest.len()), ..FollowOptions::default() };
+    let mut log = LogFixture::with(&format!("1\n\u{feff}{longest}\r\n{longest}unterminated"), options);
+    assert_eq!(log.drain().len(), 2);
+
+    log.rotate(Tool::DelayCompress, 1, gzip);
+    log.append("2\n");
+    assert_eq!(log.drain(), ["2"]);
+}
+
+#[test]
+fn dropped_last_line_is_reported() {
+    let mut log = LogFixture::new("1\n2");
+    log.drain();
+    log.rotate(Tool::DelayCompress, 1, gzip);
+    log.drain();
+
+    log.advance(ROTATED_FILE_WAIT);
+    log.drain();
+    assert!(log.incidents().contains("unterminated last line"));
+}
+
+#[test]
 fn name_of_a_fully_read_file_can_be_reused() {
     let mut log = LogFixture::new("1\n");
     log.drain();

@@ -26,7 +26,7 @@ pub(super) fn append(path: &Path, text: &str) {
 }
 
 impl LogFixture {
-    fn with(text: &str, options: FollowOptions) -> LogFixture {
+    pub(super) fn with(text: &str, options: FollowOptions) -> LogFixture {
         let directory = tempfile::tempdir().expect("a directory");
         let (path, now) = (directory.path().join("app.log"), Instant::now());
         append(&path, text);
