@@ -249,19 +249,21 @@ impl Database {
         let seconds = SINK_LOCK_TIMEOUT.as_secs();
 
         match self.dialect().product {
-            Product::Postgres => {
+            Product::Postgres if self.settings.lock_timeout.is_none() => {
+                let is_shorter = format!("current_setting('lock_timeout')::interval BETWEEN '1ms' AND '{seconds}s'");
                 let limit = format!("SELECT set_config('lock_timeout', '{seconds}s', true)");
 
-                self.execute(&[format!("{limit} WHERE current_setting('lock_timeout') = '0'; {sql}")]).await
+                self.execute(&[format!("{limit} WHERE NOT ({is_shorter}); {sql}")]).await
             }
             Product::MySql if self.settings.lock_timeout.is_none() => {
-                let result = self.execute(&[format!("SET lock_wait_timeout = {seconds}"), sql]).await;
+                let limit = format!("SET lock_wait_timeout = {seconds}");
+                let result = self.execute(&[limit, sql]).await;
 
                 // The next connection has the usual timeout again.
                 drop(self.idle.take());
                 result
             }
-            Product::MySql | Product::Sqlite => self.execute(&[sql]).await,
+            _ => self.execute(&[sql]).await,
         }
     }
 

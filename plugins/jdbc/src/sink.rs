@@ -302,9 +302,8 @@ impl RunningTask {
                     self.retries.record_unreachable(Instant::now());
                     return Err(error.into());
                 }
-                // A long query on the table must not fail the task.
                 Err(error) if error.is_blocked_ddl() => {
-                    self.retries.exempt_attempt();
+                    self.retries.record_blocked_ddl();
 
                     return Err(ConnectError::retriable(format!(
                         "waiting for another session to release its lock, to run {}",

@@ -5,6 +5,9 @@ use std::time::{Duration, Instant};
 use connect_api::{ConnectError, Remedy, SinkTaskContext};
 
 use super::settings::SinkSettings;
+use crate::database::SINK_LOCK_TIMEOUT;
+
+const DDL_BACKOFF_MAX: Duration = Duration::from_secs(20);
 
 /// The delay before a `put` is retried in replicate mode, where only access to the worker's store fails that way.
 pub(super) const REPLICATION_DELAY: Duration = Duration::from_millis(100);
@@ -14,6 +17,7 @@ pub(super) struct RetryBudget {
     max_retries: u32,
     remaining: u32,
     backoff: Duration,
+    ddl_backoff: Duration,
     /// How long the server may be unreachable before failed attempts start to count against `max.retries`. This matches
     /// the total wait of Java's task, which tries to connect `connection.attempts` times for each attempt to write.
     outage_grace_period: Duration,
@@ -29,6 +33,7 @@ impl RetryBudget {
             max_retries,
             remaining: max_retries,
             backoff: settings.retry_backoff,
+            ddl_backoff: Duration::ZERO,
             outage_grace_period,
             unreachable_since: None,
         }
@@ -36,7 +41,9 @@ impl RetryBudget {
 
     /// Resets the budget after a `put` has finished.
     pub fn reset(&mut self) {
-        (self.remaining, self.unreachable_since) = (self.max_retries, None);
+        self.remaining = self.max_retries;
+        self.unreachable_since = None;
+        self.ddl_backoff = Duration::ZERO;
     }
 
     pub fn has_remaining(&self) -> bool {
@@ -47,13 +54,15 @@ impl RetryBudget {
     /// one retry to the budget, so that the attempt does not count.
     pub fn record_unreachable(&mut self, now: Instant) {
         if now - *self.unreachable_since.get_or_insert(now) < self.outage_grace_period {
-            self.exempt_attempt();
+            self.remaining = self.remaining.saturating_add(1);
         }
     }
 
-    /// Keeps the current attempt from counting against `max.retries`.
-    pub fn exempt_attempt(&mut self) {
+    /// Records that the current attempt could not lock a table to change it. That does not count, because a long query
+    /// must not fail the task. Each attempt holds up the table's readers, so the delay grows.
+    pub fn record_blocked_ddl(&mut self) {
         self.remaining = self.remaining.saturating_add(1);
+        self.ddl_backoff = (self.ddl_backoff * 2).clamp(SINK_LOCK_TIMEOUT, DDL_BACKOFF_MAX);
     }
 
     /// Requests redelivery after the backoff and returns `error`, or returns a fatal error if no retries remain.
@@ -65,7 +74,7 @@ impl RetryBudget {
             return ConnectError::fatal(message).with_remedy(Remedy::Wait);
         }
         self.remaining -= 1;
-        context.timeout(self.backoff);
+        context.timeout(self.backoff.max(self.ddl_backoff));
         error
     }
 }
