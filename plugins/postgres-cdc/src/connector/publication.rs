@@ -241,6 +241,7 @@ impl Publication {
     pub async fn as_created(&self, session: &SqlSession, filter: &TableFilter) -> Result<Publication> {
         let mut desired = Publication { operations: self.operations.supported_by(session.version()), ..self.clone() };
         desired.has_generated_columns = self.is_dedicated() && session.version() >= GENERATED_MIN_VERSION;
+        desired.via_partition_root &= session.version() >= VIA_ROOT_MIN_VERSION;
 
         if filter.has_include_list() && session.version() >= VIA_ROOT_MIN_VERSION {
             let hierarchy = PartitionHierarchy::load(session).await?;
