@@ -29,7 +29,7 @@ GROUPS = {
 PARTITIONS = {"java": 2}
 # These parts repeat tests in another environment, which .ci/run-part sets up.
 REPEATS = {
-    "oldest-postgres": "postgres_cdc::oldest_version::",
+    "oldest-postgres": "postgres_cdc::|commands::(masks|replicate|verify)::",
     "mirror-records": "mirror::(records_|data_loss::|failover::|failures::|obstacles::)",
 }
 
@@ -85,15 +85,17 @@ def nextest_options(name: str) -> list[str]:
 
 def is_input(name: str, path: str, content: bytes) -> bool:
     """Returns whether a change of this file outdates a pass of the part."""
-    if name == "lints":
+    # These parts check the repository itself.
+    if name in ("lints", "other"):
         return True
 
+    # Tests run the examples in the manual.
     if path.endswith(".md"):
-        return False
+        return path.startswith("docs/")
 
     # Any test may use a module that has public items or submodules.
     module = re.fullmatch(r"tests/it/(.*?)(/mod)?\.rs", path)
-    if name == "build" or not module or re.search(rb"\bpub\b|\bmod \w+;", content):
+    if name in ("build", "mutations") or not module or re.search(rb"\bpub\b|\bmod \w+;", content):
         return True
 
     return PARTS[name].selects(module[1].replace("/", "::") + "::")

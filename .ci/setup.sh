@@ -87,7 +87,8 @@ select_postgres() {
     fi
 
     # The subshell keeps the package's other programs, such as kinit and openssl, off the PATH.
-    (TOOL_CACHE=$cache install_conda_packages "postgresql-$1" "postgresql=$1")
+    # Old versions need tzdata without depending on it.
+    (TOOL_CACHE=$cache install_conda_packages "postgresql-$1" "postgresql=$1" tzdata)
 
     export CONNECT_NODE_TEST_POSTGRES=$cache/postgresql-$1/bin
 }

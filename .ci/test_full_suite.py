@@ -68,7 +68,7 @@ class ResumeTest(unittest.TestCase):
         self.run_suite()
 
         for path, text, outdated in [
-            ("README.md", "Text", []),
+            ("CHANGELOG.md", "Text", []),
             ("tests/it/mirror/new.rs", "fn test() {}", ["mirror"]),
             ("tests/it/mirror/new.rs", "pub fn helper() {}", ["unit", "copy", "mirror"]),
             ("src/lib.rs", "", ["unit", "copy", "mirror"]),

@@ -32,7 +32,7 @@ jobs:
         part: ${{ fromJSON(needs.list.outputs.parts) }}
     runs-on: ubuntu-latest
     # Each job builds first.
-    timeout-minutes: 75
+    timeout-minutes: 120
     container:
       image: debian:12
       # The tests kill processes, so the container needs an init process that reaps orphans. Some of them create
