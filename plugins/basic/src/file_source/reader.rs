@@ -284,7 +284,7 @@ impl FileReader {
         let Some(compressed) = &mut self.compressed else { return result };
 
         match result {
-            Ok(_) | Err(ReadError::Split(SplitError::OverLimit { .. })) => result,
+            Ok(_) => result,
             Err(error) => {
                 compressed.content = None;
                 // The start of a line must not be sent as if it were complete.

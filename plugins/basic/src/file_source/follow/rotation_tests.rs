@@ -491,6 +491,19 @@ fn line_limit_ignores_bytes_that_are_not_sent() {
 }
 
 #[test]
+fn long_line_in_a_compressed_file_does_not_stop_later_versions() {
+    let mut log = LogFixture::with("1\n", FollowOptions { max_line_bytes: Some(1), ..FollowOptions::default() });
+    log.drain();
+    log.append(&format!("2\n{}\n", "x".repeat(1 << 20)));
+    log.rotate(Tool::Compress, 1, gzip);
+    log.append("3\n");
+    log.restart();
+
+    assert_eq!(log.drain(), ["2", "3"]);
+    assert!(log.incidents().contains("app.log.1.gz from byte 4"));
+}
+
+#[test]
 fn dropped_last_line_is_reported() {
     let mut log = LogFixture::new("1\n2");
     log.drain();
