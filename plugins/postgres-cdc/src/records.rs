@@ -77,6 +77,11 @@ pub use source::{SnapshotMarker, SourcePosition};
 pub use table::{RowChange, TableRecordBuilder};
 pub use types::TypeCatalog;
 
+/// The remedy for changes that lack old values.
+pub(crate) const SET_FULL_IDENTITY: &str = "\
+    Set REPLICA IDENTITY FULL on the table, unless it has a column list or, from PostgreSQL 18, an unpublished \
+    generated column: the server would then reject its updates";
+
 /// Creates the records of one connector.
 pub struct RecordFactory(Arc<SharedRecordState>);
 

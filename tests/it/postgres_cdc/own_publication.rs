@@ -8,7 +8,7 @@ use super::{CdcDatabase, ORDERS, Runner};
 use crate::support::postgres::postgres;
 
 const USERS: &str = "CREATE TABLE users (id int PRIMARY KEY)";
-const MEMBERS: &str = "SELECT string_agg(tablename, ' ' ORDER BY tablename) FROM pg_publication_tables";
+pub(super) const MEMBERS: &str = "SELECT string_agg(tablename, ' ' ORDER BY tablename) FROM pg_publication_tables";
 
 pub(super) async fn await_state(source: &mut Runner, table: &str, state: TableState) {
     poll_until(source, |it| tables(it).status(table).is_some_and(|status| status.state == state)).await;
@@ -95,5 +95,43 @@ async fn generated_columns_never_block_the_application() {
 
     db.run(&[&tables(&source).status("public.whole").unwrap().statement.unwrap()]).await;
     await_state(&mut source, "public.whole", TableState::Streaming).await;
+    db.tear_down(source).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn full_identity_is_not_set_against_another_publication() {
+    let db = CdcDatabase::new(&[ORDERS]).await;
+    if postgres().version() < 18 {
+        return;
+    }
+
+    db.run(&[USERS, "CREATE TABLE sums (id int PRIMARY KEY, n int GENERATED ALWAYS AS (id) STORED)"]).await;
+    db.run(&["CREATE PUBLICATION other FOR TABLE sums, users (id)"]).await;
+
+    let settings = db.copy_settings(&[("replica.identity.autoset.values", "public.*:FULL")]);
+    let mut source = db.start_source(&settings, &MemoryOffsets::default()).await;
+    poll_until(&mut source, is_streaming).await;
+
+    db.run(&["DELETE FROM sums; DELETE FROM users"]).await;
+    db.tear_down(source).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn table_does_not_lose_its_column_list() {
+    let db = CdcDatabase::new(&[ORDERS]).await;
+    if postgres().version() < 15 {
+        return;
+    }
+
+    db.run(&[USERS, "ALTER TABLE users REPLICA IDENTITY FULL"]).await;
+    let mut source = db.start_source(&db.copy_settings(&[]), &MemoryOffsets::default()).await;
+    poll_until(&mut source, is_streaming).await;
+
+    db.run(&[&format!("ALTER PUBLICATION {} SET TABLE orders, users (id)", db.name)]).await;
+    poll_until(&mut source, |it| format!("{:?}", tables(it).status("public.users")).contains("does not cover")).await;
+    assert_eq!(db.query_string(MEMBERS).await, "orders users");
+
+    db.run(&[&format!("ALTER PUBLICATION {} DROP TABLE users", db.name)]).await;
+    await_state(&mut source, "public.users", TableState::NotCaptured).await;
     db.tear_down(source).await;
 }

@@ -6,12 +6,17 @@ use connect_api::testing::MemoryOffsets;
 use connect_node::postgres_cdc::connector::PostgresConnectorTask;
 
 use super::copies::{is_streaming, marked_tables, poll_until};
-use super::own_publication::await_state;
+use super::own_publication::{MEMBERS, await_state};
 use super::{CdcDatabase, ORDERS, Runner, next_events};
+use crate::support::postgres::postgres;
 
 const PEOPLE: &str = "\
     CREATE TABLE people (id int PRIMARY KEY, ssn text, pin text, age int); \
     INSERT INTO people VALUES (1, 'private', 'private', 30)";
+const PARTITIONED_PEOPLE: &str = "\
+    CREATE TABLE people (id int PRIMARY KEY, ssn text) PARTITION BY LIST (id); \
+    CREATE TABLE part PARTITION OF people DEFAULT";
+const VIA_ROOT: (&str, &str) = ("publish.via.partition.root", "true");
 const EXCLUDE_SSN: (&str, &str) = ("column.exclude.list", "public.people.ssn");
 const MASK: &str = "column.mask.with.3.chars";
 
@@ -93,5 +98,63 @@ async fn copy_names_a_column_that_is_excluded_later_and_withholds_a_renamed_tabl
 
     await_state(&mut source, "public.sales", TableState::NotCaptured).await;
     assert_eq!(Vec::from_iter(marked_tables(&source)), ["people.ssn"]);
+    db.tear_down(source).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn detached_partition_keeps_the_rules_of_its_table() {
+    let db = CdcDatabase::new(&[ORDERS]).await;
+    if postgres().version() < 13 {
+        return;
+    }
+
+    db.run(&[PARTITIONED_PEOPLE]).await;
+    let found = db.problems(&[EXCLUDE_SSN]).await;
+    assert!(found.iter().any(|it| it.message.contains("public.part.ssn")), "{found:#?}");
+
+    let mut source = db.start_source(&[EXCLUDE_SSN, VIA_ROOT], &MemoryOffsets::default()).await;
+    poll_until(&mut source, is_streaming).await;
+
+    db.run(&["ALTER TABLE people DETACH PARTITION part", "INSERT INTO part VALUES (1, 'private')"]).await;
+    assert_eq!(next_events(&mut source, 1).await, ["c Struct{id=1}"]);
+    db.tear_down(source).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn excluding_a_partitioned_table_does_not_publish_its_partitions() {
+    let db = CdcDatabase::new(&[ORDERS]).await;
+    if postgres().version() < 13 {
+        return;
+    }
+
+    db.run(&[PARTITIONED_PEOPLE]).await;
+    let offsets = MemoryOffsets::default();
+    let mut source = db.start_source(&db.copy_settings(&[VIA_ROOT]), &offsets).await;
+    poll_until(&mut source, is_streaming).await;
+
+    let settings = db.copy_settings(&[VIA_ROOT, ("table.exclude.list", "public.people")]);
+    let mut source = db.reconfigure(source, &settings, &offsets).await;
+    poll_until(&mut source, is_streaming).await;
+
+    assert_eq!(db.query_string(MEMBERS).await, "orders people");
+    db.tear_down(source).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn column_that_is_generated_from_a_hidden_one_is_named() {
+    let db = CdcDatabase::new(&[ORDERS]).await;
+    if postgres().version() < 18 {
+        return;
+    }
+
+    db.run(&[PEOPLE, "ALTER TABLE people ADD digits text GENERATED ALWAYS AS (lower(ssn)) STORED"]).await;
+    assert_eq!(db.problems(&db.copy_settings(&[EXCLUDE_SSN, (MASK, "public.people.digits")])).await, []);
+
+    let settings = db.copy_settings(&[EXCLUDE_SSN]);
+    assert!(db.problems(&settings).await[0].message.contains("public.people.digits"));
+
+    let mut source = db.start_source(&settings, &MemoryOffsets::default()).await;
+    poll_until(&mut source, is_streaming).await;
+    assert_eq!(severity_of(&source, "public.people.digits"), Some(Severity::Warning));
     db.tear_down(source).await;
 }

@@ -235,7 +235,10 @@ impl Reports {
     /// Marks a table if the target has omitted values, which no stored row can supply.
     pub fn lost_values(&mut self, target: &SinkTarget, which: &str) {
         if let Some(ColumnField { name, .. }) = target.omitted_fields().next() {
-            let message = format!("column {name} lacks a large value {which}. Set REPLICA IDENTITY FULL in the source");
+            let message = format!(
+                "column {name} lacks a large value {which}. Set REPLICA IDENTITY FULL in the source, unless the table \
+                 has a column list or, from PostgreSQL 18, an unpublished generated column"
+            );
 
             // The end of a repeated copy may remove this mark, because the copy sends each remaining row in full.
             self.tables.mark(&target.table.to_string(), Difference::WrongValues, message);

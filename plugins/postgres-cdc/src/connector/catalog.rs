@@ -220,6 +220,7 @@ pub(super) fn key_query(version: u32, table: &str, skips_nullable_indexes: bool)
          WHERE i.indrelid = {table} AND i.indisunique AND i.indisvalid AND i.indpred IS NULL AND i.indexprs IS NULL \
          AND NOT ({skips_nullable_indexes} AND EXISTS (SELECT FROM pg_catalog.pg_attribute k \
          WHERE k.attrelid = i.indrelid AND k.attnum = ANY({numbers}) AND NOT k.attnotnull)) \
+         AND (i.indimmediate OR i.indisprimary OR NOT {skips_nullable_indexes}) \
          ORDER BY i.indisprimary DESC, ({skips_nullable_indexes} AND i.indisreplident) DESC, x.relname LIMIT 1"
     )
 }

@@ -21,8 +21,8 @@ const CURRENT_IDENTITIES: &str = "\
     WHERE c.relkind = 'r' AND c.relpersistence = 'p' ORDER BY 1, 2";
 
 pub(super) const FULL_IS_SKIPPED: &str = "\
-    REPLICA IDENTITY FULL is not set on a table with an unpublished generated column, because the server would reject \
-    its updates and deletes";
+    REPLICA IDENTITY FULL is not set on a table with an unpublished generated column or a column list in any \
+    publication, because the server would reject its updates and deletes";
 
 /// Parsed `replica.identity.autoset.values`: table patterns and their `REPLICA IDENTITY` clauses.
 #[derive(Debug, Default)]

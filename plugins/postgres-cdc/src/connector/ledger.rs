@@ -28,7 +28,7 @@ pub(super) use self::survey::{Survey, filled_parts};
 use super::incremental::MvccSnapshot;
 use super::reselect::{self, POST_PROCESSORS};
 use super::settings::ConnectorSettings;
-use crate::records::{HISTORY_MEMO_PREFIX, RecordFactory, RowChange, TableRecordBuilder};
+use crate::records::{HISTORY_MEMO_PREFIX, RecordFactory, RowChange, SET_FULL_IDENTITY, TableRecordBuilder};
 use crate::stream::{Event, Lsn};
 
 const DIFFERENCES: [Difference; 3] = [MissingRows, ExtraRows, WrongValues];
@@ -341,7 +341,7 @@ impl TableLedger {
                 RowChange::Truncate => table.on_truncate(),
                 RowChange::Delete(_) if records.has_full_old_keys() => {}
                 RowChange::Delete(_) => table.mark_fault(RowFault::PartialKey, ExtraRows, || {
-                    "a delete event lacked its key. Set REPLICA IDENTITY FULL on the table".to_owned()
+                    format!("a delete event lacked its key. {SET_FULL_IDENTITY}")
                 }),
                 RowChange::Read(row) | RowChange::Insert(row) | RowChange::Update { new: row, .. } => {
                     table.on_row(records, transaction);

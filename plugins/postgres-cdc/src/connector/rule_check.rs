@@ -13,10 +13,22 @@ use super::partitions::PartitionHierarchy;
 use super::session::{SqlSession, get};
 use super::settings::ConnectorSettings;
 use super::snapshot_tables::Candidates;
+use super::write_safety::GENERATED_MIN_VERSION;
 use crate::records::{RecordFactory, RuleAudit, RuleProblem, first_names};
 use crate::{Column, Relation, ReplicaIdentity};
 
 const SYSTEM_ID: &str = "SELECT system_identifier FROM pg_catalog.pg_control_system()";
+
+/// Lists each stored generated column with each of its inputs, by table. Only PostgreSQL 18 can publish them.
+const GENERATED_INPUTS: &str = "\
+    SELECT g.attrelid, g.attname::text, a.attname::text FROM pg_catalog.pg_attrdef e \
+    JOIN pg_catalog.pg_attribute g ON g.attrelid = e.adrelid AND g.attnum = e.adnum AND g.attgenerated = 's' \
+    JOIN pg_catalog.pg_depend d ON d.classid = 'pg_catalog.pg_attrdef'::regclass AND d.objid = e.oid \
+    AND d.refclassid = 'pg_catalog.pg_class'::regclass AND d.refobjid = e.adrelid AND d.refobjsubid <> e.adnum \
+    JOIN pg_catalog.pg_attribute a ON a.attrelid = e.adrelid AND a.attnum = d.refobjsubid ORDER BY 1, 2, 3";
+
+/// Removing an entry that seems to match nothing would release a renamed table.
+const CORRECT_ENTRY: &str = "Correct it. After a rename, write the new name.";
 
 /// A table of the database, whether or not it is captured.
 struct UserTable {
@@ -69,7 +81,9 @@ pub(super) async fn check(
 
     let rows = session.query(&tables_query(session.version(), records), &[]).await?;
     let tables: Vec<UserTable> = rows.iter().map(parse_table).collect::<Result<_>>()?;
-    let captured = captured_oids(session, settings, candidates).await?;
+    let will_have_generated = matches!(candidates, Candidates::All) && settings.publication.is_dedicated();
+    let sent = captured_tables(session, settings, candidates).await?;
+    let captured: HashSet<u32> = sent.keys().copied().collect();
     update_history(settings, records, &tables, &captured);
 
     let relations: Vec<&Relation> =
@@ -78,7 +92,17 @@ pub(super) async fn check(
     let types = catalog::types(session, type_oids).await?;
 
     let mut audit = records.audit(&relations, &types);
-    audit.problems.extend(table_problems(&settings.tables, &tables, &captured));
+    let hidden: HashSet<&String> = audit.excluded.iter().chain(&audit.masked).collect();
+
+    if session.version() >= GENERATED_MIN_VERSION && !hidden.is_empty() {
+        let columns = revealing_columns(session, records, &sent, &hidden, will_have_generated).await?;
+        let finding = "generated columns are sent although they are computed from hidden ones";
+        audit.problems.extend(exposure(finding, &columns, settings.publication.is_for_copy));
+    }
+
+    let finding = "partitions send columns that are hidden only under the name of their partitioned table";
+    audit.problems.extend(exposure(finding, &unhidden_partition_columns(records, &tables, &captured), true));
+    audit.problems.extend(table_problems(settings, &tables, &captured));
     audit.problems.extend(schema_problems(&settings.tables, &tables));
     audit.problems.extend(settings.ignored.clone());
     audit.problems.sort_by_key(|problem| !problem.is_exposing);
@@ -120,11 +144,11 @@ fn parse_table(row: &Row) -> Result<UserTable> {
 }
 
 /// Returns the tables under whose names rows are sent.
-async fn captured_oids(
+async fn captured_tables(
     session: &SqlSession,
     settings: &ConnectorSettings,
     candidates: Candidates,
-) -> Result<HashSet<u32>> {
+) -> Result<HashMap<u32, CatalogTable>> {
     let ConnectorSettings { publication, tables: filter, .. } = settings;
     let selection = |table: &CatalogTable| filter.selection(&table.schema, &table.name);
 
@@ -132,7 +156,7 @@ async fn captured_oids(
         Candidates::All => PartitionHierarchy::load(session).await?.select(selection, publication.via_partition_root),
         Candidates::Published => catalog::tables(session, &publication.name).await?,
     };
-    Ok(tables.iter().filter(|table| filter.includes(&table.schema, &table.name)).map(|table| table.oid).collect())
+    Ok(tables.into_iter().filter(|it| filter.includes(&it.schema, &it.name)).map(|it| (it.oid, it)).collect())
 }
 
 /// Includes the tables that are not captured, because they may be captured after a rename.
@@ -154,17 +178,83 @@ fn update_history(
         }
     }
 
+    let parents = parents(tables);
+    for oid in tables.iter().map(|table| table.relation.id) {
+        let mut above: Vec<u32> = ancestors(&parents, oid).collect();
+
+        // As in Debezium, a partition with its own topic has its own rules, except in a copy.
+        above.retain(|ancestor| settings.publication.is_for_copy || captured.contains(ancestor));
+        records.history().set_ancestors(oid, &above);
+    }
+
     records.history().set_existing(&tables.iter().map(|table| table.relation.id).collect());
 }
 
-fn table_problems(filter: &TableFilter, tables: &[UserTable], captured: &HashSet<u32>) -> Vec<RuleProblem> {
-    let patterns = filter.excluded_tables();
-    let parents: HashMap<u32, u32> = tables.iter().filter_map(|it| Some((it.relation.id, it.parent?))).collect();
-    let ancestors = |oid: u32| successors(parents.get(&oid), |oid| parents.get(*oid));
+fn parents(tables: &[UserTable]) -> HashMap<u32, u32> {
+    tables.iter().filter_map(|table| Some((table.relation.id, table.parent?))).collect()
+}
 
-    let with_captured_partition: HashSet<&u32> = captured.iter().flat_map(|oid| ancestors(*oid)).collect();
+fn ancestors(parents: &HashMap<u32, u32>, oid: u32) -> impl Iterator<Item = u32> {
+    successors(parents.get(&oid), move |oid| parents.get(*oid)).copied()
+}
+
+/// Returns the generated columns that are sent although a rule hides one of their inputs.
+async fn revealing_columns(
+    session: &SqlSession,
+    records: &RecordFactory,
+    captured: &HashMap<u32, CatalogTable>,
+    hidden: &HashSet<&String>,
+    will_have_generated: bool,
+) -> Result<Vec<String>> {
+    let mut columns = vec![];
+
+    for row in session.query(GENERATED_INPUTS, &[]).await? {
+        let Some(table) = captured.get(&get::<u32>(&row, 0)?) else { continue };
+        let (column, input): (String, String) = (get(&row, 1)?, get(&row, 2)?);
+        let qualified = |column: &str| format!("{}.{}.{column}", table.schema, table.name);
+
+        let is_published = will_have_generated || table.columns.as_ref().is_some_and(|it| it.contains(&column));
+        if is_published && records.is_private(table.oid, &input) && !hidden.contains(&qualified(&column)) {
+            columns.push(qualified(&column));
+        }
+    }
+
+    columns.dedup();
+    Ok(columns)
+}
+
+fn unhidden_partition_columns(records: &RecordFactory, tables: &[UserTable], captured: &HashSet<u32>) -> Vec<String> {
+    let parents = parents(tables);
+    let mut columns = vec![];
+
+    for table in tables.iter().filter(|table| captured.contains(&table.relation.id)) {
+        for column in &table.relation.columns {
+            let is_private = |oid: u32| records.is_private(oid, &column.name);
+
+            if ancestors(&parents, table.relation.id).any(is_private) && !is_private(table.relation.id) {
+                columns.push(format!("{}.{}", table.name, column.name));
+            }
+        }
+    }
+    columns
+}
+
+fn exposure(finding: &str, columns: &[String], is_exposing: bool) -> Option<RuleProblem> {
+    (!columns.is_empty()).then(|| RuleProblem {
+        setting: "column.exclude.list".to_owned(),
+        message: format!("{finding}: {}", first_names(columns.iter().cloned())),
+        remedy: "Exclude or mask them too.".to_owned(),
+        is_exposing,
+    })
+}
+
+fn table_problems(settings: &ConnectorSettings, tables: &[UserTable], captured: &HashSet<u32>) -> Vec<RuleProblem> {
+    let patterns = settings.tables.excluded_tables();
+    let parents = parents(tables);
+
+    let with_captured_partition: HashSet<u32> = captured.iter().flat_map(|oid| ancestors(&parents, *oid)).collect();
     let is_still_sent =
-        |oid: u32| with_captured_partition.contains(&oid) || ancestors(oid).any(|it| captured.contains(it));
+        |oid: u32| with_captured_partition.contains(&oid) || ancestors(&parents, oid).any(|it| captured.contains(&it));
 
     let mut matched: Vec<Vec<&UserTable>> = vec![vec![]; patterns.texts().len()];
     let mut meant = matched.clone();
@@ -187,9 +277,11 @@ fn table_problems(filter: &TableFilter, tables: &[UserTable], captured: &HashSet
         if !sent.is_empty() {
             let finding = format!("does not hide the rows of {sent}, which are sent under another table's name");
             let remedy = "To hide them, exclude both the partitioned table and its partitions.";
-            problems.push(problem(TABLE_EXCLUDE_LIST, entry, &finding, remedy));
+            let is_exposing = settings.publication.is_for_copy
+                && matched.iter().any(|table| with_captured_partition.contains(&table.relation.id));
+            problems.push(RuleProblem { is_exposing, ..problem(TABLE_EXCLUDE_LIST, entry, &finding, remedy) });
         } else if matched.is_empty() && meant.is_empty() {
-            problems.push(problem(TABLE_EXCLUDE_LIST, entry, "matches no table", "Correct it or remove it."));
+            problems.push(problem(TABLE_EXCLUDE_LIST, entry, "matches no table", CORRECT_ENTRY));
         } else if matched.is_empty() {
             let remedy = format!("An entry must match SCHEMA.TABLE: write {meant}.");
             problems.push(RuleProblem {
@@ -206,9 +298,7 @@ fn schema_problems(filter: &TableFilter, tables: &[UserTable]) -> Vec<RuleProble
     let matched = patterns.matching_entries(tables.iter().map(|table| &table.relation.schema));
 
     let unmatched = patterns.texts().iter().enumerate().filter(|(index, _)| !matched.contains(index));
-    unmatched
-        .map(|(_, entry)| problem(SCHEMA_EXCLUDE_LIST, entry, "excludes no table", "Correct it or remove it."))
-        .collect()
+    unmatched.map(|(_, entry)| problem(SCHEMA_EXCLUDE_LIST, entry, "excludes no table", CORRECT_ENTRY)).collect()
 }
 
 fn problem(setting: &str, entry: &str, finding: &str, remedy: &str) -> RuleProblem {

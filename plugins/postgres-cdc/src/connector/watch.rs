@@ -50,6 +50,10 @@ pub(super) struct SelectedTable {
     /// Whether this is a partition whose changes are published under the name of a table above it.
     has_published_ancestor: bool,
     has_published_partition: bool,
+    /// The partitioned tables above it.
+    ancestors: Vec<u32>,
+    /// Whether the publication has a column list or a row filter for it.
+    is_restricted: bool,
     /// The table itself or one of its partitions, if that is not safe to publish.
     pub hazard: Option<(TableName, WriteHazard)>,
 }
@@ -133,6 +137,8 @@ pub(super) struct PublicationWatcher {
     published: HashSet<(u32, TableName)>,
     /// Selected tables that were found unpublished, so their rows must be read once they are published.
     awaiting_backfill: HashSet<u32>,
+    /// The tables that had a column list or a row filter when they were last published.
+    restricted: HashSet<u32>,
 }
 
 impl PublicationWatcher {
@@ -181,9 +187,24 @@ impl PublicationWatcher {
             }
         };
 
-        let (tables, unselected): (Vec<SelectedTable>, Vec<SelectedTable>) =
+        for table in all_tables.iter().filter(|table| table.is_published) {
+            if table.is_restricted {
+                self.restricted.insert(table.oid);
+            } else {
+                self.restricted.remove(&table.oid);
+            }
+        }
+
+        let (tables, mut unselected): (Vec<SelectedTable>, Vec<SelectedTable>) =
             all_tables.into_iter().partition(|table| filter.includes(&table.name.0, &table.name.1));
         self.compare(publication, filter, &existing, &tables)?;
+
+        // Without an excluded table, its partitions would be sent under their own names, which the filter accepts.
+        let above_selected: HashSet<u32> = tables.iter().flat_map(|table| &table.ancestors).copied().collect();
+        unselected.retain(|table| {
+            let is_excluded = !filter.has_include_list() || filter.excluded_tables().is_match(&table.qualified_name());
+            !(is_excluded && table.is_safe() && above_selected.contains(&table.oid))
+        });
 
         if self.unpublish(session, publication, &existing, &tables, &unselected).await {
             self.next_check_at = None;
@@ -214,6 +235,11 @@ impl PublicationWatcher {
             let name = table.qualified_name();
             let status = match table.obstacle(publication, &existing, excluded_as) {
                 _ if !is_missing => None,
+                None if publication.is_for_copy && self.is_restricted(table) => {
+                    let problem = "it is not captured, because it had a column list or a row filter when it left the \
+                                   publication. Add it again or exclude it: a restart publishes the whole table";
+                    Some(TableStatus::new(TableState::NotCaptured).with_problem(problem))
+                }
                 None if committed_backfill.contains(&name) => publish(session, publication, table).await,
                 None => Some(TableStatus::new(TableState::Pending)),
                 obstacle => obstacle,
@@ -228,6 +254,10 @@ impl PublicationWatcher {
             }
         }
         Ok(Some(state))
+    }
+
+    fn is_restricted(&self, table: &SelectedTable) -> bool {
+        table.ancestors.iter().chain([&table.oid]).any(|oid| self.restricted.contains(oid))
     }
 
     /// Removes the unsafe tables from the connector's own publication, and the tables that a copy no longer selects.
@@ -253,6 +283,12 @@ impl PublicationWatcher {
             unwanted.retain(|table| !table.is_safe());
         }
         unwanted.extend(selected.iter().filter(is_member).filter(|table| !table.is_safe()));
+
+        // The table would return without the column list or row filter that an administrator has given it.
+        unwanted.retain(|table| match table.hazard {
+            None => !table.is_restricted,
+            Some((_, hazard)) => hazard != WriteHazard::ColumnList,
+        });
 
         let mut has_removed = false;
 
@@ -364,11 +400,19 @@ async fn load(
 /// Builds the query for [`list_tables`]. It locks no table, and so sees all of them as of one moment.
 fn tables_query(version: u32, publication: &Publication) -> String {
     let kinds = if version >= 13 { "'r', 'p'" } else { "'r'" };
+    let is_restricted = match version {
+        15.. => {
+            "c.oid IN (SELECT r.prrelid FROM pg_catalog.pg_publication_rel r JOIN pub ON pub.id = r.prpubid \
+             WHERE r.prattrs IS NOT NULL OR r.prqual IS NOT NULL)"
+        }
+        _ => "false",
+    };
 
     format!(
         "{} SELECT c.oid, n.nspname::text, c.relname::text, c.relispartition, p.id IS NOT NULL, c.relkind = 'p', \
          pg_catalog.pg_has_role(c.relowner, 'USAGE'), \
-         (SELECT i.inhparent FROM pg_catalog.pg_inherits i WHERE i.inhrelid = c.oid AND c.relispartition), {} \
+         (SELECT i.inhparent FROM pg_catalog.pg_inherits i WHERE i.inhrelid = c.oid AND c.relispartition), {}, \
+         {is_restricted} \
          FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
          LEFT JOIN published p ON p.id = c.oid WHERE c.relkind IN ({kinds}) AND c.relpersistence = 'p' ORDER BY 2, 3",
         with_published(version),
@@ -398,7 +442,10 @@ pub(super) async fn list_tables(
                 index_has_stored_column: get(row, 9)?,
                 has_stored_column: get(row, 10)?,
                 has_virtual_column: get(row, 11)?,
+                is_outside_column_list: get(row, 12)?,
+                is_partly_published: get(row, 13)?,
             },
+            is_restricted: get(row, 14)?,
             ..SelectedTable::default()
         };
         table.hazard = table.identity.hazard().map(|hazard| (table.name.clone(), hazard));
@@ -417,6 +464,7 @@ fn link_partitions(tables: &mut [SelectedTable], parents: &HashMap<u32, u32>) {
 
     for index in 0..tables.len() {
         let ancestors = successors(parents.get(&tables[index].oid), |oid| parents.get(*oid));
+        tables[index].ancestors = ancestors.clone().copied().collect();
 
         for &ancestor in ancestors.filter_map(|oid| indexes.get(oid)) {
             tables[index].has_published_ancestor |= tables[ancestor].is_published;

@@ -11,10 +11,37 @@ use crate::stream::identifier;
 pub(super) const GENERATED_MIN_VERSION: u32 = 18;
 pub(super) const PUBLISH_GENERATED: &str = "publish_generated_columns = stored";
 
+/// The conditions on a table `c` for the [`IdentityFacts`]. A partition has the column names of its root, but not the
+/// numbers.
+const IS_OUTSIDE_COLUMN_LIST: &str = "\
+    c.relkind = 'r' AND EXISTS (SELECT FROM pg_catalog.pg_publication_rel r \
+    WHERE r.prpubid = (SELECT id FROM pub) AND r.prattrs IS NOT NULL \
+    AND r.prrelid IN (c.oid, pg_catalog.pg_partition_root(c.oid)::oid) \
+    AND (c.relreplident = 'f' OR EXISTS (SELECT FROM pg_catalog.pg_index i JOIN pg_catalog.pg_attribute a \
+    ON a.attrelid = c.oid AND a.attnum = ANY((i.indkey::int2[])[0:i.indnkeyatts - 1]) \
+    JOIN pg_catalog.pg_attribute l ON l.attrelid = r.prrelid AND l.attname = a.attname \
+    WHERE i.indrelid = c.oid AND l.attnum <> ALL(r.prattrs) \
+    AND (c.relreplident = 'd' AND i.indisprimary OR c.relreplident = 'i' AND i.indisreplident))))";
+const HAS_ANY_COLUMN_LIST: &str = "\
+    ARRAY[c.oid, pg_catalog.pg_partition_root(c.oid)::oid] && ARRAY(SELECT r.prrelid \
+    FROM pg_catalog.pg_publication_rel r JOIN pg_catalog.pg_publication o ON o.oid = r.prpubid \
+    WHERE r.prattrs IS NOT NULL AND (o.pubupdate OR o.pubdelete))";
+const ANY_OMITS_STORED_COLUMN: &str = "\
+    EXISTS (SELECT FROM pg_catalog.pg_attribute a WHERE a.attrelid = c.oid AND a.attgenerated = 's') \
+    AND EXISTS (SELECT FROM pg_catalog.pg_publication o, pg_catalog.pg_class m \
+    WHERE m.oid = ANY(c.oid || ARRAY(SELECT pg_catalog.pg_partition_ancestors(c.oid)::oid)) \
+    AND (o.pubupdate OR o.pubdelete) AND o.pubgencols <> 's' AND (o.puballtables \
+    OR (o.oid, m.oid) IN (SELECT r.prpubid, r.prrelid FROM pg_catalog.pg_publication_rel r) \
+    OR (o.oid, m.relnamespace) IN (SELECT s.pnpubid, s.pnnspid FROM pg_catalog.pg_publication_namespace s)))";
+
 /// Why a table is not safe to publish.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum WriteHazard {
     NoIdentity,
+    /// There is no replica identity, and `FULL` alone would lead to [`WriteHazard::StoredColumn`].
+    NoIdentityWithStoredColumn,
+    /// The publication's column list does not cover the replica identity. No list covers `FULL`.
+    ColumnList,
     /// The replica identity has a stored generated column that the publication omits.
     StoredColumn,
     /// The replica identity is `FULL`, or would have to be, and no publication can have a virtual generated column.
@@ -30,6 +57,9 @@ pub(super) struct IdentityFacts {
     /// Whether the table has an unpublished stored generated column.
     pub has_stored_column: bool,
     pub has_virtual_column: bool,
+    pub is_outside_column_list: bool,
+    /// Whether any publication of its updates or deletes has a column list or omits a stored generated column.
+    pub is_partly_published: bool,
 }
 
 impl IdentityFacts {
@@ -55,32 +85,47 @@ impl IdentityFacts {
 
         format!(
             "c.relreplident = 'f', (SELECT {} FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid AND i.indimmediate \
-             AND (c.relreplident = 'd' AND i.indisprimary OR c.relreplident = 'i' AND i.indisreplident) LIMIT 1), {}, {}",
+             AND (c.relreplident = 'd' AND i.indisprimary OR c.relreplident = 'i' AND i.indisreplident) LIMIT 1), \
+             {}, {}, {}, {}",
             has_column(&format!("{is_unpublished} AND a.attnum = ANY((i.indkey::int2[])[0:i.indnkeyatts - 1])")),
             has_column(&is_unpublished),
             has_column("a.attgenerated = 'v'"),
+            match version {
+                15.. => format!("{HAS_ANY_COLUMN_LIST} AND {IS_OUTSIDE_COLUMN_LIST}"),
+                _ => "false".to_owned(),
+            },
+            match version {
+                GENERATED_MIN_VERSION.. => format!("{HAS_ANY_COLUMN_LIST} OR {ANY_OMITS_STORED_COLUMN}"),
+                15.. => HAS_ANY_COLUMN_LIST.to_owned(),
+                _ => "false".to_owned(),
+            },
         )
     }
 
     pub fn hazard(self) -> Option<WriteHazard> {
         match self.index_has_stored_column {
+            _ if self.is_outside_column_list => Some(WriteHazard::ColumnList),
             Some(has_stored_column) => has_stored_column.then_some(WriteHazard::StoredColumn),
             None if self.has_virtual_column => Some(WriteHazard::VirtualColumn),
             None if self.is_full => self.has_stored_column.then_some(WriteHazard::StoredColumn),
+            None if self.has_stored_column => Some(WriteHazard::NoIdentityWithStoredColumn),
             None => Some(WriteHazard::NoIdentity),
         }
     }
 
     /// Returns whether the table would be safe with `REPLICA IDENTITY FULL`.
     pub fn allows_full(self) -> bool {
-        IdentityFacts { is_full: true, index_has_stored_column: None, ..self }.hazard().is_none()
+        !(self.has_stored_column || self.has_virtual_column || self.is_partly_published)
     }
 }
 
 impl WriteHazard {
     pub fn cause(self) -> &'static str {
         match self {
-            WriteHazard::NoIdentity => "it has no primary key or replica identity",
+            WriteHazard::NoIdentity | WriteHazard::NoIdentityWithStoredColumn => {
+                "it has no primary key or replica identity"
+            }
+            WriteHazard::ColumnList => "the publication's column list does not cover its replica identity",
             WriteHazard::StoredColumn => "its replica identity includes a generated column that is not published",
             WriteHazard::VirtualColumn => {
                 "it has a virtual generated column, and so needs a primary key with REPLICA IDENTITY DEFAULT, or \
@@ -96,7 +141,12 @@ impl WriteHazard {
             WriteHazard::StoredColumn => {
                 Some(format!("ALTER PUBLICATION {} SET ({PUBLISH_GENERATED})", identifier(publication)))
             }
-            WriteHazard::VirtualColumn => None,
+            WriteHazard::NoIdentityWithStoredColumn => {
+                let publish = WriteHazard::StoredColumn.statement(table, publication)?;
+                let set_full = WriteHazard::NoIdentity.statement(table, publication)?;
+                Some(format!("{publish}; {set_full}"))
+            }
+            WriteHazard::VirtualColumn | WriteHazard::ColumnList => None,
         }
     }
 

@@ -69,6 +69,14 @@ impl RecordFactory {
         audit
     }
 
+    /// Returns whether an exclusion or a mask is meant for a column that the history has observed.
+    pub(crate) fn is_private(&self, oid: u32, column: &str) -> bool {
+        let origins = self.history().origins(oid, column).cloned().unwrap_or_default();
+        let mut lists = self.0.settings.rules.lists();
+
+        lists.any(|(_, patterns, kind)| kind.is_for_privacy() && origins.iter().any(|name| patterns.is_match(name)))
+    }
+
     fn audited_columns(&self, relation: &Relation, types: &TypeCatalog) -> Vec<AuditedColumn<'_>> {
         let settings = &self.0.settings;
         let table = format!("{}.{}", relation.schema, relation.name);
@@ -122,6 +130,17 @@ impl AuditedColumn<'_> {
     }
 }
 
+impl RuleKind<'_> {
+    /// Returns whether the setting is for private values. A truncation usually only limits their size.
+    fn is_for_privacy(self) -> bool {
+        match self {
+            RuleKind::Selection => false,
+            RuleKind::Exclusion => true,
+            RuleKind::Transform(transform) => transform.is_mask(),
+        }
+    }
+}
+
 /// The entries of one setting.
 struct AuditedList<'a> {
     setting: &'a str,
@@ -161,7 +180,7 @@ impl AuditedList<'_> {
             }
 
             if !renamed[index].is_empty() {
-                let finding = format!("still applies to {} after a rename", names(&renamed[index]));
+                let finding = format!("still applies to {} after a rename, or as a partition", names(&renamed[index]));
                 let remedy = "Write the new name. To send the values, make the entry stop matching the old one.";
                 problems.push(self.problem(entry, &finding, remedy.to_owned()));
             }
@@ -179,23 +198,16 @@ impl AuditedList<'_> {
         RuleProblem { setting: self.setting.to_owned(), message, remedy, is_exposing: false }
     }
 
-    /// Returns whether the setting is for private values. A truncation usually only limits their size.
-    fn is_for_privacy(&self) -> bool {
-        match self.kind {
-            RuleKind::Selection => false,
-            RuleKind::Exclusion => true,
-            RuleKind::Transform(transform) => transform.is_mask(),
-        }
-    }
-
     /// `meant` has the columns that the entry matches without their schema or table.
     fn unmatched(&self, entry: &str, meant: &Columns<'_>) -> RuleProblem {
         let remedy = match meant.is_empty() {
-            true => "An entry must match SCHEMA.TABLE.COLUMN. Correct it or remove it.".to_owned(),
+            true => {
+                "An entry must match SCHEMA.TABLE.COLUMN. If the column was renamed, write the new name.".to_owned()
+            }
             false => format!("An entry must match SCHEMA.TABLE.COLUMN, as in {}.", names(meant)),
         };
 
-        let is_exposing = self.is_for_privacy() && meant.iter().any(|column| !column.is_hidden());
+        let is_exposing = self.kind.is_for_privacy() && meant.iter().any(|column| !column.is_hidden());
         RuleProblem { is_exposing, ..self.problem(entry, "matches no captured column", remedy) }
     }
 
@@ -214,7 +226,7 @@ impl AuditedList<'_> {
         let finding = format!("does not hide {}, because {cause}", names(&columns));
 
         // A broad pattern may match such columns by the way, and a key may be left out of the value only to save space.
-        let is_exposing = self.is_for_privacy()
+        let is_exposing = self.kind.is_for_privacy()
             && matched.iter().all(|column| column.obstacle(self.kind).is_some())
             && (self.is_for_copy || obstacle != Obstacle::Key);
         Some(RuleProblem { is_exposing, ..self.problem(entry, &finding, remedy) })

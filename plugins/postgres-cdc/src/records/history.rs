@@ -56,6 +56,8 @@ struct TableHistory {
     origins: BTreeMap<String, Origins>,
     /// The name under which `table.exclude.list` has excluded the table.
     excluded_as: Option<String>,
+    /// Whether it gets origins from the partitioned tables above it.
+    is_attached: bool,
 }
 
 impl NameHistory {
@@ -105,6 +107,19 @@ impl NameHistory {
         self.update(oid, |table| {
             table.observe(rules, name, columns);
             merge(&mut table.origins, &inherited);
+        });
+    }
+
+    /// Gives a partition the origins of the tables above it. It keeps them when it is detached.
+    pub fn set_ancestors(&mut self, oid: u32, ancestors: &[u32]) {
+        let mut origins = BTreeMap::new();
+        for ancestor in ancestors.iter().filter_map(|oid| self.tables.get(oid)) {
+            merge(&mut origins, &ancestor.origins);
+        }
+
+        self.update(oid, |table| {
+            table.is_attached = !origins.is_empty();
+            merge(&mut table.origins, &origins);
         });
     }
 
@@ -159,7 +174,11 @@ impl TableHistory {
     }
 
     fn has_renames(&self) -> bool {
-        self.origins.iter().any(|(column, origins)| origins.iter().any(|it| *it != format!("{}.{column}", self.name)))
+        !self.is_attached
+            && self
+                .origins
+                .iter()
+                .any(|(column, origins)| origins.iter().any(|it| *it != format!("{}.{column}", self.name)))
     }
 
     fn to_memo(&self) -> String {

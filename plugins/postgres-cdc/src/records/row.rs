@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use connect_api::{ByteString, ConnectError, SchemaBuilder, SchemaRef, SchemaType, Struct, Value};
 
+use super::SET_FULL_IDENTITY;
 use super::definition::{COLUMN_EXCLUDE_LIST, EVENT_CONVERTING_FAILURE_HANDLING_MODE, MESSAGE_KEY_COLUMNS};
 use super::format::ValueFormat;
 use super::modes::FailureMode;
@@ -114,7 +115,7 @@ impl RowReader {
             table = self.table,
             column = column.column,
             "an update omits an unchanged TOAST value whose type has no placeholder, so the record does not have the \
-             real value. Set REPLICA IDENTITY FULL on the table"
+             real value. {SET_FULL_IDENTITY}"
         );
     }
 

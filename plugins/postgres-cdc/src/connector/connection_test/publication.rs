@@ -290,7 +290,7 @@ impl Checks<'_> {
         let denied = names(tables.intended().filter(|table| is_denied_full(table)));
         if !denied.is_empty() {
             let message = format!("{FULL_IS_SKIPPED}: {denied}");
-            let remedy = "Publish their generated columns, or leave them out of this setting.";
+            let remedy = "Publish all their columns, or leave them out of this setting.";
             self.test.warning("replica identity", REPLICA_IDENTITY_AUTOSET_VALUES, message, remedy);
         }
 

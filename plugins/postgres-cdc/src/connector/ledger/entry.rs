@@ -12,7 +12,7 @@ use super::samples::Samples;
 use super::shape::Shape;
 use super::{BackfillStart, DIFFERENCES};
 use crate::connector::incremental::{MvccSnapshot, is_before};
-use crate::records::{RecordFactory, TableRecordBuilder};
+use crate::records::{RecordFactory, SET_FULL_IDENTITY, TableRecordBuilder};
 use crate::stream::Lsn;
 use crate::{Datum, Relation, ReplicaIdentity};
 
@@ -326,8 +326,8 @@ impl TableEntry {
     /// Marks the table if an update may have changed the key in a way that a copy cannot follow.
     pub fn check_key_change(&mut self, records: &TableRecordBuilder, old: Option<&[Datum]>, new: &[Datum]) {
         if !records.has_full_old_keys() && records.relation().identity == ReplicaIdentity::Index {
-            let cause = "an update lacked its old key, which may differ. Set REPLICA IDENTITY FULL on the table";
-            self.mark_fault(RowFault::PartialKey, ExtraRows, || cause.to_owned());
+            let cause = || format!("an update lacked its old key, which may differ. {SET_FULL_IDENTITY}");
+            self.mark_fault(RowFault::PartialKey, ExtraRows, cause);
         }
 
         if self.memo.shape.as_ref().is_some_and(|shape| shape.is_key_deferrable)
