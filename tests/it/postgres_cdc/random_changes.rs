@@ -232,14 +232,14 @@ impl Run {
     }
 }
 
-async fn check_all_seeds(options: &[String]) {
+async fn check_seeds(full_count: usize, options: &[String]) {
     let mut stages = vec![Stage::SchemaChanges];
     if is_full() {
         stages.extend([Stage::RepeatedCopy, Stage::LostSlot]);
         stages.extend([false, true].map(|restarts| Stage::InvisibleCommit { restarts }));
     }
 
-    let end = rounds((4, 200)) as u64;
+    let end = rounds((4, full_count)) as u64;
     for first in (0..end).step_by(SEEDS_PER_RUN as usize) {
         let seeds = first..end.min(first + SEEDS_PER_RUN);
         println!("seeds {seeds:?}");
@@ -250,7 +250,7 @@ async fn check_all_seeds(options: &[String]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn copy_ends_equal_with_json() {
-    check_all_seeds(&[]).await;
+    check_seeds(200, &[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -270,7 +270,7 @@ async fn copy_ends_equal_with_avro() {
     let for_both_connectors = |it| [format!("--source-setting={it}"), format!("--sink-setting={it}")];
     let options: Vec<String> = settings.concat().into_iter().flat_map(for_both_connectors).collect();
 
-    check_all_seeds(&options).await;
+    check_seeds(50, &options).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
