@@ -46,7 +46,22 @@ build_tests() {
     fi
 }
 
+# Prints the major version of the PostgreSQL server that the tests start.
+postgres_version() {
+    local installed=(/usr/lib/postgresql/*/bin)
+
+    "${CONNECT_NODE_TEST_POSTGRES:-${installed[-1]}}/postgres" --version | grep -oE '[0-9]+' | sed -n 1p
+}
+
 # Runs the binaries that the directory $1 describes. This does not invoke Cargo, so another build can hold its lock.
 run_built_tests() {
-    cargo-nextest nextest run --cargo-metadata "$1/metadata.json" --binaries-metadata "$1/binaries.json" "${@:2}"
+    local options=("${@:2}")
+    [[ " $* " == *" -- "* ]] || options+=(--)
+
+    local version
+    for ((version = $(postgres_version) + 1; version <= NEWEST_POSTGRES; version++)); do
+        options+=(--skip "_from_postgres_$version")
+    done
+
+    cargo-nextest nextest run --cargo-metadata "$1/metadata.json" --binaries-metadata "$1/binaries.json" "${options[@]}"
 }

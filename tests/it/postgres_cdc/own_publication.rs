@@ -5,7 +5,6 @@ use connect_api::testing::MemoryOffsets;
 
 use super::copies::{is_streaming, poll_until, tables};
 use super::{CdcDatabase, ORDERS, Runner};
-use crate::support::postgres::postgres;
 
 const USERS: &str = "CREATE TABLE users (id int PRIMARY KEY)";
 pub(super) const MEMBERS: &str = "SELECT string_agg(tablename, ' ' ORDER BY tablename) FROM pg_publication_tables";
@@ -67,12 +66,8 @@ async fn removed_table_is_published_again_while_a_migration_drops_another() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn generated_columns_never_block_the_application() {
+async fn generated_columns_never_block_the_application_from_postgres_18() {
     let db = CdcDatabase::new(&[]).await;
-    if postgres().version() < 18 {
-        return;
-    }
-
     db.run(&["CREATE TABLE whole (id int PRIMARY KEY, n int GENERATED ALWAYS AS (id) STORED); \
               CREATE TABLE keyed (id int, n int GENERATED ALWAYS AS (id) STORED PRIMARY KEY); \
               CREATE TABLE computed (id int PRIMARY KEY, n int GENERATED ALWAYS AS (id) VIRTUAL); \
@@ -99,12 +94,8 @@ async fn generated_columns_never_block_the_application() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn full_identity_is_not_set_against_another_publication() {
+async fn full_identity_is_not_set_against_another_publication_from_postgres_18() {
     let db = CdcDatabase::new(&[ORDERS]).await;
-    if postgres().version() < 18 {
-        return;
-    }
-
     db.run(&[USERS, "CREATE TABLE sums (id int PRIMARY KEY, n int GENERATED ALWAYS AS (id) STORED)"]).await;
     db.run(&["CREATE PUBLICATION other FOR TABLE sums, users (id)"]).await;
 
@@ -117,12 +108,8 @@ async fn full_identity_is_not_set_against_another_publication() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn table_does_not_lose_its_column_list() {
+async fn table_does_not_lose_its_column_list_from_postgres_15() {
     let db = CdcDatabase::new(&[ORDERS]).await;
-    if postgres().version() < 15 {
-        return;
-    }
-
     db.run(&[USERS, "ALTER TABLE users REPLICA IDENTITY FULL"]).await;
     let mut source = db.start_source(&db.copy_settings(&[]), &MemoryOffsets::default()).await;
     poll_until(&mut source, is_streaming).await;

@@ -8,7 +8,6 @@ use connect_node::postgres_cdc::connector::PostgresConnectorTask;
 use super::copies::{is_streaming, marked_tables, poll_until};
 use super::own_publication::{MEMBERS, await_state};
 use super::{CdcDatabase, ORDERS, Runner, next_events};
-use crate::support::postgres::postgres;
 
 const PEOPLE: &str = "\
     CREATE TABLE people (id int PRIMARY KEY, ssn text, pin text, age int); \
@@ -102,12 +101,8 @@ async fn copy_names_a_column_that_is_excluded_later_and_withholds_a_renamed_tabl
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn detached_partition_keeps_the_rules_of_its_table() {
+async fn detached_partition_keeps_the_rules_of_its_table_from_postgres_13() {
     let db = CdcDatabase::new(&[ORDERS]).await;
-    if postgres().version() < 13 {
-        return;
-    }
-
     db.run(&[PARTITIONED_PEOPLE]).await;
     let found = db.problems(&[EXCLUDE_SSN]).await;
     assert!(found.iter().any(|it| it.message.contains("public.part.ssn")), "{found:#?}");
@@ -121,12 +116,8 @@ async fn detached_partition_keeps_the_rules_of_its_table() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn excluding_a_partitioned_table_does_not_publish_its_partitions() {
+async fn excluding_a_partitioned_table_does_not_publish_its_partitions_from_postgres_13() {
     let db = CdcDatabase::new(&[ORDERS]).await;
-    if postgres().version() < 13 {
-        return;
-    }
-
     db.run(&[PARTITIONED_PEOPLE]).await;
     let offsets = MemoryOffsets::default();
     let mut source = db.start_source(&db.copy_settings(&[VIA_ROOT]), &offsets).await;
@@ -141,12 +132,8 @@ async fn excluding_a_partitioned_table_does_not_publish_its_partitions() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn column_that_is_generated_from_a_hidden_one_is_named() {
+async fn column_that_is_generated_from_a_hidden_one_is_named_from_postgres_18() {
     let db = CdcDatabase::new(&[ORDERS]).await;
-    if postgres().version() < 18 {
-        return;
-    }
-
     db.run(&[PEOPLE, "ALTER TABLE people ADD digits text GENERATED ALWAYS AS (lower(ssn)) STORED"]).await;
     assert_eq!(db.problems(&db.copy_settings(&[EXCLUDE_SSN, (MASK, "public.people.digits")])).await, []);
 
