@@ -157,7 +157,7 @@ pub struct FileFollower {
     inherited: Vec<File>,
     /// Whether no offset is stored and no file has been opened.
     lacks_offset: bool,
-    /// The offset at which the first file was opened, if no stored one identifies that file.
+    /// The offset at the start of the first file, until it is taken.
     first_offset: Option<FieldMap>,
     /// Whether the checkpoint has changed in a way that no record's offset shows.
     is_offset_outdated: bool,

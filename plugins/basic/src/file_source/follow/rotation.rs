@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use tracing::info;
 
-use super::{CurrentFile, FileFollower, FollowError, MAX_ROTATED_FILES, RotatedFile, encode_rotated, may_grow};
+use super::{CurrentFile, FileFollower, FollowError, MAX_ROTATED_FILES, RotatedFile, may_grow};
 use crate::file_source::checkpoint::{Checkpoint, HEAD_BYTES, matches_inode};
 use crate::file_source::incidents::IncidentKind;
 use crate::file_source::reader::{ContentMatch, FileReader, ReadError, match_checkpoint};
@@ -374,9 +374,6 @@ impl FileFollower {
 
         if std::mem::take(&mut self.lacks_offset) {
             self.first_offset = Some(reader.checkpoint().to_first_offset());
-        } else if self.current_checkpoint().modified.is_none() && is_recognizable(&reader) {
-            // The stored offset is from Java, a user or an earlier release.
-            self.first_offset = Some(reader.checkpoint().to_offset(&encode_rotated(&self.rotated, None)));
         }
 
         let is_copy = false;
@@ -541,13 +538,6 @@ impl FileFollower {
         info!(file = %self.path.display(), position = self.position(), next = %next.display(),
             "the file was rotated or replaced; reading the next file from the start");
     }
-}
-
-/// Returns whether the reader's offset would match its file after a restart. One in the middle of a line does not.
-fn is_recognizable(reader: &FileReader) -> bool {
-    let stored = Checkpoint { tail: Vec::new(), ..reader.checkpoint() };
-
-    reader.plain_file().is_some_and(|file| matches!(match_checkpoint(&file, &stored), Ok(ContentMatch::Same)))
 }
 
 /// Finds what rotation has made of an open file. Logback gives it a temporary name while it compresses it.

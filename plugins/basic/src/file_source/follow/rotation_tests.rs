@@ -421,18 +421,15 @@ fn archives_of_a_replaced_file_are_not_sent() {
 }
 
 #[test]
-fn offset_with_only_a_position_survives_a_later_rotation() {
+fn stored_offset_is_not_rewritten_without_a_new_line() {
     let mut log = LogFixture::new("1\n");
     log.offset = Some(Arc::new(FieldMap::new().with("position", 2i64)));
     log.restart();
+    let stored = log.offset.clone();
+
     assert!(log.drain().is_empty());
 
-    log.append("2\n");
-    log.rotate(Tool::Compress, 1, gzip);
-    log.append("3\n4\n");
-    log.restart();
-
-    assert_eq!(log.drain(), ["2", "3", "4"]);
+    assert_eq!(log.offset, stored);
 }
 
 #[test]
