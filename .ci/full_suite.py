@@ -26,7 +26,7 @@ GROUPS = {
     "other": ".",
 }
 # These groups are divided into several parts.
-PARTITIONS = {"java": 2}
+PARTITIONS = {"java": 2, "other": 2}
 # These parts repeat tests in another environment, which .ci/run-part sets up.
 REPEATS = {
     "oldest-postgres": "postgres_cdc::|commands::(masks|replicate|verify)::",
@@ -86,7 +86,7 @@ def nextest_options(name: str) -> list[str]:
 def is_input(name: str, path: str, content: bytes) -> bool:
     """Returns whether a change of this file outdates a pass of the part."""
     # These parts check the repository itself.
-    if name in ("lints", "other"):
+    if name.startswith(("lints", "other")):
         return True
 
     # Tests run the examples in the manual.
