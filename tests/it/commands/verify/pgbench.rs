@@ -19,7 +19,7 @@ use crate::support::process::{Worker, holds_within, sleep_for};
 const MEMORY_KIB_MAX: u64 = 256 << 10;
 const TIMEOUT: Duration = Duration::from_secs(1800);
 /// The number of runs on the equal copy, as (default run, full run).
-const RUNS: (usize, usize) = (1, 10);
+const RUNS: (usize, usize) = (1, 20);
 
 /// Adds rows that pgbench does not touch, because it would repair them by chance.
 const PREPARATION: &str = "\
