@@ -1,4 +1,4 @@
-//! Translates the parameters of a URL to those of Java's drivers, and names each one that has no effect.
+//! Translates URL parameters to JDBC driver parameters, and names each one that has no effect.
 
 use crate::parameters::{Parameters, canonical, has_reference};
 use crate::tls::{self, TlsMode};

@@ -42,7 +42,7 @@ pub struct CompletedUrl {
     pub password_file: Option<String>,
 }
 
-/// Appends what the URL leaves to the variables. `locate` returns a path to replace that of a certificate or key.
+/// Appends what the URL leaves to the variables. `locate` returns the path to use for a certificate or key.
 ///
 /// Returns `None` if this is not the URL of a server.
 pub fn complete(

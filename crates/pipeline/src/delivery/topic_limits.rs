@@ -10,7 +10,7 @@ use connect_backend::ProducerRecord;
 
 use crate::topic_tracker::{TOPICS_MAX, new_topics};
 
-/// Room for a batch's header and a record's length fields. A record that is smaller than the batch size must fit the
+/// Bytes for a batch's header and a record's length fields. A record that is smaller than the batch size must fit the
 /// topic, or its rejection would be blamed on the batch.
 const OVERHEAD_BYTES: usize = 128;
 /// The most that the length fields of a header add to a record.

@@ -109,7 +109,7 @@ impl ClusterGuard {
         let checked = self.pin.check_connection(&endpoint.name, &endpoint.socket_address, look_up);
         let is_allowed = checked.is_ok();
 
-        // The result for a closed connection must not replace that of its successor.
+        // The result for a closed connection must not replace its successor's result.
         if socket.is_released() {
             return false;
         }
