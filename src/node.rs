@@ -203,7 +203,7 @@ impl Node {
         let executor = PluginExecutor::new(plugin_runtime.handle().clone(), metrics.clone());
         let deps = Arc::new(Deps {
             taps: connect_tap::Taps::default(),
-            verifications: connect_verify::Jobs::default(),
+            verifications: connect_copy::Jobs::default(),
             commit_requests: tokio::sync::broadcast::Sender::new(crate::runtime::deps::COMMIT_REQUESTS_MAX),
             history: clients::history(&config, is_distributed.then_some(&backend))?,
             recent_views: Default::default(),

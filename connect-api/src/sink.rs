@@ -47,6 +47,7 @@ struct ContextState {
     topic_ids: BTreeMap<String, u128>,
     partition_counts: BTreeMap<String, usize>,
     read_starts: Offsets,
+    resets: Offsets,
     requests: SinkRequests,
     /// Whether the connector tolerates errors, or `None` if errant record reporting is disabled.
     tolerates: Option<bool>,
@@ -218,6 +219,17 @@ impl SinkTaskContext {
     /// Runtime use only. Sets [`SinkTaskContext::read_start`] for these partitions.
     pub fn set_read_starts(&self, starts: impl IntoIterator<Item = (TopicPartition, i64)>) {
         self.lock().read_starts.extend(starts);
+    }
+
+    /// Takes the partitions whose read position was no longer in the log, as after retention or a truncation, each with
+    /// the offset at which the worker continues. Java has no equivalent.
+    pub fn take_resets(&self) -> Offsets {
+        std::mem::take(&mut self.lock().resets)
+    }
+
+    /// Runtime use only. Adds to [`SinkTaskContext::take_resets`].
+    pub fn add_resets(&self, resets: impl IntoIterator<Item = (TopicPartition, i64)>) {
+        self.lock().resets.extend(resets);
     }
 
     /// Returns a reporter for records that the task cannot write.

@@ -168,6 +168,9 @@ pub struct TableReport {
     pub last_change: Option<SystemTime>,
 }
 
+/// Precedes `TOPIC:TABLE` in the key of the memo that [`TableReporter::want_copy`] sets.
+pub const WANTED_COPY_PREFIX: &str = "__wanted:";
+
 /// Asks a source to send existing rows again. See [`TableReporter::copy_requests`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -345,6 +348,14 @@ impl TableReporter {
             Some(store) => store.finish_copy_request(id),
             None => self.lock().copy_requests.retain(|request| request.id != id),
         }
+    }
+
+    /// Asks the source of a sink's topic to copy a table again, or all tables of that topic. `table` is the source's
+    /// name for it. The wish is stored as a memo, and `id` must differ from the ID of any earlier one.
+    pub fn want_copy(&self, topic: &str, table: Option<&str>, id: u64) {
+        let key = format!("{WANTED_COPY_PREFIX}{topic}:{}", table.unwrap_or_default());
+
+        self.set_memo(&key, Some(format!("{id:016x}")));
     }
 
     /// For tests. Adds a copy request to a reporter without a worker.

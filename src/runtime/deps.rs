@@ -52,7 +52,7 @@ pub struct Deps {
     /// The records that tasks sample for clients, and their last rejected records.
     pub taps: Taps,
     /// The comparisons of tables with their copies that this worker runs or has run.
-    pub verifications: connect_verify::Jobs,
+    pub verifications: connect_copy::Jobs,
     /// Takes the names of connectors whose tasks should commit their offsets before the interval has passed.
     pub commit_requests: tokio::sync::broadcast::Sender<String>,
     /// Executes plugin code.

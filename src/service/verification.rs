@@ -1,4 +1,4 @@
-//! Serves [verifications](connect_verify). One runs on the worker of the sink's first task, which has the sink's files
+//! Serves [verifications](connect_copy). One runs on the worker of the sink's first task, which has the sink's files
 //! and secrets. The worker that gets a request checks the caller's roles, and reaches the job with a peer query.
 
 mod pipeline;
@@ -7,8 +7,8 @@ mod setup;
 use std::time::Duration;
 
 use connect_access::Role;
+use connect_copy::Repair;
 use connect_rest_model::Verification;
-use connect_verify::Repair;
 use futures_util::FutureExt;
 use serde::{Deserialize, Serialize};
 

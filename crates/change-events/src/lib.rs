@@ -9,6 +9,7 @@ mod field_type;
 mod geometry;
 mod placeholder;
 mod plain;
+mod stamp;
 mod temporal;
 #[cfg(test)]
 mod tests;
@@ -17,4 +18,5 @@ pub use event::{ChangeEvent, CopyMarker, KeyChange, Operation, SourceTable, is_c
 pub use field_type::{FieldType, SourceColumn};
 pub use placeholder::Placeholder;
 pub use plain::to_json;
+pub use stamp::{Phase, Position, Stamp, Stamper};
 pub use temporal::TimeUnit;

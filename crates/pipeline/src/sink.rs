@@ -653,6 +653,8 @@ impl SinkLoop {
             return Ok(false);
         }
         let mut blocker = self.partitions.reset_lost_positions(&mut self.control, &mut self.backoff).await?;
+        self.task.context().add_resets(self.partitions.resets.drain(..));
+
         for (partition, offset) in self.partitions.take_truncation_points() {
             self.dead_letters.forget_from(&partition, offset);
             self.batch.forget_skipped(&[partition]);

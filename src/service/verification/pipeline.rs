@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use connect_api::{ConnectError, Props, Result, TableState, async_trait};
 use connect_backend::{Backend, BackendError, RecordReader};
+use connect_copy::{Pipeline, Source};
 use connect_rest_model::{LastVerification, TableView, VerifiedTable};
 use connect_storage::copy_requests;
 use connect_storage::offset_store::OffsetStore;
 use connect_storage::sink_positions::GroupClients;
 use connect_storage::status_records::UnitState;
 use connect_storage::table_notes::{self, Notes};
-use connect_verify::{Pipeline, Source};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use connect_api::{ConnectError, Props, Result};
 use connect_backoff::RateLimit;
 use connect_config::providers::{SecretScope, hide};
+use connect_copy::{Chain, ChainStep, Job, Source, Target, Verifier};
 use connect_pipeline::{StepSettings, TopicSubscription};
 use connect_rest_model::{ConnectorType, TableView, Verification};
 use connect_storage::table_notes;
-use connect_verify::{Chain, ChainStep, Job, Source, Target, Verifier};
 use futures_util::FutureExt;
 use tracing::Instrument;
 

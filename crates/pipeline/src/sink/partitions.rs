@@ -65,6 +65,8 @@ pub(super) struct AssignedPartitions {
     /// Truncations that have been handled, each with the first offset whose record may have changed. The runner takes
     /// them and discards what it remembers about those records.
     truncation_points: Vec<(TopicPartition, i64)>,
+    /// Where reading continues for each lost position. The runner passes them on to the task.
+    pub(super) resets: Vec<(TopicPartition, i64)>,
     /// An error from prefetching, saved because the reader reports it only once.
     prefetch_error: Option<BackendError>,
     /// When the condition [`DELETED_RECORDS`] ends.
@@ -85,6 +87,7 @@ impl AssignedPartitions {
             lost_position: None,
             pending_truncations,
             truncation_points,
+            resets: Vec::new(),
             prefetch_error: None,
             warns_until: None,
         }
@@ -349,6 +352,7 @@ impl AssignedPartitions {
              sink has already received records that are no longer in the topic"
         );
         self.progress.rewind(partition, truncated_at);
+        self.resets.push((partition.clone(), truncated_at));
         self.truncation_points.push((partition.clone(), truncated_at));
     }
 
@@ -366,6 +370,8 @@ impl AssignedPartitions {
                 "the position is outside the log; resetting it"
             );
             self.progress.reset(partition, reset);
+            self.resets.push((partition.clone(), reset));
+
             if position > end {
                 self.truncation_points.push((partition.clone(), end));
             } else {

@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use connect_api::async_trait;
-use connect_verify::{RowBatch, RowStream};
+use connect_copy::{RowBatch, RowStream};
 use futures_util::TryStreamExt;
 use parking_lot::Mutex;
 use tokio::task::AbortHandle;

@@ -12,7 +12,7 @@ mod tests;
 use std::sync::Arc;
 
 use connect_api::{ConnectError, Props, Result, SinkRecord, Value, async_trait};
-use connect_verify::{ComparedField, Key, RowStream, Target, TargetLayout, TargetTable};
+use connect_copy::{ComparedField, Key, RowStream, Target, TargetLayout, TargetTable};
 
 use super::cells::Binding;
 use super::settings::{DELETE_STALE_ROWS, INSERT_MODE, SinkSettings};

@@ -2,7 +2,7 @@
 
 use connect_api::Logical;
 use connect_change_events::{FieldType, TimeUnit};
-use connect_verify::ComparedField;
+use connect_copy::ComparedField;
 use jiff::Timestamp;
 
 use super::normal_form::Form;

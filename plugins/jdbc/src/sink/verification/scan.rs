@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use connect_api::{Value, async_trait};
-use connect_verify::{RowBatch, RowStream};
+use connect_copy::{RowBatch, RowStream};
 
 use crate::error::{ErrorReason, Result};
 use crate::text::write_value;

@@ -1,0 +1,1 @@
+//! Applies each change event once.
