@@ -7,10 +7,10 @@ use parking_lot::Mutex;
 use crate::error::{ErrorReason, Result};
 use crate::rows::{Rows, Select};
 use crate::settings::Settings;
-use crate::table::{Table, TableDetails, TableFilter, TableName};
+use crate::table::{Table, TableDetails, TableFacts, TableFilter, TableName};
 use crate::url::JdbcUrl;
 use crate::watchdog::Watchdog;
-use crate::write::{TransactionEnd, Write};
+use crate::write::{Prelude, TransactionEnd, Write};
 
 pub(crate) enum Connection {
     #[cfg(feature = "postgres")]
@@ -108,6 +108,10 @@ impl Connection {
         dispatch!(self, connection => connection.table_details(table).await)
     }
 
+    pub async fn inspect(&mut self, tables: &[TableName]) -> Result<Vec<Option<TableFacts>>> {
+        dispatch!(self, connection => connection.inspect(tables).await)
+    }
+
     pub async fn now(&mut self) -> Result<i64> {
         dispatch!(self, connection => connection.now().await)
     }
@@ -135,6 +139,10 @@ impl Connection {
 
     pub async fn write(&mut self, writes: &[Write<'_>], end: TransactionEnd) -> Result<()> {
         dispatch!(self, connection => connection.write(writes, end).await)
+    }
+
+    pub async fn write_after(&mut self, prelude: &Prelude, writes: &[Write<'_>]) -> Result<()> {
+        dispatch!(self, connection => connection.write_after(prelude, writes).await)
     }
 
     /// Starts a query. The connection is returned to `idle` after the last row.

@@ -11,9 +11,9 @@ use crate::health::{CONNECTING, outage, report_connecting};
 use crate::login::JDBC_LOGIN;
 use crate::rows::{Row, Rows, Select};
 use crate::settings::Settings;
-use crate::table::{Table, TableDetails, TableFilter, TableName};
+use crate::table::{Table, TableDetails, TableFacts, TableFilter, TableName};
 use crate::url::JdbcUrl;
-use crate::write::{TransactionEnd, Write, WriteAction};
+use crate::write::{Prelude, TransactionEnd, Write, WriteAction};
 
 /// Users set the level of this logger to see what the sink changes in their schemas.
 const DDL_LOGGER: &str = "connect_jdbc::sink::tables";
@@ -122,6 +122,34 @@ impl Database {
         self.idle.put_unless_broken(connection, result.map_err(SqlError::into_non_row_error))
     }
 
+    /// Looks up many tables at once, without locking them. `None` means that a table does not exist. MySQL does not
+    /// tell that to a user without privileges for the table, which then counts as existing.
+    pub(crate) async fn inspect(&self, tables: &[TableName]) -> Result<Vec<Option<TableFacts>>> {
+        if tables.is_empty() {
+            return Ok(vec![]);
+        }
+
+        let mut connection = Box::pin(self.connection()).await?;
+        let result = connection.watchdog().watch(Box::pin(connection.inspect(tables))).await;
+        self.idle.put_unless_broken(connection, result.map_err(SqlError::into_non_row_error))
+    }
+
+    /// Returns whether a table has rows. Those of its partitions count, but not those of tables that inherit from it.
+    pub(crate) async fn has_rows(&self, table: &TableName) -> Result<bool> {
+        let quoted = self.dialect().quote_table(table);
+        let sql = match self.dialect().product {
+            Product::Postgres => format!(
+                "SELECT 1 AS present FROM pg_catalog.pg_class WHERE oid = {}::pg_catalog.regclass AND CASE relkind \
+                 WHEN 'p' THEN EXISTS (SELECT FROM {quoted}) ELSE EXISTS (SELECT FROM ONLY {quoted}) END",
+                self.dialect().text_literal(&quoted)
+            ),
+            Product::MySql | Product::Sqlite => format!("SELECT 1 AS present FROM {quoted} LIMIT 1"),
+        };
+
+        let rows = Box::pin(self.fetch_all(&Select { sql, ..Select::default() })).await;
+        rows.map(|rows| !rows.is_empty()).map_err(|error| error.into_non_row_error().in_table(table))
+    }
+
     /// Returns the server's current time in microseconds since the epoch. The timestamps that the server writes to rows
     /// come from this clock.
     pub async fn now(&self) -> Result<i64> {
@@ -177,6 +205,19 @@ impl Database {
     /// Rows take effect in order. They are combined into one statement if that does not change the result.
     pub async fn write(&self, writes: &[Write<'_>]) -> Result<()> {
         self.write_transaction(writes, TransactionEnd::Commit).await
+    }
+
+    /// Runs the guard, the statements and the writes in one transaction, whose round trips do not grow with the number
+    /// of tables. If the guard does not hold, nothing is written and the error [is fenced](SqlError::is_fenced).
+    pub(crate) async fn write_after(&self, prelude: &Prelude, writes: &[Write<'_>]) -> Result<()> {
+        let writes: Vec<Write<'_>> = writes.iter().filter(|write| !write.is_empty()).copied().collect();
+        if prelude.guard.is_none() && prelude.statements.is_empty() && writes.is_empty() {
+            return Ok(());
+        }
+
+        let mut connection = Box::pin(self.connection()).await?;
+        let result = connection.watchdog().watch(Box::pin(connection.write_after(prelude, &writes))).await;
+        self.idle.put_unless_broken(connection, result)
     }
 
     /// Performs the writes and rolls them back, to find out whether they would fail.

@@ -7,6 +7,10 @@ use connect_api::{ConnectError, ErrorKind, Remedy};
 /// The result type of this crate.
 pub type Result<T> = std::result::Result<T, SqlError>;
 
+/// Our own SQLSTATE for a failed [`Guard`](crate::write::Guard), in the class of transaction rollbacks.
+pub(crate) const FENCED: &str = "40Z01";
+const INSUFFICIENT_PRIVILEGE: &str = "42501";
+
 /// Classifies an error by how to recover from it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ErrorReason {
@@ -40,7 +44,7 @@ pub struct SqlError {
     reason: ErrorReason,
     message: String,
     setting: Option<&'static str>,
-    /// Empty unless the error comes from a server.
+    /// Empty unless the error comes from a server, or stands for one that does.
     sqlstate: Box<str>,
     /// MySQL's error number.
     number: Option<u16>,
@@ -91,6 +95,23 @@ impl SqlError {
         Self::new(ErrorReason::Data, message)
     }
 
+    /// Creates the error for a privilege that the user is known to lack.
+    pub(crate) fn denied(message: impl Into<String>) -> Self {
+        Self::new(ErrorReason::Rejected, message).with_codes(INSUFFICIENT_PRIVILEGE, None)
+    }
+
+    /// Creates the error of a failed [`Guard`](crate::write::Guard).
+    pub(crate) fn fenced() -> Self {
+        let message = "the position in the database is not the one that this task has last seen";
+
+        Self::new(ErrorReason::Contention, message).with_codes(FENCED, None)
+    }
+
+    /// Returns true if nothing was written because a [`Guard`](crate::write::Guard) has failed.
+    pub(crate) fn is_fenced(&self) -> bool {
+        self.sqlstate() == FENCED
+    }
+
     /// Returns the classification of the error.
     pub fn reason(&self) -> ErrorReason {
         self.reason
@@ -108,7 +129,7 @@ impl SqlError {
 
     /// Returns true if the user lacks a privilege for the statement.
     pub(crate) fn is_denied(&self) -> bool {
-        self.sqlstate() == "42501" || matches!(self.number, Some(1142 | 1143))
+        self.sqlstate() == INSUFFICIENT_PRIVILEGE || matches!(self.number, Some(1142 | 1143))
     }
 
     /// Returns true if a server has rejected a row for lack of a value in a `NOT NULL` column.

@@ -89,8 +89,13 @@ impl Grant {
     }
 
     pub fn remedy(&self, url: &JdbcUrl) -> String {
-        administrator_remedy(postgres_login(url).map(|(database, _)| database), &self.statement)
+        remedy(url, &self.statement)
     }
+}
+
+/// Asks for a statement to be run in the database of a URL.
+pub(crate) fn remedy(url: &JdbcUrl, statement: &str) -> String {
+    administrator_remedy(postgres_login(url).map(|(database, _)| database), statement)
 }
 
 /// Asks for a statement to be run. `database` is `None` if the statement has the same effect in every database.
@@ -112,13 +117,23 @@ pub(crate) fn connect_remedy(url: &JdbcUrl, error: &SqlError) -> Option<String> 
 
 /// Returns the grant that lets a PostgreSQL user skip triggers and foreign keys. It needs version 15.
 pub(crate) fn replica_role(url: &JdbcUrl) -> Grant {
-    let user = postgres_login(url).and_then(|(_, user)| user).unwrap_or_default();
-    let user = Dialect::new(Product::Postgres).quote(user);
+    let user = quoted_postgres_user(url);
 
     Grant {
         problem: format!("a foreign key or trigger would reject or change rows, and the user {user} may not skip it"),
         statement: format!("GRANT SET ON PARAMETER session_replication_role TO {user}"),
     }
+}
+
+/// Returns the statement that exempts a PostgreSQL user from row security.
+pub(crate) fn bypass_row_security(url: &JdbcUrl) -> String {
+    format!("ALTER ROLE {} BYPASSRLS", quoted_postgres_user(url))
+}
+
+fn quoted_postgres_user(url: &JdbcUrl) -> String {
+    let user = postgres_login(url).and_then(|(_, user)| user).unwrap_or_default();
+
+    Dialect::new(Product::Postgres).quote(user)
 }
 
 /// Returns the database and the user of a PostgreSQL URL. The default database is named after the user.
@@ -279,13 +294,13 @@ fn grant_all(privileges: &[(&str, bool)], object: &str, user: &str) -> Option<Gr
     (!missing.is_empty()).then(|| Grant::new(&missing.join(", "), object, user))
 }
 
-async fn query(database: &Database, sql: &str, params: Vec<Value>) -> Result<Vec<Vec<Value>>> {
+pub(crate) async fn query(database: &Database, sql: &str, params: Vec<Value>) -> Result<Vec<Vec<Value>>> {
     let params = params.into_iter().map(Param::Value).collect();
     let rows = database.fetch_all(&Select { sql: sql.to_owned(), params, ..Select::default() }).await?;
 
     Ok(rows.into_iter().map(|row| row.values).collect())
 }
 
-fn text(row: &[Value], index: usize) -> &str {
+pub(crate) fn text(row: &[Value], index: usize) -> &str {
     row.get(index).and_then(Value::as_str).unwrap_or_default()
 }

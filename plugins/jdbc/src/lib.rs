@@ -37,6 +37,7 @@ pub mod binlog_check;
 mod connect_type;
 mod connection;
 mod conversion;
+mod copy;
 mod database;
 #[cfg(any(feature = "mysql", feature = "sqlite"))]
 mod decimal;
@@ -51,6 +52,7 @@ mod lexer;
 mod login;
 #[cfg(feature = "mysql")]
 mod mysql;
+mod position_table;
 #[cfg(feature = "postgres")]
 mod postgres;
 #[cfg(test)]
@@ -69,6 +71,7 @@ mod write;
 mod zone;
 
 pub use connect_type::{NumericMapping, to_incrementing_value};
+pub use copy::JdbcTarget;
 pub use database::Database;
 pub use dialect::{Dialect, NewColumn, Product};
 pub use error::{ErrorReason, Result, SqlError, classify_sqlstate};

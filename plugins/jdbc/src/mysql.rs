@@ -3,8 +3,11 @@
 mod catalog;
 mod columns;
 mod errors;
+mod inspect;
+mod literals;
 mod params;
 mod read;
+mod script;
 mod tls;
 mod values;
 mod write;
@@ -40,7 +43,7 @@ const SET_REPLICA: &str = "SET foreign_key_checks = 0, innodb_lock_wait_timeout 
 /// The number of prepared statements that the driver caches. It is small because a prepared statement with many
 /// parameters uses a lot of server memory.
 const STATEMENT_CACHE_SIZE: usize = 8;
-const MAX_PACKET_QUERY: &str = "SELECT @@max_allowed_packet";
+const LIMITS_QUERY: &str = "SELECT @@max_allowed_packet, @@wait_timeout";
 
 /// A MySQL session.
 pub(crate) struct Connection {
@@ -50,6 +53,8 @@ pub(crate) struct Connection {
     host: Host,
     /// `max_allowed_packet` in bytes, which is fixed for the session.
     max_packet: usize,
+    /// The session's `wait_timeout` outside of transactions, in seconds.
+    wait_timeout: Option<u64>,
     /// See [`server_identity`].
     server_id: Option<String>,
 }
@@ -77,10 +82,11 @@ impl Connection {
         if settings.is_replica {
             conn.query_drop(SET_REPLICA).await.map_err(|error| to_sql_error(&error))?;
         }
-        let row = conn.query_first::<Row, _>(MAX_PACKET_QUERY).await.map_err(|error| to_sql_error(&error))?;
+        let row = conn.query_first::<Row, _>(LIMITS_QUERY).await.map_err(|error| to_sql_error(&error))?;
+        let wait_timeout = row.as_ref().and_then(|row| text(row, 1)?.parse().ok());
         let max_packet = row.and_then(|row| text(&row, 0)?.parse().ok()).unwrap_or(usize::MAX);
         let server_id = server_identity(&mut conn).await;
-        Ok(Connection { conn, settings: settings.clone(), host: host.clone(), max_packet, server_id })
+        Ok(Connection { conn, settings: settings.clone(), host: host.clone(), max_packet, wait_timeout, server_id })
     }
 
     pub fn watchdog(&self) -> Watchdog {

@@ -9,12 +9,14 @@ mod decode;
 mod element;
 mod encode;
 mod errors;
+mod guard;
 mod params;
 mod probe;
 mod read;
 mod session;
 mod text_reader;
 mod tls;
+mod transaction;
 mod write;
 
 use std::sync::Arc;

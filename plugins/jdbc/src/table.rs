@@ -48,6 +48,24 @@ impl Table {
     }
 }
 
+/// What shows whether a table is still the one that a sink has written to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct TableFacts {
+    /// The resolved name.
+    pub name: TableName,
+    /// PostgreSQL's OID. Empty for other databases.
+    pub identity: String,
+    /// Whether row security applies to the user.
+    pub has_row_security: bool,
+}
+
+impl TableFacts {
+    /// Describes a table of a database that has neither identities nor row security.
+    pub fn named(name: TableName) -> TableFacts {
+        TableFacts { name, identity: String::new(), has_row_security: false }
+    }
+}
+
 /// A column of a table.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Column {

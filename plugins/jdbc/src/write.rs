@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::slice::ChunksExact;
+use std::time::Duration;
 
 use connect_api::Value;
 use num_bigint::BigInt;
@@ -10,6 +11,30 @@ use crate::dialect::dml::StatementTarget;
 pub use crate::dialect::dml::WriteAction;
 use crate::error::{ErrorReason, Result, SqlError};
 use crate::table::{Column, Table};
+
+/// How long a transaction with a [`Prelude`] may keep its locks while the server waits for the worker.
+pub(crate) const FROZEN_CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// An `UPDATE` that must change exactly `rows` rows, or else its transaction writes nothing.
+#[derive(Debug, Clone)]
+pub(crate) struct Guard {
+    pub sql: String,
+    pub rows: u64,
+}
+
+impl Guard {
+    pub fn check(&self, changed_rows: u64) -> Result<()> {
+        if changed_rows == self.rows { Ok(()) } else { Err(SqlError::fenced()) }
+    }
+}
+
+/// What a transaction does before its writes.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Prelude {
+    pub guard: Option<Guard>,
+    /// Single DML statements without parameters. PostgreSQL also allows `ANALYZE`.
+    pub statements: Vec<String>,
+}
 
 /// How a transaction ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -30,22 +30,16 @@ const MAX_ROWS_PER_DELETE: usize = 500;
 const DECIMAL_PLACES_MAX: i32 = 39;
 
 /// A statement and the values for its rows.
-struct PreparedWrite {
-    sql: String,
-    rows: Vec<Vec<MySqlValue>>,
+pub(super) struct PreparedWrite {
+    pub sql: String,
+    pub rows: Vec<Vec<MySqlValue>>,
     /// Whether the statement is executed once per row, which updates require.
-    is_per_row: bool,
+    pub is_per_row: bool,
 }
 
 impl Connection {
     pub async fn write(&mut self, writes: &[Write<'_>], end: TransactionEnd) -> Result<()> {
-        let mut prepared = vec![];
-        for write in writes {
-            let statements = prepare(write, &self.settings, self.max_packet);
-            let statements =
-                statements.map_err(|error| error.with_context(format_args!("table {}", write.table.name)))?;
-            prepared.extend(statements.into_iter().map(|statement| (statement, write)));
-        }
+        let prepared = self.prepare_all(writes)?;
         // A single statement is atomic without an explicit transaction.
         let is_single_statement = prepared.len() == 1 && prepared.iter().all(|(statement, _)| !statement.is_per_row);
         let is_transaction = end == TransactionEnd::RollBack || !is_single_statement;
@@ -62,6 +56,17 @@ impl Connection {
         if is_transaction { self.execute(&[end.statement().to_owned()]).await } else { Ok(()) }
     }
 
+    pub(super) fn prepare_all<'a>(&self, writes: &'a [Write<'a>]) -> Result<Vec<(PreparedWrite, &'a Write<'a>)>> {
+        let mut prepared = vec![];
+        for write in writes {
+            let statements = prepare(write, &self.settings, self.max_packet);
+            let statements =
+                statements.map_err(|error| error.with_context(format_args!("table {}", write.table.name)))?;
+            prepared.extend(statements.into_iter().map(|statement| (statement, write)));
+        }
+        Ok(prepared)
+    }
+
     /// Encodes the values of a write and has the server check its statements, without running them.
     pub async fn check_write(&mut self, write: &Write<'_>) -> Result<()> {
         for PreparedWrite { sql, .. } in prepare(write, &self.settings, self.max_packet)? {
@@ -70,7 +75,7 @@ impl Connection {
         Ok(())
     }
 
-    async fn send(&mut self, statement: PreparedWrite, write: &Write<'_>) -> Result<()> {
+    pub(super) async fn send(&mut self, statement: PreparedWrite, write: &Write<'_>) -> Result<()> {
         let PreparedWrite { sql, rows, is_per_row } = statement;
         let result = if is_per_row {
             self.conn.exec_batch(sql, rows.into_iter().map(Params::Positional)).await
@@ -154,7 +159,7 @@ fn encode_for_column(column: &Column, value: &Value, zone: &Zone) -> Result<MySq
     }
 }
 
-fn is_exact_number(column: &Column) -> bool {
+pub(super) fn is_exact_number(column: &Column) -> bool {
     let types = ["decimal", "tinyint", "smallint", "mediumint", "int", "bigint"];
     types.iter().any(|name| column.base_type.starts_with(name))
 }
@@ -165,7 +170,7 @@ fn column_zone<'a>(column: &Column, zone: &'a Zone) -> &'a Zone {
     if column.base_type.starts_with("timestamp") { UTC } else { zone }
 }
 
-fn row_size(values: &[MySqlValue]) -> usize {
+pub(super) fn row_size(values: &[MySqlValue]) -> usize {
     const NUMBER_BYTES: usize = 8;
     values.iter().map(|value| if let MySqlValue::Bytes(bytes) = value { bytes.len() } else { NUMBER_BYTES }).sum()
 }

@@ -4,11 +4,11 @@
 //! of each key matters. Triggers, rules, cascading foreign keys and sequences also observe the other rows and their
 //! order.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 
-use tokio_postgres::Client;
-use tokio_postgres::types::Type;
+use tokio_postgres::types::{ToSql, Type};
+use tokio_postgres::{Client, Row};
 
 use super::errors::to_sql_error;
 use crate::error::Result;
@@ -28,11 +28,12 @@ const ON_INSERT: i32 = 4;
 const ON_DELETE: i32 = 8;
 const ON_UPDATE: i32 = 16;
 
-/// Selects the fields of [`SideEffects`] for the table `$1` and its partitions. The internal trigger of a cascading
+/// Selects the fields of [`SideEffects`] for each table in `$1` and its partitions. The internal trigger of a cascading
 /// foreign key is reported with the bits of [`BEFORE_EACH_ROW`] (3), because it restricts batching in the same way.
 /// Other constraint checks are ignored. `$2` says that the session is a replica, which skips ordinary triggers.
 const SIDE_EFFECTS_QUERY: &str = "\
-    WITH RECURSIVE tables(id) AS (SELECT pg_catalog.to_regclass($1)::oid \
+    SELECT e.* FROM unnest((SELECT $1)) WITH ORDINALITY w(name, rank), LATERAL (\
+    WITH RECURSIVE tables(id) AS (SELECT pg_catalog.to_regclass(w.name)::oid \
     UNION SELECT i.inhrelid FROM pg_catalog.pg_inherits i JOIN tables t ON i.inhparent = t.id) \
     SELECT EXISTS (SELECT 1 FROM pg_catalog.pg_class WHERE oid = ANY (ARRAY(SELECT id FROM tables)) \
     AND (relhasrules OR relkind NOT IN ('r', 'p'))), \
@@ -42,8 +43,9 @@ const SIDE_EFFECTS_QUERY: &str = "\
     AND (NOT tgisinternal OR tgconstraint = 0 OR tgfoid::regproc::text ~ 'RI_FKey_(cascade|set)')), \
     ARRAY(SELECT a.attname::text FROM pg_catalog.pg_attribute a \
     LEFT JOIN pg_catalog.pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum \
-    WHERE a.attrelid = pg_catalog.to_regclass($1)::oid AND NOT a.attisdropped AND (a.attidentity <> '' \
-    OR pg_catalog.pg_get_expr(d.adbin, d.adrelid) ~ 'nextval|clock_timestamp|uuidv7'))";
+    WHERE a.attrelid = pg_catalog.to_regclass(w.name)::oid AND NOT a.attisdropped AND (a.attidentity <> '' \
+    OR pg_catalog.pg_get_expr(d.adbin, d.adrelid) ~ 'nextval|clock_timestamp|uuidv7'))\
+    ) e(is_opaque, trigger_types, sequential_columns) ORDER BY w.rank";
 
 /// How rows are combined into statements.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -101,45 +103,65 @@ pub(super) struct BatchPlanner {
 }
 
 impl BatchPlanner {
-    pub async fn batching(&mut self, client: &Client, settings: &Settings, write: &Write<'_>) -> Result<Batching> {
-        if write.rows().len() < 2 {
-            return Ok(Batching::Merged);
+    /// Returns the batching of each write, after at most one lookup.
+    pub async fn plan(&mut self, client: &Client, settings: &Settings, writes: &[Write<'_>]) -> Result<Vec<Batching>> {
+        let now = Instant::now();
+        self.tables.retain(|_, (_, expiry)| *expiry > now);
+
+        let is_unknown = |write: &&Write<'_>| write.rows().len() > 1 && !self.tables.contains_key(&write.table.name);
+        let unknown: BTreeSet<&TableName> = writes.iter().filter(is_unknown).map(|write| &write.table.name).collect();
+        if !unknown.is_empty() {
+            self.look_up(client, settings, unknown).await?;
         }
-        let (table, start) = (&write.table.name, Instant::now());
-        if self.tables.get(table).is_none_or(|(_, expiry)| *expiry <= start) {
-            let effects = match fetch_side_effects(client, settings, table).await {
-                Ok(effects) => Some(effects),
-                Err(error) if error.is_retriable() => return Err(error),
-                Err(error) => {
-                    tracing::debug!(%table, %error, "cannot look up triggers; rows are not merged");
-                    None
-                }
-            };
-            let expiry = Instant::now()
-                + (start.elapsed() * CACHE_DURATION_FACTOR).clamp(MIN_CACHE_DURATION, MAX_CACHE_DURATION);
-            self.tables.insert(table.clone(), (effects, expiry));
-        }
+
+        Ok(writes.iter().map(|write| self.batching(write)).collect())
+    }
+
+    async fn look_up(&mut self, client: &Client, settings: &Settings, tables: BTreeSet<&TableName>) -> Result<()> {
+        let start = Instant::now();
+        let quoted: Vec<String> = tables.iter().map(|table| settings.dialect().quote_table(table)).collect();
+
+        let effects = match fetch_side_effects(client, settings, &quoted).await {
+            Ok(effects) => effects,
+            Err(error) if error.is_retriable() => return Err(error),
+            Err(error) => {
+                tracing::debug!(%error, "cannot look up triggers; rows are not merged");
+                vec![]
+            }
+        };
+
+        let duration = (start.elapsed() * CACHE_DURATION_FACTOR).clamp(MIN_CACHE_DURATION, MAX_CACHE_DURATION);
+        let expiry = Instant::now() + duration;
+
+        let mut effects = effects.into_iter();
+        self.tables.extend(tables.into_iter().map(|table| (table.clone(), (effects.next(), expiry))));
+        Ok(())
+    }
+
+    fn batching(&self, write: &Write<'_>) -> Batching {
         let is_written = |column: &String| write.keys.contains(column) || write.non_keys.contains(column);
-        Ok(match self.tables.get(table) {
+
+        match self.tables.get(&write.table.name) {
+            _ if write.rows().len() < 2 => Batching::Merged,
             Some((Some(effects), _)) => effects.batching(write.action, is_written),
+            _ if write.action == WriteAction::DeleteOne => Batching::PerRow,
             _ => Batching::Ordered,
-        })
+        }
     }
 }
 
-async fn fetch_side_effects(client: &Client, settings: &Settings, table: &TableName) -> Result<SideEffects> {
-    let table = settings.dialect().quote_table(table);
-
-    let row =
-        client.query_typed_one(SIDE_EFFECTS_QUERY, &[(&table, Type::TEXT), (&settings.is_replica, Type::BOOL)]).await;
-    let effects = row.and_then(|row| {
+async fn fetch_side_effects(client: &Client, settings: &Settings, tables: &[String]) -> Result<Vec<SideEffects>> {
+    let parse = |row: &Row| {
         Ok(SideEffects {
             is_opaque: row.try_get(0)?,
             trigger_types: row.try_get(1)?,
             sequential_columns: row.try_get(2)?,
         })
-    });
-    effects.map_err(|error| to_sql_error(&error))
+    };
+
+    let params: &[(&(dyn ToSql + Sync), Type)] = &[(&tables, Type::TEXT_ARRAY), (&settings.is_replica, Type::BOOL)];
+    let rows = client.query_typed(SIDE_EFFECTS_QUERY, params).await;
+    rows.and_then(|rows| rows.iter().map(parse).collect()).map_err(|error| to_sql_error(&error))
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use super::errors::to_sql_error;
 use super::session::in_transaction;
 use crate::error::Result;
 use crate::joins::OuterJoinedTables;
-use crate::table::{Column, Table, TableDetails, TableFilter, TableKind, TableName};
+use crate::table::{Column, Table, TableDetails, TableFacts, TableFilter, TableKind, TableName};
 
 /// Lists tables. `$1` holds the relation kinds, and `$2` is the schema pattern or null. Excludes system tables, which
 /// Java's driver reports as a separate table type.
@@ -65,6 +65,22 @@ const DETAILS: &str = "\
     JOIN own ON attrelid = id JOIN pg_catalog.pg_type t ON t.oid = atttypid \
     JOIN pg_catalog.pg_enum ON enumtypid IN (t.oid, t.typelem, t.typbasetype) GROUP BY attname";
 
+/// Returns a row of [`TableFacts`] for each quoted name in `$1`, with nulls if there is no such table. `to_regclass`
+/// alone would fail for a schema that the user may not use, or skip it in the search path. The subquery around `$1`
+/// hides its length from the planner, which would otherwise spend time on JIT compilation.
+const FACTS: &str = "\
+    WITH path AS (SELECT n.oid, p.rank \
+    FROM unnest(string_to_array(current_setting('search_path'), ',')) WITH ORDINALITY p(name, rank) \
+    JOIN pg_catalog.pg_namespace n ON n.nspname = replace(btrim(p.name, ' \"'), '$user', current_user::text)::name) \
+    SELECT n.nspname::text, c.relname::text, c.oid::text, pg_catalog.row_security_active(c.oid) \
+    FROM unnest((SELECT $1)) WITH ORDINALITY t(name, rank) CROSS JOIN pg_catalog.parse_ident(t.name) parts \
+    LEFT JOIN pg_catalog.pg_class c ON c.oid = CASE WHEN parts[2] IS NULL \
+    THEN coalesce(pg_catalog.to_regclass(t.name)::oid, (SELECT r.oid FROM pg_catalog.pg_class r \
+    JOIN path ON path.oid = r.relnamespace WHERE r.relname = parts[1]::name ORDER BY path.rank LIMIT 1)) \
+    ELSE (SELECT r.oid FROM pg_catalog.pg_class r WHERE r.relname = parts[2]::name \
+    AND r.relnamespace = (SELECT s.oid FROM pg_catalog.pg_namespace s WHERE s.nspname = parts[1]::name)) END \
+    LEFT JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace ORDER BY t.rank";
+
 /// Lists the `NOT NULL` columns of a table, together with the table name. A domain can also forbid nulls.
 const NOT_NULL_COLUMNS: &str = "\
     SELECT a.attnum, c.relname::text FROM pg_catalog.pg_attribute a \
@@ -94,6 +110,17 @@ impl Connection {
         }
         keys.sort_unstable();
         Ok(Some(Table { name, columns, primary_key: keys.into_iter().map(|(_, name)| name).collect() }))
+    }
+
+    pub async fn inspect(&mut self, tables: &[TableName]) -> Result<Vec<Option<TableFacts>>> {
+        // An empty name would fail the query for all tables.
+        let is_valid = |table: &TableName| !table.name.is_empty() && table.schema.as_deref() != Some("");
+        let quote = |table: &TableName| is_valid(table).then(|| self.settings.dialect().quote_table(table));
+        let quoted: Vec<Option<String>> = tables.iter().map(quote).collect();
+
+        let params: &[(&(dyn ToSql + Sync), Type)] = &[(&quoted, Type::TEXT_ARRAY)];
+        let request = async { self.client.query_typed(FACTS, params).await.map_err(|error| to_sql_error(&error)) };
+        in_transaction(&self.client, &self.settings, request).await?.iter().map(facts).collect()
     }
 
     pub async fn table_details(&mut self, table: &Table) -> Result<TableDetails> {
@@ -136,6 +163,14 @@ impl Connection {
         let is_nullable = |id: Option<i16>| id.is_none_or(|id| !not_null_column_ids.contains(&id));
         Ok(columns.iter().map(|column| is_nullable(column.column_id())).collect())
     }
+}
+
+/// Converts a row of the [`FACTS`] query.
+fn facts(row: &Row) -> Result<Option<TableFacts>> {
+    let Some(identity) = get(row, 2)? else { return Ok(None) };
+    let name = TableName { schema: get(row, 0)?, name: get(row, 1)? };
+
+    Ok(Some(TableFacts { name, identity, has_row_security: get(row, 3)? }))
 }
 
 /// Converts a row of the [`COLUMNS`] query.

@@ -14,21 +14,18 @@
 //! transactions a connection pooler may hand the session to another client that uses the same statement name.
 
 use std::collections::HashSet;
-use std::pin::pin;
-use std::sync::Arc;
+use std::pin::Pin;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::{FutureExt, SinkExt, future};
+use futures_util::{SinkExt, future};
 use tokio::sync::oneshot;
-use tokio::task::JoinSet;
 use tokio_postgres::types::{ToSql, Type};
-use tokio_postgres::{Client, Error, Statement};
+use tokio_postgres::{Client, CopyInSink, Error, Statement};
 
 use super::element::{ElementType, FieldBuffer};
 use super::errors::to_sql_error;
-use super::session::local_settings;
-use crate::error::{ErrorReason, Result, SqlError};
+use crate::error::Result;
 use crate::settings::Settings;
 use crate::table::{Column, TableName};
 use crate::write::Write;
@@ -55,20 +52,18 @@ const COPY_MATCHES_INSERT: &str = "\
     FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type t ON t.oid = a.atttypid WHERE a.attrelid = c.oid) \
     FROM pg_catalog.pg_class c WHERE c.oid = pg_catalog.to_regclass($1)::oid";
 
-/// The outcome of a copy. Every outcome except `Done` means that no row was written. The caller then falls back to an
-/// insert, which either writes the rows or reports the error.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum CopyOutcome {
-    Done,
-    /// A value needs a cast to fit its column, or an insert is faster.
-    Skipped,
+/// Why a copy has written nothing. The caller then repeats the transaction with inserts, which either write the rows or
+/// report the error.
+pub(super) enum CopyFailure {
+    /// A value needs a cast to fit its column.
+    NeedsCast,
     /// The table is not suitable for `COPY`, or the table check failed.
     Unsupported,
-    /// The server rejected the copy itself. The session must not be used again.
-    Failed,
+    /// The copy itself failed. The session must not be used again.
+    Rejected(Error),
 }
 
-/// Runs `COPY` for one session.
+/// Decides which inserts of a session use `COPY`.
 #[derive(Default)]
 pub(super) struct Copier {
     /// The minimum round-trip time, measured before the first large insert.
@@ -78,30 +73,27 @@ pub(super) struct Copier {
 }
 
 impl Copier {
-    /// Copies the rows of an insert in a transaction of its own.
-    pub async fn copy(&mut self, client: &Arc<Client>, write: &Write<'_>, settings: &Settings) -> Result<CopyOutcome> {
+    /// Returns the two halves of a copy, or `None` if an insert is better.
+    pub async fn plan<'a>(
+        &mut self,
+        client: &Client,
+        write: &Write<'a>,
+        settings: &Settings,
+    ) -> Result<Option<(CopyRequest, CopyEncoder<'a>)>> {
         if !self.should_copy(client, write).await? {
-            return Ok(CopyOutcome::Skipped);
+            return Ok(None);
         }
+
         let columns = write.columns()?;
         // Check the first row before contacting the server. A value that needs a cast usually occurs in every row.
         let first_row = Write { values: &write.values[..columns.len()], ..*write };
         if encode_rows(&first_row, &columns, &settings.zone).is_none() {
-            return Ok(CopyOutcome::Skipped);
+            return Ok(None);
         }
-        let (rows_tx, rows_rx) = oneshot::channel();
-        // A separate tokio task communicates with the server, so that the current one is free for other work. It is
-        // aborted when this call ends.
-        let mut tasks = JoinSet::new();
-        let sender = send(client.clone(), CopyStatements::new(write, &columns, settings), rows_rx);
-        tasks.spawn(connect_cpu::inherit(sender).boxed());
-        // Tokio puts the new task in this thread's LIFO slot, which other threads cannot steal from. Spawning an empty
-        // task pushes it out of that slot, so that another thread can run it.
-        drop(tokio::spawn(async {}));
-        // Encode the rows while the server checks the table.
-        _ = rows_tx.send(encode_rows(write, &columns, &settings.zone));
-        let sent = tasks.join_next().await.and_then(std::result::Result::ok);
-        sent.unwrap_or_else(|| Err(SqlError::new(ErrorReason::Unreachable, "the COPY operation was interrupted")))
+
+        let (sender, rows) = oneshot::channel();
+        let request = CopyRequest::new(write, &columns, settings, rows);
+        Ok(Some((request, CopyEncoder { write: *write, columns, sender })))
     }
 
     /// Stops using `COPY` for a table. Called when an insert succeeds after a rejected copy, because the problem was
@@ -139,78 +131,80 @@ async fn round_trip(client: &Client) -> std::result::Result<Duration, Error> {
     Ok(fastest)
 }
 
-/// The statements that are sent before the rows.
-struct CopyStatements {
-    begin: String,
-    /// `$1` of [`COPY_MATCHES_INSERT`].
-    table: String,
-    /// `$2` of [`COPY_MATCHES_INSERT`].
-    columns: Vec<String>,
-    copy: String,
+/// Supplies the rows of a [`CopyRequest`]. They are encoded while the server checks the table.
+pub(super) struct CopyEncoder<'a> {
+    write: Write<'a>,
+    columns: Vec<&'a Column>,
+    sender: oneshot::Sender<Bytes>,
 }
 
-impl CopyStatements {
-    fn new(write: &Write<'_>, columns: &[&Column], settings: &Settings) -> CopyStatements {
-        let dialect = settings.dialect();
-        let (table, names) = (dialect.quote_table(&write.table.name), [write.keys, write.non_keys].concat());
-        CopyStatements {
-            begin: format!("BEGIN; {}; LOCK TABLE ONLY {table} IN ROW EXCLUSIVE MODE", local_settings(settings)),
-            columns: columns.iter().map(|column| format!("{}:{}", column.base_type, column.name)).collect(),
-            copy: format!("COPY {table}({}) FROM STDIN (FORMAT binary)", dialect.quote_all(&names)),
-            table,
+impl CopyEncoder<'_> {
+    pub fn encode(self, zone: &Zone) {
+        if let Some(rows) = encode_rows(&self.write, &self.columns, zone) {
+            // The transaction may have failed already.
+            _ = self.sender.send(rows);
         }
     }
 }
 
-async fn send(
-    client: Arc<Client>,
-    statements: CopyStatements,
-    rows: oneshot::Receiver<Option<Bytes>>,
-) -> Result<CopyOutcome> {
-    let roll_back =
-        async |outcome| Ok(client.batch_execute("ROLLBACK").await.map_or(CopyOutcome::Failed, |()| outcome));
-    let Ok(Some(statement)) = begin(&client, statements).await else {
-        return roll_back(CopyOutcome::Unsupported).await;
-    };
-    let Ok(Some(rows)) = rows.await else {
-        // Close the statement before the transaction ends.
-        drop(statement);
-        return roll_back(CopyOutcome::Skipped).await;
-    };
-    match copy_and_commit(&client, statement, rows).await.map_err(|error| to_sql_error(&error)) {
-        Ok(()) => Ok(CopyOutcome::Done),
-        // The rows may have been committed.
-        Err(error) if error.reason() == ErrorReason::Unreachable => Err(error),
-        Err(_) => Ok(CopyOutcome::Failed),
+/// A copy within a transaction.
+pub(super) struct CopyRequest {
+    /// `$1` of [`COPY_MATCHES_INSERT`].
+    table: String,
+    /// `$2` of [`COPY_MATCHES_INSERT`].
+    columns: Vec<String>,
+    sql: String,
+    rows: oneshot::Receiver<Bytes>,
+}
+
+impl CopyRequest {
+    fn new(write: &Write<'_>, columns: &[&Column], settings: &Settings, rows: oneshot::Receiver<Bytes>) -> CopyRequest {
+        let dialect = settings.dialect();
+        let (table, names) = (dialect.quote_table(&write.table.name), [write.keys, write.non_keys].concat());
+
+        CopyRequest {
+            columns: columns.iter().map(|column| format!("{}:{}", column.base_type, column.name)).collect(),
+            sql: format!("COPY {table}({}) FROM STDIN (FORMAT binary)", dialect.quote_all(&names)),
+            table,
+            rows,
+        }
+    }
+
+    /// Checks that the copy is equivalent to an insert, and returns its statement and its rows.
+    pub async fn prepare(&mut self, client: &Client) -> std::result::Result<(Statement, Bytes), CopyFailure> {
+        let lock = format!("LOCK TABLE ONLY {} IN ROW EXCLUSIVE MODE", self.table);
+        let params: &[(&(dyn ToSql + Sync), Type)] = &[(&self.table, Type::TEXT), (&self.columns, Type::TEXT_ARRAY)];
+
+        // The requests are pipelined in this order.
+        let (locked, checked, statement) = future::join3(
+            client.batch_execute(&lock),
+            client.query_typed_one(COPY_MATCHES_INSERT, params),
+            client.prepare(&self.sql),
+        )
+        .await;
+
+        let matches_insert = locked.and(checked).and_then(|row| row.try_get(0)).unwrap_or(false);
+        let statement = statement.ok().filter(|_| matches_insert).ok_or(CopyFailure::Unsupported)?;
+
+        let rows = (&mut self.rows).await.map_err(|_| CopyFailure::NeedsCast)?;
+        Ok((statement, rows))
     }
 }
 
-/// Starts the transaction and prepares the copy. Returns `None` if a copy would not be equivalent to an insert.
-async fn begin(client: &Client, statements: CopyStatements) -> std::result::Result<Option<Statement>, Error> {
-    let CopyStatements { begin, table, columns, copy } = statements;
-    let check_params: &[(&(dyn ToSql + Sync), Type)] = &[(&table, Type::TEXT), (&columns, Type::TEXT_ARRAY)];
-    // The requests are pipelined in this order.
-    let (begin_result, matches_insert, statement) = future::join3(
-        client.batch_execute(&begin),
-        client.query_typed_one(COPY_MATCHES_INSERT, check_params),
-        client.prepare(&copy),
-    )
-    .await;
-    begin_result?;
-    let matches_insert: bool = matches_insert?.try_get(0)?;
-    Ok(matches_insert.then_some(statement?))
-}
-
-async fn copy_and_commit(client: &Client, statement: Statement, mut rows: Bytes) -> std::result::Result<(), Error> {
-    let mut copy = pin!(client.copy_in(&statement).await?);
+/// Starts a copy and sends its rows. The caller has to finish it.
+pub(super) async fn send_rows(
+    client: &Client,
+    statement: Statement,
+    mut rows: Bytes,
+) -> std::result::Result<Pin<Box<CopyInSink<Bytes>>>, Error> {
+    let mut sink = Box::pin(client.copy_in(&statement).await?);
     // Close the statement before the commit.
     drop(statement);
+
     while !rows.is_empty() {
-        copy.feed(rows.split_to(rows.len().min(MESSAGE_BYTES))).await?;
+        sink.feed(rows.split_to(rows.len().min(MESSAGE_BYTES))).await?;
     }
-    let (copied, committed) = future::join(copy.finish(), client.batch_execute("COMMIT")).await;
-    // `COMMIT` reports success even if the transaction has failed, so the result of the copy must be checked too.
-    copied.and(committed)
+    Ok(sink)
 }
 
 /// Encodes rows in the binary `COPY` format. Returns `None` if a value needs a cast to fit its column.

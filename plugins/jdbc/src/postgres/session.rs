@@ -22,9 +22,6 @@ const OUTPUT_FORMATS: &str = "SET LOCAL TimeZone = 'UTC'; SET LOCAL DateStyle = 
 /// only reliable check is to try.
 const REPLICA_ROLE: &str = "; DO 'BEGIN SET LOCAL session_replication_role = replica; \
                             EXCEPTION WHEN insufficient_privilege THEN NULL; END'";
-/// The maximum number of pipelined requests. It is limited because, after an error, every request in flight also fails
-/// and is logged by the server.
-const IN_FLIGHT_MAX: usize = 64;
 
 /// Returns statements that apply our settings until the end of the current transaction.
 pub(super) fn local_settings(settings: &Settings) -> String {
@@ -81,27 +78,36 @@ pub(super) fn send<F: Future>(request: F) -> impl Future<Output = F::Output> {
 }
 
 /// Requests that were sent without waiting for their responses.
-#[derive(Default)]
-pub(super) struct Pipeline<'a>(VecDeque<BoxFuture<'a, Result<()>>>);
+pub(super) struct Pipeline<'a, E> {
+    responses: VecDeque<BoxFuture<'a, std::result::Result<(), E>>>,
+    in_flight_max: usize,
+}
 
-impl<'a> Pipeline<'a> {
+impl<'a, E> Pipeline<'a, E> {
+    pub fn new(in_flight_max: usize) -> Self {
+        Pipeline { responses: VecDeque::new(), in_flight_max }
+    }
+
     /// Sends a request. A returned error may belong to an earlier request.
-    pub async fn push(&mut self, request: impl Future<Output = Result<()>> + Send + 'a) -> Result<()> {
+    pub async fn push(
+        &mut self,
+        request: impl Future<Output = std::result::Result<(), E>> + Send + 'a,
+    ) -> std::result::Result<(), E> {
         let mut request = request.boxed();
         match request.as_mut().now_or_never() {
-            None => self.0.push_back(request),
+            None => self.responses.push_back(request),
             Some(Ok(())) => {}
             // The server may never have seen this request, in which case it has not aborted the transaction. Return the
             // error now, before the caller sends a `COMMIT` that would commit the other requests.
             Some(Err(error)) => return self.flush().await.and(Err(error)),
         }
-        if self.0.len() < IN_FLIGHT_MAX { Ok(()) } else { self.flush().await }
+        if self.responses.len() < self.in_flight_max { Ok(()) } else { self.flush().await }
     }
 
     /// Waits for all responses, and returns the first error.
-    pub async fn flush(&mut self) -> Result<()> {
+    pub async fn flush(&mut self) -> std::result::Result<(), E> {
         let mut result = Ok(());
-        while let Some(response) = self.0.pop_front() {
+        while let Some(response) = self.responses.pop_front() {
             result = result.and(response.await);
         }
         result

@@ -3,33 +3,32 @@
 //! [`COPY`](super::copy).
 
 use connect_api::Value;
+use futures_util::FutureExt;
+use tokio::task::JoinSet;
+use tokio_postgres::Error;
 use tokio_postgres::types::{ToSql, Type};
 
-use super::Connection;
 use super::batching::Batching;
-use super::copy::CopyOutcome;
+use super::copy::{CopyEncoder, CopyFailure};
 use super::element::ElementType;
 use super::errors::{to_sql_error, to_write_error};
 use super::params::{ColumnArray, TextParam};
-use super::session::{self, Pipeline};
+use super::transaction::{Failure, PipelineLimits, Stage, Step, Transaction};
+use super::{Connection, guard, session};
 use crate::dialect::dml::ArrayParam;
-use crate::error::{Result, SqlError};
+use crate::error::{ErrorReason, Result, SqlError};
 use crate::settings::Settings;
-use crate::write::{TransactionEnd, Write, WriteAction};
-
-/// The maximum number of times that a statement is sent unprepared within one write. A statement with more executions
-/// is prepared first, which costs two round trips but lets the server parse it only once.
-const UNNAMED_EXECUTIONS_MAX: usize = 8;
+use crate::write::{Prelude, TransactionEnd, Write, WriteAction};
 
 /// With the default cost, the planner reads a table of a million rows in full to find a few thousand keys.
 const PREFER_INDEX: &str = "SET LOCAL random_page_cost = 0.2";
 
 /// A statement with its parameters.
-struct PreparedWrite {
-    sql: String,
-    types: Vec<Type>,
+pub(super) struct PreparedWrite {
+    pub sql: String,
+    pub types: Vec<Type>,
     /// The parameters of each execution, one array per column.
-    executions: Vec<Vec<ColumnArray>>,
+    pub executions: Vec<Vec<ColumnArray>>,
     /// Whether values are cast to a type that may lose precision.
     may_round: bool,
 }
@@ -41,39 +40,117 @@ const ROUNDING_TYPES: [&str; 7] =
 impl Connection {
     /// Executes `writes` in one transaction. The statements are pipelined, so a typical batch takes one round trip.
     pub async fn write(&mut self, writes: &[Write<'_>], end: TransactionEnd) -> Result<()> {
-        let mut batchings = Vec::with_capacity(writes.len());
-        for write in writes {
-            batchings.push(self.planner.batching(&self.client, &self.settings, write).await?);
-        }
-        let copy_outcome = match (end, writes) {
-            (TransactionEnd::Commit, [write])
-                if write.action == WriteAction::Insert && batchings != [Batching::PerRow] =>
-            {
-                let copy_outcome = self.copier.copy(&self.client, write, &self.settings).await;
-                copy_outcome.map_err(|error| error.with_context(format_args!("table {}", write.table.name)))?
+        self.write_transaction(None, writes, end).await
+    }
+
+    pub async fn write_after(&mut self, prelude: &Prelude, writes: &[Write<'_>]) -> Result<()> {
+        self.write_transaction(Some(prelude), writes, TransactionEnd::Commit).await
+    }
+
+    /// Runs the transaction. If a copy does not work, runs it again without any.
+    async fn write_transaction(
+        &mut self,
+        prelude: Option<&Prelude>,
+        writes: &[Write<'_>],
+        end: TransactionEnd,
+    ) -> Result<()> {
+        let batchings = self.planner.plan(&self.client, &self.settings, writes).await?;
+        let limits = if prelude.is_some() { PipelineLimits::DEEP } else { PipelineLimits::SHALLOW };
+
+        let mut may_copy = end == TransactionEnd::Commit && (prelude.is_some() || writes.len() == 1);
+        let mut suspect_table = None;
+
+        loop {
+            let mut steps = opening_steps(prelude, writes, &self.settings);
+            let encoders = self.add_writes(&mut steps, writes, &batchings, may_copy).await?;
+
+            match self.run(Transaction { steps, end, limits }, encoders).await? {
+                None => break,
+                Some(Failure::Request(stage, error)) => return Err(self.handle_error(stage, &error, writes).await),
+                Some(Failure::Copy(_, CopyFailure::NeedsCast)) => {}
+                Some(Failure::Copy(index, CopyFailure::Unsupported)) => suspect_table = Some(writes[index].table),
+                Some(Failure::Copy(index, CopyFailure::Rejected(error))) => {
+                    let error = to_write_error(&writes[index], &error);
+                    if error.reason() == ErrorReason::Unreachable {
+                        // The rows may have been committed.
+                        return Err(error);
+                    }
+
+                    Box::pin(self.reconnect()).await?;
+                    suspect_table = Some(writes[index].table);
+                }
             }
-            _ => CopyOutcome::Skipped,
-        };
-        if copy_outcome == CopyOutcome::Done {
-            return Ok(());
+            may_copy = false;
         }
-        if copy_outcome == CopyOutcome::Failed {
-            self.reconnect().await?;
-        }
-        let mut statements = Vec::new();
-        for (write, batching) in writes.iter().zip(batchings) {
-            for part in write.split_case_conflicts() {
-                statements.push((self.prepare_write(&part, batching).await?, part));
-            }
-        }
-        self.run_transaction(&statements, end).await?;
-        // The insert has succeeded. If a copy was tried and did not work, the table is the cause and not the rows.
-        if let [write] = writes
-            && copy_outcome != CopyOutcome::Skipped
-        {
-            self.copier.disable_for(&write.table.name);
+
+        // The insert has succeeded, so the copy failed because of the table and not the rows.
+        if let Some(table) = suspect_table {
+            self.copier.disable_for(&table.name);
         }
         Ok(())
+    }
+
+    /// Adds the steps for the writes, and returns the encoders of those that are copies.
+    async fn add_writes<'a>(
+        &mut self,
+        steps: &mut Vec<Step>,
+        writes: &[Write<'a>],
+        batchings: &[Batching],
+        may_copy: bool,
+    ) -> Result<Vec<CopyEncoder<'a>>> {
+        let mut encoders = vec![];
+
+        for (index, (write, batching)) in writes.iter().zip(batchings).enumerate() {
+            if may_copy
+                && write.action == WriteAction::Insert
+                && *batching != Batching::PerRow
+                && let Some((request, encoder)) = self.copier.plan(&self.client, write, &self.settings).await?
+            {
+                steps.push(Step::Copy(index, request));
+                encoders.push(encoder);
+                continue;
+            }
+
+            for part in write.split_case_conflicts() {
+                steps.push(Step::Execute(index, self.prepare_write(&part, *batching).await?));
+            }
+        }
+        Ok(encoders)
+    }
+
+    /// Makes one attempt, and returns its failure, if any.
+    async fn run(&self, transaction: Transaction, encoders: Vec<CopyEncoder<'_>>) -> Result<Option<Failure>> {
+        let client = self.client.clone();
+        let attempt = async move { transaction.run(&client).await.err() }.boxed();
+        if encoders.is_empty() {
+            return Ok(attempt.await);
+        }
+
+        // A separate tokio task communicates with the server, so that the current one is free for other work. It is
+        // aborted when this call ends.
+        let mut tasks = JoinSet::new();
+        tasks.spawn(connect_cpu::inherit(attempt).boxed());
+        // Tokio puts the new task in this thread's LIFO slot, which other threads cannot steal from. Spawning an empty
+        // task pushes it out of that slot, so that another thread can run it.
+        drop(tokio::spawn(async {}));
+
+        for encoder in encoders {
+            encoder.encode(&self.settings.zone);
+        }
+
+        let outcome = tasks.join_next().await.and_then(std::result::Result::ok);
+        outcome.ok_or_else(|| SqlError::new(ErrorReason::Unreachable, "the COPY operation was interrupted"))
+    }
+
+    async fn handle_error(&self, stage: Stage, error: &Error, writes: &[Write<'_>]) -> SqlError {
+        match (stage, writes) {
+            (Stage::Setup, _) => to_sql_error(error).into_non_row_error(),
+            (Stage::Guard, _) => guard::handle_error(&self.client, to_sql_error(error)).await,
+            (Stage::Write(index), _) => to_write_error(&writes[index], error),
+            // The commit checks deferred constraints.
+            (Stage::End, [write]) => to_write_error(write, error),
+            (Stage::Prelude | Stage::End, _) => to_sql_error(error),
+        }
     }
 
     /// Encodes the values of a write and has the server plan its statement, without running it.
@@ -101,66 +178,23 @@ impl Connection {
             None => Ok(prepared),
         }
     }
+}
 
-    async fn run_transaction(&self, statements: &[(PreparedWrite, Write<'_>)], end: TransactionEnd) -> Result<()> {
-        let (client, mut pipeline) = (&*self.client, Pipeline::default());
-        if let Err(error) = self.send_statements(statements, &mut pipeline).await {
-            // This only fails if the connection is closed, which also rolls back.
-            let _ = session::run(client, "ROLLBACK").await;
-            return Err(error);
-        }
-        // If a statement fails, the server turns the commit into a rollback.
-        let finish = async move {
-            // Deferred constraints are checked here.
-            client.batch_execute(end.statement()).await.map_err(|error| match statements {
-                [(_, write)] => to_write_error(write, &error),
-                _ => to_sql_error(&error),
-            })
-        };
-        pipeline.push(finish).await?;
-        pipeline.flush().await
+/// Returns the steps that precede the writes.
+fn opening_steps(prelude: Option<&Prelude>, writes: &[Write<'_>], settings: &Settings) -> Vec<Step> {
+    let mut steps = vec![Step::Sql(Stage::Setup, format!("BEGIN; {}", session::local_settings(settings)))];
+
+    if let Some(prelude) = prelude {
+        steps.push(Step::Sql(Stage::Setup, guard::idle_limit()));
+        steps.extend(prelude.guard.iter().map(|guard| Step::Sql(Stage::Guard, guard::statement(guard))));
+        steps.extend(prelude.statements.iter().map(|sql| Step::Sql(Stage::Prelude, sql.clone())));
     }
 
-    /// Starts a transaction and sends the statements. Their responses may still be in flight on return.
-    async fn send_statements<'a>(
-        &'a self,
-        statements: &'a [(PreparedWrite, Write<'a>)],
-        pipeline: &mut Pipeline<'a>,
-    ) -> Result<()> {
-        let client = &*self.client;
-        pipeline.push(session::begin(client, &self.settings)).await?;
-
-        let is_join = |write: &Write<'_>| matches!(write.action, WriteAction::Update | WriteAction::Delete);
-        if self.settings.is_replica && statements.iter().any(|(_, write)| is_join(write)) {
-            pipeline.push(session::run(client, PREFER_INDEX)).await?;
-        }
-
-        for (PreparedWrite { sql, types, executions, .. }, write) in statements {
-            let convert_error = move |error| to_write_error(write, &error);
-            if executions.len() <= UNNAMED_EXECUTIONS_MAX {
-                for arrays in executions {
-                    let with_type = |(array, array_type): (&'a ColumnArray, &Type)| (array as _, array_type.clone());
-                    let params: Vec<(&(dyn ToSql + Sync), Type)> = arrays.iter().zip(types).map(with_type).collect();
-                    let request =
-                        async move { client.execute_typed(sql, &params).await.map(drop).map_err(convert_error) };
-                    pipeline.push(request).await?;
-                }
-                continue;
-            }
-            pipeline.flush().await?;
-            let statement = client.prepare_typed(sql, types).await.map_err(convert_error)?;
-            for arrays in executions {
-                let statement = statement.clone();
-                pipeline
-                    .push(async move { client.execute_raw(&statement, arrays).await.map(drop).map_err(convert_error) })
-                    .await?;
-            }
-            // Dropping the last reference closes the statement. Close it before the commit, after which a connection
-            // pooler may hand the session to another client.
-            pipeline.flush().await?;
-        }
-        Ok(())
+    let is_join = |write: &Write<'_>| matches!(write.action, WriteAction::Update | WriteAction::Delete);
+    if settings.is_replica && writes.iter().any(is_join) {
+        steps.push(Step::Sql(Stage::Setup, PREFER_INDEX.to_owned()));
     }
+    steps
 }
 
 fn prepare(write: &Write<'_>, batching: Batching, settings: &Settings) -> Result<PreparedWrite> {

@@ -4,6 +4,7 @@
 mod changes;
 mod planned;
 mod records;
+mod replica;
 mod sqlite_file;
 mod triggers;
 mod values;
@@ -90,6 +91,8 @@ fn skips_bad_records(props: &Props) -> bool {
 
 impl SinkTest<'_> {
     async fn check_topics(&self, is_new_file: bool) -> Result<()> {
+        Box::pin(self.check_position_table()).await?;
+
         if let Some(source) = self.test.captured_tables() {
             return Box::pin(self.check_planned(&source, is_new_file)).await;
         }
@@ -195,6 +198,8 @@ impl SinkTest<'_> {
             let remedy = "Add a primary key, unless the table has a unique index on exactly the key columns.";
             self.test.warning(&subject, INSERT_MODE, "the table has no primary key for upserts", remedy);
         }
+
+        Box::pin(self.check_row_security(std::slice::from_ref(&table.name))).await?;
         self.check_constraints(table).await
     }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use connect_api::ParsedConfig;
 use connect_api::java_text::rust_pattern;
+use connect_change_events::is_own_table;
 use fancy_regex::Regex;
 
 use super::definition::{
@@ -106,7 +107,7 @@ impl TableSelection {
                     && !excluded.iter().any(|pattern| pattern.is_match(table))
             }
         };
-        let wanted = tables.into_iter().filter(is_wanted);
+        let wanted = tables.into_iter().filter(|table| !is_own_table(&table.name)).filter(is_wanted);
         if self.is_qualified {
             return wanted.collect();
         }

@@ -1,11 +1,13 @@
 //! Reads tables and columns from SQLite's schema tables.
 
+use std::collections::HashSet;
+
 use rusqlite::{Error, Row};
 
 use super::{Connection, to_sql_error};
 use crate::error::Result;
 use crate::joins::View;
-use crate::table::{Column, Table, TableDetails, TableFilter, TableKind, TableName, columns_by_index};
+use crate::table::{Column, Table, TableDetails, TableFacts, TableFilter, TableKind, TableName, columns_by_index};
 
 const TABLES: &str = "SELECT name, type FROM sqlite_schema \
                       WHERE type IN ('table', 'view') AND name NOT LIKE 'sqlite\\_%' ESCAPE '\\' ORDER BY name";
@@ -39,6 +41,16 @@ impl Connection {
             Ok(wanted.map(|(name, _)| TableName { schema: None, name }).collect())
         })
         .await
+    }
+
+    pub async fn inspect(&mut self, tables: &[TableName]) -> Result<Vec<Option<TableFacts>>> {
+        let names = self.run(|conn| query_all(conn, TABLES, &[], |row| row.get::<_, String>(0))).await?;
+        let names: HashSet<String> = names.iter().map(|name| name.to_ascii_lowercase()).collect();
+
+        let facts = |TableName { name, .. }: &TableName| {
+            names.contains(&name.to_ascii_lowercase()).then(|| TableFacts::named(TableName::new(None, name)))
+        };
+        Ok(tables.iter().map(facts).collect())
     }
 
     pub async fn table_details(&mut self, table: &Table) -> Result<TableDetails> {

@@ -8,7 +8,7 @@ use super::values::encode_value;
 use super::{Connection, to_sql_error};
 use crate::dialect::Dialect;
 use crate::error::{Result, SqlError};
-use crate::write::{TransactionEnd, Write};
+use crate::write::{Prelude, TransactionEnd, Write};
 
 struct PreparedWrite {
     table: String,
@@ -18,6 +18,14 @@ struct PreparedWrite {
 
 impl Connection {
     pub async fn write(&mut self, writes: &[Write<'_>], end: TransactionEnd) -> Result<()> {
+        self.run_transaction(Prelude::default(), writes, end).await
+    }
+
+    pub async fn write_after(&mut self, prelude: &Prelude, writes: &[Write<'_>]) -> Result<()> {
+        self.run_transaction(prelude.clone(), writes, TransactionEnd::Commit).await
+    }
+
+    async fn run_transaction(&mut self, prelude: Prelude, writes: &[Write<'_>], end: TransactionEnd) -> Result<()> {
         let dialect = self.settings.dialect();
         let prepared = writes.iter().map(|write| prepare(write, dialect)).collect::<Result<Vec<_>>>()?;
         self.run(move |conn| {
@@ -25,6 +33,8 @@ impl Connection {
             // lock to a write lock.
             let begin_result = conn.transaction_with_behavior(TransactionBehavior::Immediate);
             let transaction = begin_result.map_err(|error| to_sql_error(&error))?;
+            run_prelude(&transaction, &prelude)?;
+
             for PreparedWrite { table, sql, rows } in prepared {
                 let add_context = |error| to_sql_error(&error).in_table(&table);
                 let mut statement = transaction.prepare(&sql).map_err(add_context)?;
@@ -46,6 +56,15 @@ impl Connection {
         let PreparedWrite { sql, .. } = prepare(write, self.settings.dialect())?;
         self.run(move |conn| conn.prepare(&sql).map(drop).map_err(|error| to_sql_error(&error))).await
     }
+}
+
+fn run_prelude(conn: &rusqlite::Connection, prelude: &Prelude) -> Result<()> {
+    if let Some(guard) = &prelude.guard {
+        let changed_rows = conn.execute(&guard.sql, []).map_err(|error| to_sql_error(&error).into_non_row_error())?;
+        guard.check(changed_rows as u64)?;
+    }
+
+    prelude.statements.iter().try_for_each(|sql| conn.execute_batch(sql)).map_err(|error| to_sql_error(&error))
 }
 
 fn prepare(write: &Write<'_>, dialect: Dialect) -> Result<PreparedWrite> {

@@ -58,6 +58,8 @@ impl SinkTest<'_> {
     }
 
     async fn check_planned_tables(&self, database: &Database, mut names: BTreeSet<TableName>) -> Result<()> {
+        self.check_row_security(&Vec::from_iter(names.iter().cloned())).await?;
+
         let started = Instant::now();
         let [mut missing, mut empty, mut filled] = [const { BTreeSet::new() }; 3];
         let mut checked_schemas = BTreeSet::new();
@@ -78,7 +80,7 @@ impl SinkTest<'_> {
 
             self.check_constraints(&table).await?;
             if self.check_privileges(&table.name, &needed).await? {
-                let group = if has_rows(database, &table.name).await? { &mut filled } else { &mut empty };
+                let group = if database.has_rows(&table.name).await? { &mut filled } else { &mut empty };
                 group.insert(name);
             }
         }
@@ -108,12 +110,6 @@ async fn is_source(database: &Database, source: &CapturedTables) -> Result<bool>
 
     let found = rows.iter().flat_map(|row| &row.values).map(|value| value.as_str());
     Ok(found.eq([source.fingerprint.as_deref(), Some(source.database.as_str())]))
-}
-
-async fn has_rows(database: &Database, table: &TableName) -> Result<bool> {
-    let sql = format!("SELECT 1 AS found FROM {} LIMIT 1", database.dialect().quote_table(table));
-
-    Ok(!database.fetch_all(&Select { sql, ..Select::default() }).await?.is_empty())
 }
 
 fn list(tables: &BTreeSet<TableName>) -> String {

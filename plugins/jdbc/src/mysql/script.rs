@@ -1,0 +1,136 @@
+//! Runs a transaction with a [`Prelude`] in two round trips: one for the guard, and one for all small statements.
+
+use mysql_async::prelude::Queryable;
+
+use super::Connection;
+use super::errors::{to_sql_error, to_write_error};
+use super::literals::{ParamColumn, inline};
+use super::write::{PreparedWrite, row_size};
+use crate::dialect::Dialect;
+use crate::error::{ErrorReason, Result};
+use crate::write::{FROZEN_CLIENT_TIMEOUT, Prelude, Write, WriteAction};
+
+/// A statement with more bytes of values keeps its parameters, which the server reads faster than literals.
+const INLINED_BYTES_MAX: usize = 64 << 10;
+/// The maximum size of a request with several statements. A small `max_allowed_packet` lowers the limit.
+const SCRIPT_BYTES_MAX: usize = 1 << 20;
+
+/// Statements that are sent in one request. The server stops at the first one that fails.
+#[derive(Default)]
+struct Script<'a> {
+    sql: String,
+    /// The write that each statement belongs to, if any.
+    writes: Vec<Option<&'a Write<'a>>>,
+}
+
+impl Connection {
+    pub async fn write_after(&mut self, prelude: &Prelude, writes: &[Write<'_>]) -> Result<()> {
+        let prepared = self.prepare_all(writes)?;
+        let Err(error) = self.run_transaction(prelude, prepared).await else { return Ok(()) };
+
+        match self.conn.query_drop(self.end_statements("ROLLBACK")).await {
+            Ok(()) => Err(error),
+            // This closes the connection. Otherwise the start of the next transaction would commit this one.
+            Err(_) => Err(error.with_reason(ErrorReason::Unreachable)),
+        }
+    }
+
+    async fn run_transaction(&mut self, prelude: &Prelude, prepared: Vec<(PreparedWrite, &Write<'_>)>) -> Result<()> {
+        self.begin(prelude).await?;
+
+        let mut script = Script::default();
+        for statement in &prelude.statements {
+            self.append(&mut script, statement, None).await?;
+        }
+
+        for (statement, write) in prepared {
+            let Some(statements) = without_params(&statement, write, self.script_limit()) else {
+                self.flush(&mut script).await?;
+                self.send(statement, write).await?;
+                continue;
+            };
+
+            for statement in statements {
+                self.append(&mut script, &statement, Some(write)).await?;
+            }
+        }
+
+        let commit = self.end_statements("COMMIT");
+        self.append(&mut script, &commit, None).await?;
+        self.flush(&mut script).await
+    }
+
+    /// Starts the transaction and checks the guard.
+    async fn begin(&mut self, prelude: &Prelude) -> Result<()> {
+        // MySQL has no timeout for idle transactions, so the one for idle sessions is lowered meanwhile.
+        let seconds = FROZEN_CLIENT_TIMEOUT.as_secs().min(self.wait_timeout.unwrap_or(u64::MAX));
+        let mut sql = format!("SET wait_timeout = {seconds}; START TRANSACTION");
+        if let Some(guard) = &prelude.guard {
+            sql = format!("{sql}; {}", guard.sql);
+        }
+
+        self.conn.query_drop(sql).await.map_err(|error| to_sql_error(&error).into_non_row_error())?;
+        prelude.guard.as_ref().map_or(Ok(()), |guard| guard.check(self.conn.affected_rows()))
+    }
+
+    fn end_statements(&self, end: &str) -> String {
+        let seconds = self.wait_timeout.map_or_else(|| "DEFAULT".to_owned(), |seconds| seconds.to_string());
+
+        format!("{end}; SET wait_timeout = {seconds}")
+    }
+
+    fn script_limit(&self) -> usize {
+        SCRIPT_BYTES_MAX.min(self.max_packet / 2)
+    }
+
+    /// Adds a statement. Sends the earlier ones first if it does not fit.
+    async fn append<'a>(&mut self, script: &mut Script<'a>, sql: &str, write: Option<&'a Write<'a>>) -> Result<()> {
+        if script.sql.len() + sql.len() > self.script_limit() {
+            self.flush(script).await?;
+        }
+
+        script.sql.push_str(sql);
+        script.sql.push(';');
+        script.writes.push(write);
+        Ok(())
+    }
+
+    async fn flush(&mut self, script: &mut Script<'_>) -> Result<()> {
+        let Script { sql, writes } = std::mem::take(script);
+        if writes.is_empty() {
+            return Ok(());
+        }
+
+        let failed = |write: Option<&Write<'_>>, error| match write {
+            Some(write) => to_write_error(write, &error),
+            None => to_sql_error(&error),
+        };
+
+        let mut results = self.conn.query_iter(sql).await.map_err(|error| failed(writes[0], error))?;
+        for write in writes {
+            // Each call consumes the result of one statement.
+            results.for_each(drop).await.map_err(|error| failed(write, error))?;
+        }
+        results.drop_result().await.map_err(|error| failed(None, error))
+    }
+}
+
+/// Returns each execution of a statement as plain SQL, or `None` if one is too large or needs its parameters.
+fn without_params(statement: &PreparedWrite, write: &Write<'_>, max_bytes: usize) -> Option<Vec<String>> {
+    let columns = write.columns().ok()?;
+    let compares_keys = !matches!(write.action, WriteAction::Insert | WriteAction::Upsert);
+
+    let param = |index| ParamColumn { column: columns[index], is_compared: compares_keys && index < write.keys.len() };
+    let params: Vec<_> =
+        Dialect::param_order(write.action, write.keys.len(), write.non_keys.len()).map(param).collect();
+
+    let rows_per_execution = if statement.is_per_row { 1 } else { statement.rows.len() };
+    let executions = statement.rows.chunks(rows_per_execution).map(|rows| {
+        if rows.iter().map(|row| row_size(row)).sum::<usize>() > INLINED_BYTES_MAX {
+            return None;
+        }
+
+        inline(&statement.sql, &params, rows).filter(|sql| sql.len() <= max_bytes)
+    });
+    executions.collect()
+}

@@ -1,0 +1,213 @@
+//! Reads and writes the table in which sinks store their positions. `docs/internals/copies.md` explains its purpose.
+
+mod location;
+#[cfg(all(test, feature = "sqlite"))]
+mod tests;
+
+use connect_api::Value;
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
+
+use crate::error::{ErrorReason, Result, SqlError};
+use crate::write::{Guard, Prelude};
+use crate::{Database, Dialect, Product, Select, TableName};
+
+pub(crate) const TABLE_NAME: &str = "__connect_positions";
+const COLUMNS: &str = "id, connector, topic, token, next_offset, state";
+const ROWS_PER_STATEMENT: usize = 500;
+/// A task can lose one race for the schema and one for the table.
+const CREATE_RETRIES: usize = 2;
+
+/// Text is stored as percent-encoded ASCII, which fits every database encoding and needs no escapes in a literal.
+const ENCODED: &AsciiSet = &CONTROLS.add(b'%').add(b'\'').add(b'\\');
+
+/// The position of a sink in one partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct PositionRow {
+    /// The primary key, of 32 hexadecimal digits.
+    pub id: String,
+    pub connector: String,
+    pub topic: String,
+    pub token: i64,
+    pub next_offset: i64,
+    /// JSON that only the sink interprets.
+    pub state: String,
+}
+
+/// A position table that the user may read and write.
+#[derive(Debug, Clone)]
+pub(crate) struct PositionTable {
+    name: TableName,
+}
+
+impl PositionTable {
+    /// Returns an existing table, preferably one that has rows of the connector.
+    pub async fn find(database: &Database, connector: &str) -> Result<Option<PositionTable>> {
+        let locations = Box::pin(location::survey(database)).await?;
+
+        PositionTable::choose(database, locations.usable, connector).await
+    }
+
+    /// Finds or creates the table. If the user may not, the error is a denial with the statement that allows it.
+    pub async fn open(database: &Database, connector: &str) -> Result<PositionTable> {
+        let mut retries_left = CREATE_RETRIES;
+
+        loop {
+            let locations = Box::pin(location::survey(database)).await?;
+            if let Some(table) = PositionTable::choose(database, locations.usable, connector).await? {
+                return Ok(table);
+            }
+
+            let new = locations.new?;
+            match Box::pin(database.execute(&[new.statement(database.dialect())])).await {
+                Ok(()) => return Ok(PositionTable { name: new.name }),
+                Err(error) if error.reason() == ErrorReason::AlreadyExists && retries_left > 0 => retries_left -= 1,
+                Err(error) => return Err(error.into_non_row_error().in_table(&new.name)),
+            }
+        }
+    }
+
+    /// Fails if [`open`](Self::open) would lack a privilege. Creates nothing.
+    pub async fn check_privileges(database: &Database) -> Result<()> {
+        let locations = Box::pin(location::survey(database)).await?;
+
+        if locations.usable.is_empty() { locations.new.map(drop) } else { Ok(()) }
+    }
+
+    async fn choose(database: &Database, usable: Vec<TableName>, connector: &str) -> Result<Option<PositionTable>> {
+        let tables: Vec<PositionTable> = usable.into_iter().map(|name| PositionTable { name }).collect();
+
+        if tables.len() > 1 {
+            let filter = format!("WHERE connector = {} LIMIT 1", literal(connector));
+
+            for table in &tables {
+                if !table.select(database, &filter).await?.is_empty() {
+                    return Ok(Some(table.clone()));
+                }
+            }
+        }
+        Ok(tables.into_iter().next())
+    }
+
+    /// Returns the rows of all connectors. Fails with [`ErrorReason::Missing`] if the table is gone.
+    pub async fn read(&self, database: &Database) -> Result<Vec<PositionRow>> {
+        self.select(database, "").await
+    }
+
+    /// Adds the rows whose IDs are not in the table.
+    pub async fn insert(&self, database: &Database, rows: &[PositionRow]) -> Result<()> {
+        let table = database.dialect().quote_table(&self.name);
+        let keep_existing = match database.dialect().product {
+            Product::MySql => "ON DUPLICATE KEY UPDATE id = id",
+            Product::Postgres | Product::Sqlite => "ON CONFLICT (id) DO NOTHING",
+        };
+
+        let tuple = |row: &PositionRow| {
+            let [id, connector, topic, state] = [&*row.id, &row.connector, &row.topic, &row.state].map(literal);
+
+            format!("({id},{connector},{topic},{},{},{state})", row.token, row.next_offset)
+        };
+        let mut tuples: Vec<String> = rows.iter().map(tuple).collect();
+        // Tasks that insert the same rows in the same order do not deadlock.
+        tuples.sort_unstable();
+
+        let insert =
+            |tuples: &[String]| format!("INSERT INTO {table} ({COLUMNS}) VALUES {} {keep_existing}", tuples.join(","));
+        self.change(database, tuples.chunks(ROWS_PER_STATEMENT).map(insert).collect()).await
+    }
+
+    /// Deletes a connector's rows for these topics.
+    pub async fn remove(&self, database: &Database, connector: &str, topics: &[&str]) -> Result<()> {
+        let table = database.dialect().quote_table(&self.name);
+
+        // Without the primary key, MySQL would lock the rows of all other connectors too.
+        let rows = self.select(database, &format!("WHERE connector = {}", literal(connector))).await?;
+        let removed = rows.iter().filter(|row| topics.contains(&row.topic.as_str()));
+        let statements = removed.map(|row| format!("DELETE FROM {table} WHERE id = {}", literal(&row.id))).collect();
+
+        self.change(database, statements).await
+    }
+
+    /// Returns the guard that stores each row, provided that all still have the tokens that they are paired with. Each
+    /// new token must differ from the old one, because MySQL only counts the rows that change.
+    pub fn guard(&self, dialect: Dialect, rows: &[(i64, PositionRow)]) -> Guard {
+        let table = dialect.quote_table(&self.name);
+
+        let sql = match dialect.product {
+            _ if rows.is_empty() => format!("UPDATE {table} SET token = token WHERE 1 = 0"),
+            Product::MySql => update_by_cases(&table, rows),
+            Product::Postgres | Product::Sqlite => update_from_values(&table, rows),
+        };
+        Guard { sql, rows: rows.len() as u64 }
+    }
+
+    async fn select(&self, database: &Database, filter: &str) -> Result<Vec<PositionRow>> {
+        let sql = format!("SELECT {COLUMNS} FROM {} {filter}", database.dialect().quote_table(&self.name));
+        let rows = Box::pin(database.fetch_all(&Select { sql, ..Select::default() })).await;
+        let rows = rows.map_err(|error| self.add_context(error))?;
+
+        let invalid = || self.add_context(SqlError::new(ErrorReason::Rejected, "a column has an unexpected type"));
+        rows.iter().map(|row| parse_row(&row.values).ok_or_else(invalid)).collect()
+    }
+
+    async fn change(&self, database: &Database, statements: Vec<String>) -> Result<()> {
+        let result = database.write_after(&Prelude { guard: None, statements }, &[]).await;
+
+        result.map_err(|error| self.add_context(error))
+    }
+
+    fn add_context(&self, error: SqlError) -> SqlError {
+        error.into_non_row_error().with_context(format_args!("table {}", self.name))
+    }
+}
+
+fn update_from_values(table: &str, rows: &[(i64, PositionRow)]) -> String {
+    let tuple = |(expected, row): &(i64, PositionRow)| {
+        format!("({},{expected},{},{},{})", literal(&row.id), row.token, row.next_offset, literal(&row.state))
+    };
+    let tuples = rows.iter().map(tuple).collect::<Vec<_>>().join(",");
+
+    format!(
+        "UPDATE {table} SET token = v.column3, next_offset = v.column4, state = v.column5 \
+         FROM (VALUES {tuples}) AS v WHERE id = v.column1 AND token = v.column2"
+    )
+}
+
+fn update_by_cases(table: &str, rows: &[(i64, PositionRow)]) -> String {
+    let ids: Vec<String> = rows.iter().map(|(_, row)| literal(&row.id)).collect();
+    let by_id = |value: fn(&(i64, PositionRow)) -> String| {
+        let cases: Vec<String> =
+            ids.iter().zip(rows).map(|(id, row)| format!("WHEN {id} THEN {}", value(row))).collect();
+
+        format!("CASE id {} END", cases.join(" "))
+    };
+
+    let expected = by_id(|(expected, _)| expected.to_string());
+    let token = by_id(|(_, row)| row.token.to_string());
+    let next_offset = by_id(|(_, row)| row.next_offset.to_string());
+    let state = by_id(|(_, row)| literal(&row.state));
+
+    // A scan would lock the rows of other tasks.
+    format!(
+        "UPDATE {table} FORCE INDEX (PRIMARY) SET token = {token}, next_offset = {next_offset}, state = {state} \
+         WHERE id IN ({}) AND token = {expected}",
+        ids.join(",")
+    )
+}
+
+fn literal(text: &str) -> String {
+    format!("'{}'", utf8_percent_encode(text, ENCODED))
+}
+
+fn parse_row(values: &[Value]) -> Option<PositionRow> {
+    let [id, connector, topic, token, next_offset, state] = values else { return None };
+    let text = |value: &Value| Some(percent_decode_str(value.as_str()?).decode_utf8_lossy().into_owned());
+
+    Some(PositionRow {
+        id: text(id)?,
+        connector: text(connector)?,
+        topic: text(topic)?,
+        token: token.as_i64()?,
+        next_offset: next_offset.as_i64()?,
+        state: text(state)?,
+    })
+}

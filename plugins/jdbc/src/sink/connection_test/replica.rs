@@ -1,0 +1,43 @@
+//! Warns about what keeps a sink in replicate mode from holding its target equal to the source.
+
+use super::SinkTest;
+use crate::login::JDBC_LOGIN;
+use crate::position_table::PositionTable;
+use crate::sink::settings::POSITIONS_ENABLE;
+use crate::{Product, Result, TableName, grants};
+
+impl SinkTest<'_> {
+    pub(super) async fn check_position_table(&self) -> Result<()> {
+        let stores_positions = self.settings.replicates() && self.settings.stores_positions;
+        let Some(database) = self.database.as_ref().filter(|_| stores_positions) else { return Ok(()) };
+
+        let denial = match PositionTable::check_privileges(database).await {
+            Err(error) if error.is_denied() => error,
+            result => return result,
+        };
+
+        let message = format!("{denial}, so the sink may repeat changes, and cannot notice if the target loses some");
+        let remedy = match denial.statement() {
+            Some(statement) => grants::remedy(&self.settings.database.url, statement),
+            None => "Add a database to the URL.".to_owned(),
+        };
+
+        self.test.warning("positions", POSITIONS_ENABLE, message, remedy);
+        Ok(())
+    }
+
+    pub(super) async fn check_row_security(&self, tables: &[TableName]) -> Result<()> {
+        let dialect = self.settings.database.dialect();
+        let is_relevant = self.settings.replicates() && dialect.product == Product::Postgres;
+        let Some(database) = self.database.as_ref().filter(|_| is_relevant) else { return Ok(()) };
+
+        for table in database.inspect(tables).await?.iter().flatten().filter(|table| table.has_row_security) {
+            let message = "row security applies to the user, so changes of the rows that it hides would be lost";
+            let remedy =
+                grants::remedy(&self.settings.database.url, &grants::bypass_row_security(&self.settings.database.url));
+
+            self.test.warning(&format!("table {}", table.name), JDBC_LOGIN.user, message, remedy);
+        }
+        Ok(())
+    }
+}
