@@ -1,1 +1,26 @@
-//! Applies each change event once.
+//! Applies each change event once, to a target that stores its position in the same transaction as its rows.
+//! `docs/internals/copies.md` explains the rules.
+//!
+//! A sink task passes its calls to a [`Replica`], and implements [`Store`] for its database. The decisions do no I/O:
+//!
+//! * `state` is what the target stores for a partition, and `progress` adds what only the task knows.
+//! * `stream` recognizes repeated events, lost events and a forked source.
+//! * `step` turns records into the [`Work`] of one transaction.
+
+mod conflicts;
+pub mod memory;
+mod offset_set;
+mod progress;
+mod replica;
+mod rule;
+#[cfg(test)]
+mod simulation;
+mod state;
+mod step;
+mod store;
+mod stream;
+
+pub use conflicts::supersede;
+pub use replica::{MEMO_PREFIX, Replica, Settings, are_stored, retry_delay, turn_off};
+pub use state::{Facts, Recopy, TargetName};
+pub use store::{Failure, FailureKind, Marker, Row, Store, Work};

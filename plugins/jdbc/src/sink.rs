@@ -9,8 +9,8 @@
 //! * `table_cache` creates and alters tables. `tables` finds missing columns, and `evolution` and `capacity` find those
 //!   that are too narrow or too strict for change events.
 //! * `statement` and `cells` convert values for their columns, and `moved_rows` follows a changed key.
-//! * `replication`, with `claims` and `conflicts`, lets one table wait while the others continue.
-//! * `grouping` reorders change events into few statements, and `recopy` removes stale rows after a repeated copy.
+//! * `replicator` chooses between `positions` and `unpositioned` for replicate mode. Both use `claims`.
+//! * `grouping` reorders change events into few statements, and `work_table` removes stale rows after a repeated copy.
 //! * `reports` tells the worker about each table.
 //! * `writer` writes rows, with one statement for consecutive rows that have the same table and columns.
 //!   `search` chooses the rows to try next after the database rejects a batch.
@@ -31,16 +31,16 @@ mod batch;
 mod capacity;
 mod cells;
 mod claims;
-mod conflicts;
 mod connection_test;
 mod evolution;
 mod generated;
 mod grouping;
 mod layout;
+mod memos;
 mod moved_rows;
 mod names;
-mod recopy;
-mod replication;
+mod positions;
+mod replicator;
 mod reports;
 mod retries;
 mod search;
@@ -51,7 +51,9 @@ mod tables;
 mod targets;
 #[cfg(all(test, feature = "sqlite"))]
 mod tests;
+mod unpositioned;
 mod verification;
+mod work_table;
 mod writer;
 
 use std::collections::BTreeMap;
@@ -68,7 +70,7 @@ use crate::health::{outage, waiting_for_response};
 use crate::login::explain_denial;
 use crate::url::JdbcUrl;
 use batch::{Batch, BatchRows};
-use replication::Replication;
+use replicator::Replicator;
 use retries::RetryBudget;
 use search::BatchSplitter;
 use settings::SinkSettings;
@@ -126,12 +128,10 @@ impl Connector for JdbcSinkConnector {
 
 #[async_trait]
 impl SinkConnector for JdbcSinkConnector {
-    /// Offsets are stored only in Kafka, so there is nothing to validate.
-    async fn alter_offsets(
-        &mut self,
-        _props: &Props,
-        _offsets: &BTreeMap<TopicPartition, Option<i64>>,
-    ) -> Result<bool> {
+    /// A position in the target would take precedence over the new offsets.
+    async fn alter_offsets(&mut self, props: &Props, offsets: &BTreeMap<TopicPartition, Option<i64>>) -> Result<bool> {
+        positions::invalidate(props, offsets).await?;
+
         Ok(true)
     }
 }
@@ -142,7 +142,7 @@ pub struct JdbcSinkTask {
     context: SinkTaskContext,
     running: Option<RunningTask>,
     /// Takes the place of `running` in replicate mode.
-    replication: Option<Replication>,
+    replication: Option<Replicator>,
 }
 
 #[async_trait]
@@ -159,7 +159,7 @@ impl SinkTask for JdbcSinkTask {
         writer.connect().await?;
 
         if settings.replicates() {
-            self.replication = Some(Replication::start(self.context.clone(), settings, writer).await?);
+            self.replication = Some(Replicator::start(self.context.clone(), settings, writer).await?);
             return Ok(());
         }
 
@@ -176,7 +176,7 @@ impl SinkTask for JdbcSinkTask {
 
     async fn open(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         if let Some(replication) = &mut self.replication {
-            replication.open(partitions);
+            replication.open(partitions).await?;
         }
         Ok(())
     }
@@ -193,12 +193,10 @@ impl SinkTask for JdbcSinkTask {
     }
 
     async fn pre_commit(&mut self, offsets: &Offsets) -> Result<Offsets> {
-        let mut offsets = offsets.clone();
-
-        if let Some(replication) = &self.replication {
-            replication.limit_offsets(&mut offsets);
+        match &mut self.replication {
+            Some(replication) => replication.pre_commit(offsets).await,
+            None => Ok(offsets.clone()),
         }
-        Ok(offsets)
     }
 
     /// Discards the saved progress of a `put` that was waiting to be retried. Different records may later have the same

@@ -1,16 +1,21 @@
 //! Keeps two source tables from sharing a target. Each claim is the memo of its target, so it outlasts the task.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use connect_api::SinkTaskContext;
 use connect_api::tables::Difference;
 use connect_change_events::SourceTable;
 
-use super::settings::TOPICS_TO_TABLES;
+use super::generated::GeneratedColumns;
+use super::memos::{is_claim, store_error};
+use super::settings::{DELETE_STALE_ROWS, TOPICS_TO_TABLES};
 use super::tables::comparable_name;
-use super::{generated, recopy};
 use crate::error::{ErrorReason, Result, SqlError};
-use crate::{Product, TableName};
+use crate::{Product, Settings, TableName};
+
+/// How long after a new claim the task looks for a claim that another task made at the same time.
+const RELOAD_DELAY: Duration = Duration::from_secs(10);
 
 /// The source table that each target belongs to.
 pub(super) struct Claims {
@@ -18,6 +23,7 @@ pub(super) struct Claims {
     product: Product,
     /// The claims, by the name that the database compares.
     claims: BTreeMap<String, Claim>,
+    reload_at: Option<Instant>,
 }
 
 struct Claim {
@@ -30,7 +36,7 @@ struct Claim {
 
 impl Claims {
     pub fn new(context: SinkTaskContext, product: Product) -> Self {
-        Claims { context, product, claims: BTreeMap::new() }
+        Claims { context, product, claims: BTreeMap::new(), reload_at: None }
     }
 
     /// Reads the claims of earlier runs and of other tasks. Marks a target that two tasks have claimed at once.
@@ -38,8 +44,7 @@ impl Claims {
         let tables = self.context.health().tables();
 
         for (target, memo) in tables.memos().await? {
-            let is_claim = !target.starts_with(generated::MEMO_PREFIX) && !target.starts_with(recopy::MEMO_PREFIX);
-            let Some((topic, source)) = memo.split_once(' ').filter(|_| is_claim) else { continue };
+            let Some((topic, source)) = memo.split_once(' ').filter(|_| is_claim(&target)) else { continue };
 
             if let Some(own) = self.claims.get(&self.key(&target)).filter(|own| own.is_new && own.source != source) {
                 let message = format!("both {source} and {} were copied to it. Set {TOPICS_TO_TABLES}", own.source);
@@ -50,19 +55,31 @@ impl Claims {
         Ok(())
     }
 
+    pub fn reload_soon(&mut self) {
+        self.reload_at.get_or_insert_with(Instant::now);
+    }
+
+    /// Reads the claims and the generated columns of the other tasks.
+    pub async fn reload_if_due(&mut self, generated: &mut GeneratedColumns) {
+        let is_due = self.reload_at.is_some_and(|time| time <= Instant::now());
+
+        if is_due && self.load().await.is_ok() && generated.load().await.is_ok() {
+            self.reload_at = None;
+        }
+    }
+
     /// Returns each target with its topic.
     pub fn topics(&self) -> impl Iterator<Item = (&str, &str)> {
         self.claims.values().map(|claim| (&*claim.target, &*claim.topic))
     }
 
-    /// Claims a target, and returns whether the claim is new. Fails if the connector still reads the topic of another
-    /// table that has claimed it.
-    pub fn claim(&mut self, target: &TableName, topic: &str, source: SourceTable<'_>) -> Result<bool> {
+    /// Claims a target. Fails if the connector still reads the topic of another table that has claimed it.
+    pub fn claim(&mut self, target: &TableName, topic: &str, source: SourceTable<'_>) -> Result<()> {
         let new =
             Claim { target: target.to_string(), topic: topic.to_owned(), source: source.to_string(), is_new: true };
 
         match self.claims.get(&self.key(&new.target)) {
-            Some(old) if old.topic == new.topic && old.source == new.source => Ok(false),
+            Some(old) if old.topic == new.topic && old.source == new.source => Ok(()),
             Some(old) if old.topic == new.topic || self.context.partition_count(&old.topic).is_some() => {
                 let message = format!(
                     "it is the copy of {} from the topic {}, so {source} from the topic {topic} needs another name",
@@ -73,7 +90,8 @@ impl Claims {
             _ => {
                 self.context.health().tables().set_memo(&new.target, Some(format!("{topic} {source}")));
                 self.insert(new);
-                Ok(true)
+                self.reload_at = Some(Instant::now() + RELOAD_DELAY);
+                Ok(())
             }
         }
     }
@@ -89,4 +107,36 @@ impl Claims {
             _ => comparable_name(self.product, target),
         }
     }
+}
+
+/// Announces the sink's database to the cluster. Returns the tables that other connectors have claimed in it.
+pub(super) async fn share_destination(database: &Settings) -> connect_api::Result<Vec<String>> {
+    let destination = stable_hash(&database.url.to_string().replace("localhost", "127.0.0.1"));
+
+    database.health.tables().share_destination(&destination).await
+}
+
+/// Fails if another connector of the cluster has claimed a table.
+pub(super) async fn check_sole_writer(database: &Settings, table: &TableName) -> Result<()> {
+    let name = table.to_string();
+    let others = share_destination(database).await.map_err(store_error)?;
+
+    if others.iter().any(|other| may_be_same_table(other, &name)) {
+        return Err(SqlError::data("another connector writes to the table too").with_setting(DELETE_STALE_ROWS));
+    }
+    Ok(())
+}
+
+/// Compares the names that two connectors use, of which one may omit the schema.
+fn may_be_same_table(one: &str, other: &str) -> bool {
+    let qualifies = |long: &str, short: &str| long.split_once('.').is_some_and(|(_, name)| name == short);
+
+    one.eq_ignore_ascii_case(other) || qualifies(one, other) || qualifies(other, one)
+}
+
+/// Returns the 64-bit FNV-1a hash, in hexadecimal.
+pub(super) fn stable_hash(text: &str) -> String {
+    let add = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
+
+    format!("{:016x}", text.bytes().fold(0xcbf2_9ce4_8422_2325, add))
 }

@@ -7,14 +7,12 @@ use std::collections::HashMap;
 
 use connect_api::SinkRecord;
 use connect_api::tables::{TableReporter, TableState, TableStatus};
+use connect_change_events::generated_columns;
 
 use super::layout::RecordMapping;
+use super::memos::GENERATED_PREFIX;
 use super::settings::SinkSettings;
-use super::targets::listed_columns;
 use crate::{Table, TableName};
-
-/// Precedes the table's name in the key of the memo, because the name alone is the key of its claim.
-pub(super) const MEMO_PREFIX: &str = "__generated_columns:";
 
 pub(super) struct GeneratedColumns {
     tables: TableReporter,
@@ -36,7 +34,7 @@ impl GeneratedColumns {
         self.missing.clear();
 
         for (key, columns) in memos {
-            let Some(name) = key.strip_prefix(MEMO_PREFIX) else { continue };
+            let Some(name) = key.strip_prefix(GENERATED_PREFIX) else { continue };
             self.missing.insert(name.to_owned(), columns);
 
             if let Some(status) = self.tables.status(name).filter(|status| status.problem.is_none()) {
@@ -48,7 +46,7 @@ impl GeneratedColumns {
 
     /// Returns the columns that a definition event leaves to the target.
     pub fn expected(&self, definition: &SinkRecord) -> Vec<String> {
-        let mut columns = listed_columns(definition, "__generated_columns").unwrap_or_default();
+        let mut columns = generated_columns(definition).unwrap_or_default();
 
         columns.retain(|column| self.mapping.includes(column));
         columns
@@ -64,7 +62,7 @@ impl GeneratedColumns {
         let memo = (!columns.is_empty()).then(|| columns.join(", "));
 
         if self.missing.remove(&name) != memo {
-            self.tables.set_memo(&format!("{MEMO_PREFIX}{name}"), memo.clone());
+            self.tables.set_memo(&format!("{GENERATED_PREFIX}{name}"), memo.clone());
         }
         self.missing.extend(memo.map(|columns| (name, columns)));
     }

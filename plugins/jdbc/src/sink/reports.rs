@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use connect_api::tables::{Difference, TableReporter, TableState};
+use connect_api::tables::{Difference, TableReporter, TableState, TableStatus};
 use connect_api::{Condition, HealthReporter, SchemaType, SinkRecord};
 use connect_change_events::{ChangeEvent, FieldType, SourceColumn, TimeUnit};
 
@@ -33,6 +33,8 @@ pub(super) struct Reports {
     health: HealthReporter,
     tables: TableReporter,
     pub generated: GeneratedColumns,
+    /// Whether the rows that are being written may be written a second time.
+    pub may_repeat: bool,
     /// See [`SinkSettings::null_replacing_setting`].
     null_replacing_setting: Option<&'static str>,
     /// See [`SinkSettings::accepts_rounding`].
@@ -57,6 +59,7 @@ impl Reports {
             generated: GeneratedColumns::new(settings),
             null_replacing_setting: settings.null_replacing_setting,
             accepts_rounding: settings.accepts_rounding,
+            may_repeat: true,
             marks: HashSet::new(),
             keyless: HashSet::new(),
             numeric_codes: BTreeSet::new(),
@@ -224,7 +227,7 @@ impl Reports {
     fn check_replica(&mut self, target: &SinkTarget) {
         let table = &target.table;
 
-        if target.layout.key_count() == 0 && self.keyless.insert(table.clone()) {
+        if self.may_repeat && target.layout.key_count() == 0 && self.keyless.insert(table.clone()) {
             self.mark(table, Difference::ExtraRows, NO_KEY.to_owned());
         }
         if let Some(loss) = target.layout.fields.iter().find_map(encoding_loss) {
@@ -271,6 +274,19 @@ impl Reports {
             _ = self.tables.flush().await;
         }
     }
+}
+
+/// Returns the status of a table that cannot be written.
+pub(super) fn waiting_status(error: &SqlError) -> TableStatus {
+    let mut status = TableStatus::new(TableState::Waiting).with_problem(error.summary());
+
+    if let Some(statement) = error.statement() {
+        status = status.with_statement(statement);
+    }
+    if let Some(setting) = error.setting() {
+        status = status.with_setting(setting);
+    }
+    status
 }
 
 /// Describes the columns in which NULL can be mistaken for a default.

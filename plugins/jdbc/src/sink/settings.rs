@@ -11,6 +11,7 @@ use super::layout::{KeyMode, RecordMapping};
 use super::names::TableNameMapper;
 use super::tables::DdlPolicy;
 use crate::database::SINK_LOCK_TIMEOUT;
+use crate::health::HEALTH_CHECKS_ENABLED;
 use crate::settings::{credentials_provider, grouped};
 use crate::url::{UNIX_SOCKET, with_parameters};
 use crate::{JdbcUrl, Settings, WriteAction, Zone};
@@ -29,6 +30,7 @@ pub(super) const INSERT_MODE: &str = "insert.mode";
 const BATCH_SIZE: &str = "batch.size";
 pub(super) const DELETE_ENABLED: &str = "delete.enabled";
 pub(super) const DELETE_STALE_ROWS: &str = "delete.stale.rows";
+pub(super) const POSITIONS_ENABLE: &str = "positions.enable";
 pub(super) const TABLE_NAME_FORMAT: &str = "table.name.format";
 const TABLE_NAME_NORMALIZE: &str = "table.name.normalize";
 pub(super) const TOPICS_TO_TABLES: &str = "topics.to.tables.mapping";
@@ -80,6 +82,12 @@ pub(super) struct SinkSettings {
     pub null_replacing_setting: Option<&'static str>,
     /// `delete.stale.rows`, unless deletes are disabled.
     pub deletes_stale_rows: bool,
+    /// `positions.enable`, which only applies in replicate mode.
+    pub stores_positions: bool,
+    /// The name of the connector.
+    pub name: String,
+    /// `health.checks.enabled`
+    pub checks_health: bool,
     /// The setting that keeps `auto.evolve` from changing existing columns outside replicate mode, with its value.
     pub columns_fixed_by: Option<&'static str>,
     /// Whether `auto.evolve.existing.columns` is false.
@@ -157,6 +165,11 @@ impl SinkSettings {
             placeholder: Placeholder::new(config.string(PLACEHOLDER)),
             null_replacing_setting: null_replacing_setting(&config, props),
             deletes_stale_rows: config.bool(DELETE_ENABLED) && config.bool(DELETE_STALE_ROWS),
+            name: props.get("name").cloned().unwrap_or_default(),
+            checks_health: props
+                .get(HEALTH_CHECKS_ENABLED)
+                .is_none_or(|value| !value.trim().eq_ignore_ascii_case("false")),
+            stores_positions: config.bool(POSITIONS_ENABLE),
             columns_fixed_by,
             accepts_rounding,
             may_miss_records: skips_rows || has_transforms || tolerates("errors.put.tolerance"),
@@ -355,6 +368,13 @@ fn write_keys() -> Vec<ConfigKey> {
             Medium,
             "With insert.mode=replicate, whether a repeated copy of a table deletes the rows that it did not send. \
              Turn this off if the tables also get rows from elsewhere.",
+        ),
+        bool_key(
+            POSITIONS_ENABLE,
+            false,
+            Medium,
+            "With insert.mode=replicate, whether the target stores its position with the rows, so that each change is \
+             applied once. The sink creates a table for that.",
         ),
     ]
 }

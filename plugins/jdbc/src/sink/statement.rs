@@ -11,7 +11,7 @@ use super::tables::ResolvedTarget;
 use super::targets::SinkTarget;
 use crate::error::Result;
 use crate::table::TableDetails;
-use crate::write::TransactionEnd;
+use crate::write::{Prelude, TransactionEnd};
 use crate::{Database, Product, Table, Write, WriteAction};
 
 /// The rows of one statement.
@@ -167,8 +167,16 @@ impl<'a> StatementRows<'a> {
     }
 }
 
+/// How a transaction begins and ends.
+#[derive(Clone, Copy)]
+pub(super) enum Frame<'a> {
+    Plain(TransactionEnd),
+    /// It begins with the prelude, and is committed after these further writes.
+    Guarded(&'a Prelude, &'a [Write<'a>]),
+}
+
 /// Runs statements in one transaction.
-pub(super) async fn run_all(database: &Database, statements: &[StatementRows<'_>], end: TransactionEnd) -> Result<()> {
+pub(super) async fn run_all(database: &Database, statements: &[StatementRows<'_>], frame: Frame<'_>) -> Result<()> {
     let values: Vec<Cow<'_, [&Value]>> = statements.iter().map(StatementRows::values).collect();
 
     let mut parts: Vec<(&StatementRows<'_>, WriteAction, Cow<'_, [&Value]>)> = vec![];
@@ -186,5 +194,8 @@ pub(super) async fn run_all(database: &Database, statements: &[StatementRows<'_>
     }
 
     let writes: Vec<Write<'_>> = parts.iter().map(|(rows, action, values)| rows.as_write(*action, values)).collect();
-    database.write_transaction(&writes, end).await
+    match frame {
+        Frame::Plain(end) => database.write_transaction(&writes, end).await,
+        Frame::Guarded(prelude, further) => database.write_after(prelude, &[&writes, further].concat()).await,
+    }
 }

@@ -42,6 +42,8 @@ pub(super) struct TableCache {
     /// MySQL's collation for the keys of change events, once it is known.
     key_collation: Option<String>,
     rejections: Vec<Rejection>,
+    /// The tables that the stored position says exist. Creating one of them would hide its loss.
+    pub required: Vec<TableName>,
 }
 
 struct CachedTable {
@@ -91,6 +93,7 @@ impl TableCache {
             columns_fixed_by,
             key_collation: None,
             rejections: vec![],
+            required: vec![],
         }
     }
 
@@ -197,15 +200,18 @@ impl TableCache {
         ))
     }
 
-    /// Deletes all rows. `TRUNCATE` would need another privilege, wait for readers, and fail for a referenced table.
-    pub async fn truncate(&mut self, database: &Database, target: &SinkTarget) -> Result<()> {
+    /// Returns the statement that deletes all rows, if the table exists. `TRUNCATE` would need another privilege, wait
+    /// for readers, and fail for a referenced table.
+    pub async fn truncation(&mut self, database: &Database, target: &SinkTarget) -> Result<Option<String>> {
         self.load(database, target).await?;
-        if !self.cached.contains_key(&target.table) {
-            return Ok(());
-        }
 
         let only = if self.details(&target.table).has_heirs { "ONLY " } else { "" };
-        database.execute(&[format!("DELETE FROM {only}{}", database.dialect().quote_table(&target.table))]).await
+        let statement = format!("DELETE FROM {only}{}", database.dialect().quote_table(&target.table));
+        Ok(self.cached.contains_key(&target.table).then_some(statement))
+    }
+
+    pub fn forget(&mut self, name: &TableName) {
+        self.cached.remove(name);
     }
 
     async fn load(&mut self, database: &Database, target: &SinkTarget) -> Result<()> {
@@ -219,7 +225,9 @@ impl TableCache {
             return Ok(());
         }
 
-        let Some(table) = database.table(name).await? else { return Ok(()) };
+        let Some(table) = database.table(name).await? else {
+            return if self.required.contains(name) { Err(SqlError::fenced()) } else { Ok(()) };
+        };
         let details = if is_captured { Some(database.table_details(&table).await?) } else { None };
 
         if let Some(details) = details.as_ref().filter(|_| target.change.origin.is_some()) {

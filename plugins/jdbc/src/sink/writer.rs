@@ -2,17 +2,20 @@
 //!
 //! A row error is an error that is caused by the values of a row, as opposed to the connection or the settings.
 
+mod guarded;
+
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+pub(super) use self::guarded::Prepared;
 use super::batch::Batch;
 use super::grouping::{NEW_ROWS_MIN, regroup};
 use super::moved_rows::{MovedRows, is_replaced_later};
 use super::reports::Reports;
 use super::search::Bisection;
 use super::settings::SinkSettings;
-use super::statement::{StatementRows, run_all};
+use super::statement::{Frame, StatementRows, run_all};
 use super::table_cache::{ReadyRows, Run, TableCache};
 use super::targets::SinkTarget;
 use crate::dialect::{Alteration, dml};
@@ -21,6 +24,9 @@ use crate::grants::{self, Privilege};
 use crate::login::JDBC_LOGIN;
 use crate::write::TransactionEnd;
 use crate::{Database, Product, TableName, WriteAction};
+
+const COMMIT: Frame<'_> = Frame::Plain(TransactionEnd::Commit);
+const ROLL_BACK: Frame<'_> = Frame::Plain(TransactionEnd::RollBack);
 
 /// The number of immediate retries after a conflict such as a deadlock, before the whole `put` backs off.
 const IMMEDIATE_RETRIES: usize = 3;
@@ -46,7 +52,7 @@ const EXCLUDE_FIELD_HINT: &str = "exclude the field with fields.whitelist or the
 /// Writes batches of rows for one task.
 pub(super) struct BatchWriter {
     pub database: Database,
-    tables: TableCache,
+    pub tables: TableCache,
     moved_rows: MovedRows,
     pub reports: Reports,
     action: WriteAction,
@@ -63,6 +69,10 @@ struct Transaction<'a> {
     tables: HashSet<&'a TableName>,
     /// Whether the statements so far may be committed before the others are known.
     may_split: bool,
+    /// Whether that is left to the caller, who stores a position with each commit.
+    is_guarded: bool,
+    /// Whether the last error only asks that caller to do so.
+    needs_split: bool,
     /// See [`ReadyRows::unmet`].
     unmet: Vec<(&'a TableName, Alteration, SqlError)>,
 }
@@ -131,13 +141,14 @@ impl BatchWriter {
         let (batch, rows) = grouped.as_ref().map_or((batch, rows), |rows| (Batch { rows, ..batch }, 0..rows.len()));
         let mut transaction = self.prepare(batch, rows.clone(), TransactionEnd::Commit).await?;
 
-        let mut result = self.commit(&mut transaction.statements).await;
-        if self.database.settings().is_replica && rows.len() > 1 && result.as_ref().is_err_and(SqlError::is_duplicate) {
-            transaction.statements.iter_mut().for_each(StatementRows::allow_swaps);
-            result = run_all(&self.database, &transaction.statements, TransactionEnd::Commit).await;
-        }
+        let result = self.commit_or_swap(&mut transaction.statements, COMMIT, rows.len()).await;
         result.map_err(|error| self.explain(error, &transaction, batch.target(rows.start)))?;
 
+        self.report_written(batch, rows, &transaction);
+        Ok(())
+    }
+
+    fn report_written(&mut self, batch: Batch<'_>, rows: Range<usize>, transaction: &Transaction<'_>) {
         let mut reported = HashSet::new();
         for row in batch.runs(rows, usize::MAX).into_iter().rev().map(|run| run.end - 1) {
             if reported.insert(&batch.target(row).table) {
@@ -147,13 +158,28 @@ impl BatchWriter {
         for (table, alteration, error) in &transaction.unmet {
             self.reports.unmet(table, alteration, error);
         }
-        Ok(())
+    }
+
+    /// Commits statements. In replicate mode, their rows may exchange unique values.
+    async fn commit_or_swap(
+        &mut self,
+        statements: &mut [StatementRows<'_>],
+        frame: Frame<'_>,
+        rows: usize,
+    ) -> Result<()> {
+        let result = self.commit(statements, frame).await;
+        if !(self.database.settings().is_replica && rows > 1 && result.as_ref().is_err_and(SqlError::is_duplicate)) {
+            return result;
+        }
+
+        statements.iter_mut().for_each(StatementRows::allow_swaps);
+        Box::pin(run_all(&self.database, statements, frame)).await
     }
 
     /// Commits statements. Falls back to upserts if the rows that seemed new are rejected.
-    async fn commit(&mut self, statements: &mut [StatementRows<'_>]) -> Result<()> {
+    async fn commit(&mut self, statements: &mut [StatementRows<'_>], frame: Frame<'_>) -> Result<()> {
         loop {
-            let result = Box::pin(run_all(&self.database, statements, TransactionEnd::Commit)).await;
+            let result = Box::pin(run_all(&self.database, statements, frame)).await;
             if !result.as_ref().is_err_and(|error| !error.is_retriable()) {
                 return result;
             }
@@ -193,7 +219,9 @@ impl BatchWriter {
                 Box::pin(self.add_statement(batch, run, &mut transaction)).await?;
             } else if may_split {
                 self.commit_earlier_rows(target, &mut transaction).await?;
-                Box::pin(self.tables.truncate(&self.database, target)).await?;
+
+                let statement = Box::pin(self.tables.truncation(&self.database, target)).await?;
+                self.database.execute(statement.as_slice()).await?;
                 self.reports.truncated(&target.table);
             }
         }
@@ -269,7 +297,12 @@ impl BatchWriter {
     /// Commits the statements so far if the next step for change events depends on their effect on its table.
     async fn commit_earlier_rows(&mut self, target: &SinkTarget, transaction: &mut Transaction<'_>) -> Result<()> {
         if transaction.may_split && target.change.is_captured && transaction.tables.contains(&target.table) {
-            let result = self.commit(&mut transaction.statements).await;
+            if transaction.is_guarded {
+                transaction.needs_split = true;
+                return Err(SqlError::new(ErrorReason::Contention, "the earlier rows have to be committed first"));
+            }
+
+            let result = self.commit(&mut transaction.statements, COMMIT).await;
             result.map_err(|error| self.explain(error, transaction, target))?;
 
             transaction.statements.clear();
@@ -404,7 +437,7 @@ impl BatchWriter {
     async fn dry_run(&mut self, batch: Batch<'_>, rows: Range<usize>) -> Result<()> {
         let transaction = self.prepare(batch, rows.clone(), TransactionEnd::RollBack).await?;
 
-        let result = Box::pin(run_all(&self.database, &transaction.statements, TransactionEnd::RollBack)).await;
+        let result = Box::pin(run_all(&self.database, &transaction.statements, ROLL_BACK)).await;
         result.map_err(|error| self.explain(error, &transaction, batch.target(rows.start)))
     }
 
@@ -413,7 +446,7 @@ impl BatchWriter {
         let Some(mut statement) = self.prepare_row(batch, row).await? else { return Ok(()) };
 
         statement.keep_values(prefix_len);
-        Box::pin(run_all(&self.database, &[statement], TransactionEnd::RollBack)).await
+        Box::pin(run_all(&self.database, &[statement], ROLL_BACK)).await
     }
 
     async fn prepare_row<'a>(&mut self, batch: Batch<'a>, row: usize) -> Result<Option<StatementRows<'a>>> {

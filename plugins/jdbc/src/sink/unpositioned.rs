@@ -1,7 +1,10 @@
-//! Drives the writer in replicate mode, in which one table's trouble does not stop the others.
+//! Drives the writer in replicate mode if the target stores no positions. Only the consumer group then knows how far
+//! the sink has come, so records are written again after a restart.
 //!
 //! Each partition is written on its own. One that cannot be written is rewound to its first unwritten record and
 //! paused, so its records wait in the topic. After a delay it is resumed, which tries them again.
+
+mod recopy;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -9,14 +12,16 @@ use std::slice;
 use std::time::{Duration, Instant};
 
 use connect_api::sink::Offsets;
-use connect_api::tables::{Difference, TableState, TableStatus};
+use connect_api::tables::{Difference, TableState};
 use connect_api::{SinkRecord, SinkTaskContext, TopicPartition};
-use connect_change_events::{ChangeEvent, CopyMarker, Operation};
+use connect_change_events::{ChangeEvent, CopyMarker, Operation, Stamp, is_own_table};
+use connect_positions::{retry_delay, supersede};
 
+pub(super) use self::recopy::forget_recopies;
+use self::recopy::{Outcome, Recopies, Sink};
 use super::batch::{Batch, BatchRows};
 use super::claims::Claims;
-use super::conflicts::supersede;
-use super::recopy::{Outcome, Recopies, Sink};
+use super::reports::waiting_status;
 use super::search::BatchSplitter;
 use super::settings::SinkSettings;
 use super::targets::{TargetCache, read_event};
@@ -28,12 +33,7 @@ use crate::login::JDBC_LOGIN;
 const CONFLICTS_MAX: usize = 1000;
 /// The same during a repeated copy, in which stale rows may block all others, and finding each one is slow.
 const RECOPY_CONFLICTS_MAX: usize = 50;
-/// The delay before a retry is this multiple of the time that the waiting tables' attempts take together.
-const DELAY_FACTOR: u32 = 3;
-const DELAY_MAX: Duration = Duration::from_secs(60);
 const SWEEP_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How long after a new claim the task looks for a claim that another task made at the same time.
-const CLAIM_CHECK_DELAY: Duration = Duration::from_secs(10);
 
 /// The state of a task in replicate mode.
 pub(super) struct Replication {
@@ -42,8 +42,6 @@ pub(super) struct Replication {
     writer: BatchWriter,
     claims: Claims,
     recopies: Recopies,
-    /// When to read the claims and the other memos of the other tasks.
-    claim_check: Option<Instant>,
     backoff: Duration,
     waits: BTreeMap<TopicPartition, Wait>,
 }
@@ -61,7 +59,7 @@ enum WaitState {
     Paused,
     /// The records are being read again.
     Resumed,
-    /// The partition continues without these records. See [`conflicts`](super::conflicts).
+    /// The partition continues without these records. See [`supersede`].
     Conflicts(Vec<SinkRecord>),
     /// There are too many conflicts. The partition is read on without writing, because a repeated copy may remove the
     /// rows that are in the way.
@@ -75,30 +73,21 @@ type Groups<'a> = HashMap<TopicPartition, Cow<'a, [SinkRecord]>>;
 type Stop = (usize, SqlError);
 
 impl Replication {
-    pub async fn start(
-        context: SinkTaskContext,
-        settings: SinkSettings,
-        mut writer: BatchWriter,
-    ) -> connect_api::Result<Self> {
-        let mut claims = Claims::new(context.clone(), settings.database.dialect().product);
-        claims.load().await?;
-        writer.reports.generated.load().await?;
-
-        Ok(Replication {
-            recopies: Recopies::start(context.clone(), &settings).await?,
+    pub fn new(context: SinkTaskContext, settings: &SinkSettings, writer: BatchWriter, claims: Claims) -> Self {
+        Replication {
+            recopies: Recopies::new(context.clone(), settings),
             context,
             backoff: settings.retry_backoff,
-            targets: TargetCache::new(&settings),
+            targets: TargetCache::new(settings),
             writer,
             claims,
-            claim_check: None,
             waits: BTreeMap::new(),
-        })
+        }
     }
 
     /// Lists the tables that earlier runs have written from these partitions.
     pub fn open(&mut self, partitions: &[TopicPartition]) {
-        self.claim_check.get_or_insert_with(Instant::now);
+        self.claims.reload_soon();
         self.recopies.invalidate();
 
         let tables = self.context.health().tables();
@@ -127,13 +116,7 @@ impl Replication {
     }
 
     pub async fn put(&mut self, records: &[SinkRecord]) -> connect_api::Result<()> {
-        if self.claim_check.is_some_and(|time| time <= Instant::now())
-            && self.claims.load().await.is_ok()
-            && self.writer.reports.generated.load().await.is_ok()
-        {
-            self.claim_check = None;
-        }
-
+        self.claims.reload_if_due(&mut self.writer.reports.generated).await;
         self.recopies.load().await?;
 
         let mut groups = Groups::new();
@@ -408,6 +391,12 @@ impl Replication {
             let stop = |error| (index, error);
             let Some(event) = read_event(record).map_err(stop)? else { continue };
 
+            let is_announcement =
+                event.operation == Operation::Define && Stamp::of(record).is_some_and(|stamp| stamp.is_announcement());
+            if is_announcement || is_own_table(event.table.name) {
+                continue;
+            }
+
             if claimed.replace(event.table) != Some(event.table) {
                 self.claim(record, &event).map_err(stop)?;
             }
@@ -425,10 +414,7 @@ impl Replication {
     fn claim(&mut self, record: &SinkRecord, event: &ChangeEvent<'_>) -> Result<()> {
         let table = self.targets.names().table_for_source(&record.topic, event.table)?;
 
-        if self.claims.claim(&table, &record.original.topic, event.table)? {
-            self.claim_check = Some(Instant::now() + CLAIM_CHECK_DELAY);
-        }
-        Ok(())
+        self.claims.claim(&table, &record.original.topic, event.table)
     }
 
     /// A truncation is in only one partition, so it would also delete newer rows from the others. Marks such a table.
@@ -478,18 +464,10 @@ impl Replication {
             tracing::warn!(table, %partition, offset, %error, "cannot write the table; its records wait");
         }
 
-        let mut status = TableStatus::new(TableState::Waiting).with_topic(&*partition.topic);
-        status = status.with_problem(error.summary());
-        if let Some(statement) = error.statement() {
-            status = status.with_statement(statement);
-        }
-        if let Some(setting) = error.setting() {
-            status = status.with_setting(setting);
-        }
+        let status = waiting_status(&error).with_topic(&*partition.topic);
         self.context.health().tables().set(&table, status);
 
-        let attempts = started.elapsed() * self.waits.len().max(1) as u32;
-        let retry_at = Instant::now() + (attempts * DELAY_FACTOR).min(DELAY_MAX).max(self.backoff);
+        let retry_at = Instant::now() + retry_delay(started.elapsed(), self.waits.len(), self.backoff);
         self.waits.insert(partition.clone(), Wait { table, offset, retry_at, state });
     }
 

@@ -16,13 +16,16 @@ use connect_api::tables::{Difference, TableReporter};
 use connect_api::{SinkRecord, SinkTaskContext};
 use connect_change_events::CopyMarker;
 
-pub(super) use self::attempt::MEMO_PREFIX;
-use self::attempt::{Attempt, stable_hash};
-use self::table::{Recopy, copied_fields};
-use super::settings::{DELETE_STALE_ROWS, SinkSettings};
-use super::targets::{TargetCache, read_event};
-use super::writer::BatchWriter;
+use self::attempt::Attempt;
+use self::table::Recopy;
+use self::work::WorkTables;
+use crate::Database;
 use crate::error::{Result, SqlError};
+use crate::sink::memos::COPY_PREFIX;
+use crate::sink::settings::{DELETE_STALE_ROWS, SinkSettings};
+use crate::sink::targets::{TargetCache, read_event};
+use crate::sink::work_table::copied_fields;
+use crate::sink::writer::BatchWriter;
 
 /// The parts of a task that turn change events into rows.
 pub(super) struct Sink<'a> {
@@ -50,8 +53,6 @@ pub(super) enum Outcome {
 /// The latest repeated copy of each table. Each method takes records of one partition.
 pub(super) struct Recopies {
     context: SinkTaskContext,
-    /// Identifies the target database among the cluster's connectors.
-    destination: String,
     is_enabled: bool,
     /// See [`SinkSettings::may_miss_records`].
     may_miss_records: bool,
@@ -60,18 +61,14 @@ pub(super) struct Recopies {
 }
 
 impl Recopies {
-    pub async fn start(context: SinkTaskContext, settings: &SinkSettings) -> connect_api::Result<Self> {
-        let destination = stable_hash(&settings.database.url.to_string().replace("localhost", "127.0.0.1"));
-        context.health().tables().share_destination(&destination).await?;
-
-        Ok(Recopies {
+    pub fn new(context: SinkTaskContext, settings: &SinkSettings) -> Self {
+        Recopies {
             context,
-            destination,
             is_enabled: settings.deletes_stale_rows,
             may_miss_records: settings.may_miss_records,
             by_topic: HashMap::new(),
             is_loaded: false,
-        })
+        }
     }
 
     /// Makes the task read the memos again, because another task may have had one of its partitions.
@@ -85,7 +82,7 @@ impl Recopies {
         }
 
         let memos = self.context.health().tables().memos().await?;
-        let memos = memos.iter().filter(|(key, _)| key.starts_with(MEMO_PREFIX));
+        let memos = memos.iter().filter(|(key, _)| key.starts_with(COPY_PREFIX));
 
         self.by_topic.clear();
         for attempt in memos.filter_map(|(_, memo)| Attempt::from_memo(memo)) {
@@ -187,7 +184,7 @@ impl Recopies {
             (_, Some(later)) if offset < later.attempt.begin && !attempt.topic_id.is_empty() => {}
             (CopyMarker::Begin(_), _) => Box::pin(begin(sink, copies, attempt)).await?,
             (CopyMarker::End(id), Some(copy)) if id == copy.attempt.id && offset > copy.attempt.begin => {
-                let result = Box::pin(copy.end(sink, offset, &self.destination, can_defer)).await;
+                let result = Box::pin(copy.end(sink, offset, can_defer)).await;
                 let outcome = copy.settle(sink, result).await?;
 
                 if outcome != Outcome::Sweeping {
@@ -222,6 +219,22 @@ impl Recopies {
             marks: vec![],
         })
     }
+}
+
+/// Removes the memos and work tables of all attempts, for a sink that now stores positions.
+pub(in crate::sink) async fn forget_recopies(database: &Database) -> connect_api::Result<()> {
+    let tables = database.settings().health.tables();
+
+    for (key, memo) in tables.memos().await?.iter().filter(|(key, _)| key.starts_with(COPY_PREFIX)) {
+        if let Some(attempt) = Attempt::from_memo(memo).filter(|attempt| attempt.end.is_none())
+            && let Err(error) = WorkTables::remove(database, &attempt).await
+        {
+            tracing::warn!(table = %attempt.table, %error, "cannot drop the work tables of an unfinished copy");
+        }
+
+        tables.set_memo(key, None);
+    }
+    Ok(())
 }
 
 /// Replaces the table's last attempt, unless this is a replay of its begin marker.

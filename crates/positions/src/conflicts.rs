@@ -1,13 +1,13 @@
-//! Sets aside the rows that violate a unique index of the target, so that later events can resolve the conflict.
+//! Resolves the records that a unique index of the target has rejected.
 //!
-//! After a restart, old events meet newer rows. An old event may then give a row a value that has since moved to
-//! another row. Waiting would never end, because the event that frees the value comes later.
+//! Such a record gives its row a value that another row still has. Waiting would never end if the event that frees the
+//! value comes later, so the record is set aside.
 
 use connect_api::{SinkRecord, Struct, Value};
 use connect_change_events::{ChangeEvent, Operation, Placeholder};
 
 /// Returns whether a later record makes it unnecessary to write `old`. That record then gets the values that it omits.
-pub(super) fn supersede(old: &SinkRecord, later: &mut [SinkRecord], placeholder: &Placeholder) -> bool {
+pub fn supersede(old: &SinkRecord, later: &mut [SinkRecord], placeholder: &Placeholder) -> bool {
     let Ok(Some(ChangeEvent { table, after: Some(old_row), .. })) = ChangeEvent::read(old) else { return false };
 
     let replaces_row = |record: &&mut SinkRecord| {

@@ -1,25 +1,23 @@
 //! Follows the repeated copy of one table from marker to marker.
 
-use std::borrow::Cow;
 use std::time::{Duration, Instant};
 
 use connect_api::tables::{Difference, TableState};
-use connect_api::{ConnectError, SinkRecord, Value};
+use connect_api::{SinkRecord, Value};
 use connect_change_events::Operation;
 
 use super::attempt::Attempt;
-use super::work::{Sweep, WorkTables, copied_columns, names};
+use super::work::WorkTables;
 use super::{Outcome, Sink, mark_stale};
 use crate::error::{ErrorReason, Result, SqlError};
-use crate::grants::{self, Privilege};
 use crate::sink::batch::{Batch, BatchRows};
-use crate::sink::cells::Binding;
+use crate::sink::claims::check_sole_writer;
+use crate::sink::memos::store_error;
 use crate::sink::settings::DELETE_STALE_ROWS;
-use crate::sink::targets::{SinkTarget, read_event};
-use crate::{Product, Write, WriteAction};
+use crate::sink::targets::read_event;
+use crate::sink::work_table::{self, Sweep, copied_columns, copied_fields, explain_denial, names};
+use crate::{Database, Write, WriteAction};
 
-/// After a copy with this many records, other tables do not wait for the removal of its stale rows.
-const BACKGROUND_RECORDS_MIN: i64 = 50_000;
 /// How long a copy may send only changes before the table is reported. Its source may never end it.
 const SILENCE_MAX: Duration = Duration::from_secs(300);
 const SILENT_COPY: &str = "the source has stopped in the middle of a repeated copy. Until it continues, stale rows \
@@ -130,21 +128,9 @@ impl Recopy {
         let database = &sink.writer.database;
         let product = database.dialect().product;
         let table = work.follow(database, &self.attempt).await?;
-        let columns = copied_columns(&table, &self.attempt)?;
+        let columns = copied_columns(&table, &self.attempt.fields, true)?;
 
-        let mut keys: Vec<Cow<'_, Value>> = Vec::with_capacity(rows.len() * columns.len());
-        for run in batch.runs(0..rows.len(), usize::MAX) {
-            let layout = &batch.target(run.start).layout;
-            let pairs = layout.fields.iter().zip(&columns);
-            let bindings: Vec<_> = pairs.map(|(field, column)| Binding::new(product, field, column)).collect();
-
-            for row in run {
-                for (binding, value) in bindings.iter().zip(layout.row(batch.record(row), None)) {
-                    keys.push(key_value(binding, value)?);
-                }
-            }
-        }
-
+        let keys = work_table::keys(product, batch, &columns)?;
         let values: Vec<&Value> = keys.iter().map(|key| &**key).collect();
         let names = names(&columns);
         let write = Write { table: &table, action: WriteAction::Insert, keys: &names, non_keys: &[], values: &values };
@@ -189,7 +175,10 @@ impl Recopy {
         sink.tables().flush().await.map_err(store_error)?;
 
         self.work = match Box::pin(WorkTables::create(&sink.writer.database, &self.attempt)).await {
-            Err(error) if error.is_denied() => return Err(Box::pin(self.explain_denial(sink, error)).await),
+            Err(error) if error.is_denied() => {
+                let name = self.attempt.work_table("");
+                return Err(Box::pin(explain_denial(&sink.writer.database, &name, self.attempt.has_key, error)).await);
+            }
             result => result?,
         };
         self.is_open = true;
@@ -198,33 +187,8 @@ impl Recopy {
         Ok(())
     }
 
-    /// A table with a key continues without work tables. One without a key would lose the copy, so it waits.
-    async fn explain_denial(&self, sink: &Sink<'_>, error: SqlError) -> SqlError {
-        let database = &sink.writer.database;
-        let grant = match database.dialect().product {
-            Product::MySql => grants::mysql_work_tables(database, &self.attempt.table).await.ok(),
-            _ => {
-                let missing = grants::missing(database, &self.attempt.work_table(""), &[Privilege::Create]).await;
-                missing.unwrap_or_default().pop()
-            }
-        };
-
-        let reason = if self.attempt.has_key { ErrorReason::Rejected } else { ErrorReason::Settings };
-        let error = SqlError::new(reason, format!("the sink cannot create a work table: {error}"));
-        match grant {
-            Some(grant) => error.with_statement(grant.statement),
-            None => error,
-        }
-    }
-
     /// Handles the end marker. `can_defer` says that the caller can deliver it again, without any earlier record.
-    pub async fn end(
-        &mut self,
-        sink: &mut Sink<'_>,
-        offset: i64,
-        destination: &str,
-        can_defer: bool,
-    ) -> Result<Outcome> {
+    pub async fn end(&mut self, sink: &mut Sink<'_>, offset: i64, can_defer: bool) -> Result<Outcome> {
         let is_first = self.attempt.end.is_none();
         if !self.is_active() && (self.attempt.is_abandoned || !is_first) {
             return Ok(Outcome::Unchanged);
@@ -233,13 +197,14 @@ impl Recopy {
         if let Some((_, sweep)) = self.sweep.take() {
             sweep.result().await?;
         } else {
-            let work = self.complete_work(sink, offset, destination).await?;
+            let work = self.complete_work(sink, offset).await?;
             let database = &sink.writer.database;
 
-            // SQLite has only one writer at a time.
-            let is_large = offset - self.attempt.begin >= BACKGROUND_RECORDS_MIN;
-            if can_defer && is_large && database.dialect().product != Product::Sqlite {
-                self.sweep = Some((offset, Sweep::start(work, database, self.attempt.clone())));
+            if can_defer && Sweep::is_worthwhile(database, offset - self.attempt.begin) {
+                let database = Database::new(database.settings().clone());
+                let attempt = self.attempt.clone();
+
+                self.sweep = Some((offset, Sweep::start(async move { work.apply(&database, &attempt).await })));
                 return Ok(Outcome::Sweeping);
             }
             Box::pin(work.apply(database, &self.attempt)).await?;
@@ -253,18 +218,14 @@ impl Recopy {
     }
 
     /// Returns the work tables if they account for every row that has to stay.
-    async fn complete_work(&self, sink: &Sink<'_>, offset: i64, destination: &str) -> Result<WorkTables> {
+    async fn complete_work(&self, sink: &Sink<'_>, offset: i64) -> Result<WorkTables> {
         // Read the offset again, in case the target has failed over or the tables were truncated.
         let work = WorkTables::open(&sink.writer.database, &self.attempt).await?;
         let Some(work) = work.filter(|work| work.next_offset > offset) else {
             return Err(SqlError::data("the sink's work tables are missing or incomplete"));
         };
 
-        let name = self.attempt.table.to_string();
-        let others = sink.tables().share_destination(destination).await.map_err(store_error)?;
-        if others.iter().any(|other| may_be_same_table(other, &name)) {
-            return Err(SqlError::data("another connector writes to the table too").with_setting(DELETE_STALE_ROWS));
-        }
+        check_sole_writer(sink.writer.database.settings(), &self.attempt.table).await?;
         Ok(work)
     }
 
@@ -310,13 +271,6 @@ impl Recopy {
     }
 }
 
-/// Returns the names of a target's key fields, or of all fields if it has no key.
-pub(super) fn copied_fields(target: &SinkTarget) -> impl Iterator<Item = &String> {
-    let has_key = target.layout.key_count() > 0;
-
-    target.layout.fields.iter().take_while(move |field| field.is_key == has_key).map(|field| &field.name)
-}
-
 /// Returns the rows that the work table needs. Fails if they no longer match it.
 fn copied_rows(attempt: &Attempt, sink: &mut Sink<'_>, records: &[SinkRecord]) -> Result<BatchRows> {
     let mut rows = BatchRows::with_capacity(records.len());
@@ -342,16 +296,6 @@ fn copied_rows(attempt: &Attempt, sink: &mut Sink<'_>, records: &[SinkRecord]) -
     Ok(rows)
 }
 
-fn key_value<'a>(binding: &Binding<'_>, value: &'a Value) -> Result<Cow<'a, Value>> {
-    let replicates = true;
-
-    match value {
-        Value::Null => Err(SqlError::data(format!("the key column {} has a null", binding.column.name))),
-        _ if binding.needs_conversion(replicates) => binding.convert(value).map(Cow::Owned),
-        _ => Ok(Cow::Borrowed(value)),
-    }
-}
-
 /// Returns the first offset from `next` on that the records pass over.
 fn first_gap(mut next: i64, records: &[SinkRecord]) -> Option<i64> {
     for record in records {
@@ -361,15 +305,4 @@ fn first_gap(mut next: i64, records: &[SinkRecord]) -> Option<i64> {
         next = next.max(record.original_offset + 1);
     }
     None
-}
-
-/// Compares the names that two connectors use, of which one may omit the schema.
-fn may_be_same_table(one: &str, other: &str) -> bool {
-    let qualifies = |long: &str, short: &str| long.split_once('.').is_some_and(|(_, name)| name == short);
-
-    one.eq_ignore_ascii_case(other) || qualifies(one, other) || qualifies(other, one)
-}
-
-fn store_error(error: ConnectError) -> SqlError {
-    SqlError::new(ErrorReason::Unreachable, error.message())
 }

@@ -3,9 +3,8 @@
 use serde_json::{Value, json};
 
 use crate::TableName;
-
-/// Precedes the table's name in the key of the memo.
-pub const MEMO_PREFIX: &str = "__copy:";
+use crate::sink::claims::stable_hash;
+use crate::sink::memos::COPY_PREFIX;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Attempt {
@@ -31,7 +30,7 @@ pub(super) struct Attempt {
 
 impl Attempt {
     pub fn memo_key(&self) -> String {
-        format!("{MEMO_PREFIX}{}", self.table)
+        format!("{COPY_PREFIX}{}", self.table)
     }
 
     pub fn to_memo(&self) -> String {
@@ -84,11 +83,4 @@ impl Attempt {
 
         TableName { schema: self.table.schema.clone(), name: format!("__connect_copy_{hash}_{suffix}") }
     }
-}
-
-/// Returns the 64-bit FNV-1a hash, in hexadecimal.
-pub(super) fn stable_hash(text: &str) -> String {
-    let add = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
-
-    format!("{:016x}", text.bytes().fold(0xcbf2_9ce4_8422_2325, add))
 }

@@ -1,0 +1,267 @@
+//! Holds what a task knows about one partition, and compares it with the target and the topic.
+
+use connect_api::SinkRecord;
+use connect_api::tables::Difference;
+use connect_change_events::{CopyMarker, SourceTable};
+
+use crate::offset_set::OffsetSet;
+use crate::rule::Rule;
+use crate::state::{Facts, History, SourceName, State, Table, TargetName};
+use crate::store::Row;
+
+const MISSED_RECORDS: &str = "the sink may have missed records, because of retention, a new topic or a changed offset";
+const LOST_TABLE: &str = "the target's table was dropped or replaced";
+const NEW_NAME: &str = "its earlier rows were written to a table with another name";
+pub(crate) const SHARED: &str = "another sink writes to it too. If that is intended, set delete.stale.rows=false. If \
+    that sink has ended, delete its rows from __connect_positions";
+
+/// A mark that has to be stored before the position advances.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Mark {
+    pub table: String,
+    pub difference: Difference,
+    pub message: String,
+    pub wish: Wish,
+    /// Distinguishes two marks that have the same cause.
+    pub offset: i64,
+}
+
+/// What the source should copy again.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Wish {
+    Nothing,
+    Table(String),
+    Topic,
+}
+
+/// What the target had when the first record of a table arrived.
+pub(crate) struct Found {
+    pub target: TargetName,
+    pub facts: Option<Facts>,
+    /// Whether it had rows, although only this partition is meant to fill it.
+    pub has_rows: bool,
+}
+
+#[derive(Clone)]
+pub(crate) struct Progress {
+    /// The stored row, without its JSON.
+    pub row: Row,
+    pub state: State,
+    /// The offset to read next. It is below the row's while unwritten records are read again.
+    pub cursor: i64,
+    /// The unwritten records that are set aside, in order.
+    pub conflicts: Vec<SinkRecord>,
+    /// Whether there were too many of those, so that all further records stay unwritten.
+    pub is_deferring: bool,
+    pub marks: Vec<Mark>,
+    /// Whether the row has to be written even without a record.
+    pub is_dirty: bool,
+}
+
+impl Progress {
+    pub fn new(row: &Row, state: State) -> Progress {
+        let mut progress = Progress {
+            row: Row { state: String::new(), ..row.clone() },
+            state,
+            cursor: row.next_offset,
+            conflicts: Vec::new(),
+            is_deferring: false,
+            marks: Vec::new(),
+            is_dirty: false,
+        };
+
+        if Rule::StoreUnwritten.applies() {
+            progress.cursor = progress.written_until();
+        }
+        progress
+    }
+
+    pub fn first_unwritten(&self) -> Option<i64> {
+        self.state.tables.iter().filter_map(|table| table.unwritten.first()).min()
+    }
+
+    /// Returns the offset before which every record is in the target.
+    pub fn written_until(&self) -> i64 {
+        self.first_unwritten().unwrap_or(self.row.next_offset)
+    }
+
+    pub fn is_recopying(&self) -> bool {
+        self.state.tables.iter().any(|table| table.recopy.is_some())
+    }
+
+    pub fn find(&self, record: &SinkRecord, source: SourceTable<'_>) -> Option<usize> {
+        self.state.tables.iter().position(|table| table.source.as_table() == source && table.route == *record.topic)
+    }
+
+    /// Marks a table, so that a repeated copy which has already begun does not remove the mark.
+    pub fn mark(&mut self, index: usize, difference: Difference, message: String) {
+        let table = self.state.tables[index].target.to_string();
+
+        self.keep_mark(&table, difference);
+        self.add_mark(table, difference, message, Wish::Nothing);
+    }
+
+    pub fn keep_mark(&mut self, table: &str, difference: Difference) {
+        for recopy in self.state.tables.iter_mut().filter_map(|table| table.recopy.as_mut()) {
+            if recopy.table.to_string() == table {
+                self.is_dirty |= recopy.marks.insert(difference.name().to_owned());
+            }
+        }
+    }
+
+    fn add_mark(&mut self, table: String, difference: Difference, message: String, wish: Wish) {
+        if let Some(remaining) = self.state.repaired.get_mut(&table) {
+            remaining.insert(difference.name().to_owned());
+        }
+
+        self.marks.push(Mark { table, difference, message, wish, offset: self.cursor });
+        self.is_dirty = true;
+    }
+
+    /// Marks a table, and asks for a copy of it.
+    pub fn doubt(&mut self, index: usize, cause: &str) {
+        let source = self.state.tables[index].source.as_table().to_string();
+
+        self.doubt_with(index, cause, Wish::Table(source));
+    }
+
+    fn doubt_with(&mut self, index: usize, cause: &str, wish: Wish) {
+        self.end_recopy(index);
+
+        let table = &mut self.state.tables[index];
+        table.is_doubted = true;
+
+        let name = table.target.to_string();
+        self.add_mark(name, Difference::MissingRows, format!("{cause}. It has to be copied again"), wish);
+    }
+
+    /// Gives up a repeated copy for a reason that would stop the next one too.
+    pub fn abandon_recopy(&mut self, index: usize, cause: &str) {
+        self.end_recopy(index);
+        self.state.tables[index].is_doubted = true;
+
+        self.mark(index, Difference::ExtraRows, format!("a repeated copy did not remove stale rows, because {cause}"));
+    }
+
+    pub fn end_recopy(&mut self, index: usize) {
+        self.state.leftovers.extend(self.state.tables[index].recopy.take().map(|recopy| recopy.work_table));
+    }
+
+    /// Continues at `offset`, because the topic no longer has the cursor.
+    pub fn on_reset(&mut self, offset: i64) {
+        // Retention also deletes the transaction marker after the last record.
+        let is_marker = self.state.is_transactional && offset == self.cursor + 1 && offset > self.row.next_offset;
+
+        self.cursor = offset;
+        self.row.next_offset = offset;
+        self.is_dirty = true;
+
+        if !is_marker {
+            self.on_missed_records();
+        }
+    }
+
+    pub fn on_missed_records(&mut self) {
+        self.state.history = History::Incomplete;
+        self.conflicts.clear();
+        self.is_deferring = false;
+
+        for index in 0..self.state.tables.len() {
+            let table = &mut self.state.tables[index];
+            table.unwritten = OffsetSet::default();
+            table.stream.expects_gap = true;
+
+            if Rule::DoubtAfterReset.applies() {
+                self.doubt_with(index, MISSED_RECORDS, if index == 0 { Wish::Topic } else { Wish::Nothing });
+            }
+        }
+
+        if self.state.tables.is_empty() {
+            let message = format!("{MISSED_RECORDS}. The table of this topic has to be copied again");
+
+            self.state.is_topic_marked = true;
+            self.add_mark(self.row.topic.clone(), Difference::MissingRows, message, Wish::Topic);
+        }
+    }
+
+    /// Adds the table of a record.
+    pub fn add_table(&mut self, record: &SinkRecord, source: SourceTable<'_>, found: Found) {
+        let Found { target, facts, has_rows } = found;
+        let State { history, tables, .. } = &mut self.state;
+
+        let index = tables.len();
+        let exists = facts.is_some();
+        let is_known_target = tables.iter().any(|table| table.target == target);
+        let is_known_source = tables.iter().any(|table| table.source.as_table() == source);
+
+        let route = record.topic.to_string();
+        let mut table = Table { source: SourceName::new(source), route, target, exists, facts, ..Table::default() };
+        table.stream.expects_gap = is_known_source || matches!(history, History::Adopted | History::Incomplete);
+        tables.push(table);
+
+        let is_copy_on_its_way =
+            self.state.is_topic_marked || matches!(CopyMarker::of(record), Some(CopyMarker::Begin(_)));
+
+        match self.state.history {
+            _ if is_known_target => {}
+            // A transformation may spread the rows over several tables on purpose.
+            _ if is_known_source => self.mark(index, Difference::MissingRows, NEW_NAME.to_owned()),
+            History::Incomplete if is_copy_on_its_way => self.doubt_with(index, MISSED_RECORDS, Wish::Nothing),
+            History::Incomplete => self.doubt(index, MISSED_RECORDS),
+            History::Adopted if !exists => self.doubt(index, LOST_TABLE),
+            History::Replayed if has_rows => self.doubt(index, "its topic is written again over its existing rows"),
+            History::New if has_rows => {
+                let message = "it had rows before this copy began. Copy the table again to remove them. If they are \
+                               intended, set delete.stale.rows=false and dismiss this mark";
+                self.mark(index, Difference::ExtraRows, message.to_owned());
+            }
+            History::New | History::Replayed | History::Adopted => {}
+        }
+    }
+
+    /// Follows the settings, which now give a table this name.
+    pub fn check_name(&mut self, index: usize, target: TargetName) {
+        let table = &mut self.state.tables[index];
+        if table.target == target {
+            return;
+        }
+
+        self.state.repaired.entry(table.target.to_string()).or_default();
+        table.target = target;
+        table.exists = false;
+        table.facts = None;
+        table.other_offsets = None;
+
+        self.doubt(index, NEW_NAME);
+    }
+
+    pub fn check_facts(&mut self, index: usize, facts: Option<Facts>) {
+        let table = &mut self.state.tables[index];
+        let is_lost = match (&table.facts, &facts) {
+            (Some(known), Some(found)) => known.identity != found.identity,
+            (_, found) => table.exists && found.is_none(),
+        };
+
+        self.is_dirty |= table.facts != facts;
+        table.exists = facts.is_some();
+        table.facts = facts;
+
+        if is_lost && Rule::DoubtAfterLostTable.applies() {
+            self.doubt(index, LOST_TABLE);
+        }
+    }
+
+    /// Takes the sum of the offsets that other sinks have reached in a table. An ended copy's offset stays the same.
+    pub fn check_other_writers(&mut self, index: usize, offsets: i64) {
+        let table = &mut self.state.tables[index];
+        let earlier = table.other_offsets.replace(offsets);
+
+        self.is_dirty |= earlier != Some(offsets);
+        table.is_shared &= offsets > 0;
+
+        if earlier.is_some_and(|earlier| earlier < offsets) {
+            table.is_shared = true;
+            self.mark(index, Difference::ExtraRows, SHARED.to_owned());
+        }
+    }
+}

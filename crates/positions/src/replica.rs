@@ -1,0 +1,227 @@
+//! Drives a [`Store`] for a sink task.
+//!
+//! After any failure, the task forgets the partition's progress and pauses it, so its records wait in the topic and the
+//! other tables continue. It later reads the stored position, and seeks to it.
+
+mod check;
+mod partition;
+mod write;
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use connect_api::sink::Offsets;
+use connect_api::tables::TableReporter;
+use connect_api::{Result, SinkRecord, SinkTaskContext, TopicPartition};
+use connect_change_events::Placeholder;
+use tokio::time::Instant;
+
+use self::partition::Partition;
+use crate::progress::Progress;
+use crate::rule::Rule;
+use crate::store::{Failure, FailureKind, Store};
+
+/// Precedes `TOPIC:PARTITION` in the key of a memo. Its value is the ID of the stored row, or [`OFF`].
+pub const MEMO_PREFIX: &str = "__position:";
+/// Says that the sink has run without positions since it last wrote the row.
+const OFF: &str = "off";
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// The check before an offset commit is skipped if the last one is younger than this.
+const CHECK_AGE_MAX: Duration = Duration::from_secs(1);
+/// The delay before a retry is this multiple of the time that the waiting tables' attempts take together.
+const DELAY_FACTOR: u32 = 3;
+const DELAY_MAX: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Clone)]
+pub struct Settings {
+    pub connector: String,
+    /// Whether the tables get rows from this sink only, so that a repeated copy deletes all others.
+    pub deletes_stale_rows: bool,
+    /// Whether the worker may withhold records from the task.
+    pub may_miss_records: bool,
+    pub checks_while_idle: bool,
+    pub placeholder: Placeholder,
+    /// The shortest delay before a retry.
+    pub backoff: Duration,
+    /// The maximum number of records that a task sets aside because of unique indexes.
+    pub conflicts_max: usize,
+}
+
+impl Settings {
+    pub fn new(connector: impl Into<String>) -> Settings {
+        Settings {
+            connector: connector.into(),
+            deletes_stale_rows: true,
+            may_miss_records: false,
+            checks_while_idle: true,
+            placeholder: Placeholder::new(Placeholder::DEFAULT),
+            backoff: Duration::from_secs(1),
+            conflicts_max: 1000,
+        }
+    }
+}
+
+/// The records of a `put` by partition.
+type Groups<'a> = BTreeMap<TopicPartition, Cow<'a, [SinkRecord]>>;
+
+/// Keeps the tables of a store equal to their sources. Its methods match the callbacks of a sink task.
+pub struct Replica<S> {
+    context: SinkTaskContext,
+    settings: Settings,
+    store: S,
+    partitions: BTreeMap<TopicPartition, Partition>,
+    checked_at: Instant,
+}
+
+impl<S: Store> Replica<S> {
+    pub fn new(context: SinkTaskContext, settings: Settings, store: S) -> Self {
+        Replica { context, settings, store, partitions: BTreeMap::new(), checked_at: Instant::now() }
+    }
+
+    /// Seeks to the stored positions, and fences the tasks that had these partitions before.
+    pub async fn open(&mut self, partitions: &[TopicPartition]) -> Result<()> {
+        for name in partitions {
+            self.partitions.insert(name.clone(), Partition::new(&self.context, &self.settings, name));
+        }
+
+        self.run(&[], false).await
+    }
+
+    pub fn close(&mut self, partitions: &[TopicPartition]) {
+        for partition in partitions.iter().filter_map(|name| self.partitions.remove(name)) {
+            partition.close();
+        }
+    }
+
+    pub async fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
+        let may_check = self.checks_while_idle() || !records.is_empty();
+
+        self.run(records, may_check && self.checked_at.elapsed() >= CHECK_INTERVAL).await
+    }
+
+    /// Returns the offsets up to which the target has every record.
+    pub async fn pre_commit(&mut self, offsets: &Offsets) -> Result<Offsets> {
+        let checks = self.checks_while_idle() && self.checked_at.elapsed() >= CHECK_AGE_MAX;
+        self.apply_resets();
+
+        // The worker may hold records that it has read, so nothing is written and no partition moves here.
+        if checks {
+            self.check_before_commit().await;
+        }
+
+        let limit = |(name, offset): (&TopicPartition, &i64)| {
+            Some((name.clone(), self.partitions.get(name)?.committable(*offset)?))
+        };
+        Ok(offsets.iter().filter_map(limit).collect())
+    }
+
+    fn checks_while_idle(&self) -> bool {
+        self.settings.checks_while_idle && Rule::CheckWhileIdle.applies()
+    }
+
+    async fn run(&mut self, records: &[SinkRecord], checks_all: bool) -> Result<()> {
+        let mut groups = Groups::new();
+        for run in records.chunk_by(|one, next| one.original == next.original) {
+            let group = groups.entry(run[0].original.clone());
+            group.and_modify(|earlier| earlier.to_mut().extend_from_slice(run)).or_insert(Cow::Borrowed(run));
+        }
+
+        self.apply_resets();
+        self.partitions.values_mut().for_each(Partition::end_deferral_if_due);
+        self.check(checks_all).await?;
+
+        self.write(groups).await?;
+
+        // A new table's identity is stored at once.
+        if self.partitions.values().any(Partition::has_new_table) {
+            self.check(false).await?;
+            self.write(Groups::new()).await?;
+        }
+
+        for partition in self.partitions.values_mut() {
+            partition.end_put(&self.store);
+        }
+
+        let retries = self.partitions.values().filter_map(Partition::retry_at);
+        if let Some(next) = retries.chain(self.checks_while_idle().then(|| self.checked_at + CHECK_INTERVAL)).min() {
+            self.context.timeout(next.saturating_duration_since(Instant::now()).max(Duration::from_millis(1)));
+        }
+        Ok(())
+    }
+
+    fn apply_resets(&mut self) {
+        for (name, offset) in self.context.take_resets() {
+            if let Some(partition) = self.partitions.get_mut(&name) {
+                partition.on_reset(offset);
+            }
+        }
+    }
+
+    /// Pauses a partition after an attempt that began at `started`. Fails if no table can ever be written.
+    fn pause(
+        &mut self,
+        name: &TopicPartition,
+        record: Option<&SinkRecord>,
+        failure: &Failure,
+        started: Instant,
+    ) -> Result<()> {
+        match failure.kind {
+            FailureKind::Fatal => return Err(failure.error()),
+            FailureKind::Outdated => self.partition(name).retry_soon(),
+            _ => self.begin_wait(name, record, failure, started),
+        }
+
+        self.partition(name).pause();
+        Ok(())
+    }
+
+    fn begin_wait(&mut self, name: &TopicPartition, record: Option<&SinkRecord>, failure: &Failure, started: Instant) {
+        // All tables share one attempt to connect.
+        let attempts = match failure.kind {
+            FailureKind::Unreachable => 1,
+            _ => self.partitions.values().filter(|partition| partition.is_waiting()).count(),
+        };
+
+        let delay = retry_delay(started.elapsed(), attempts, self.settings.backoff);
+        self.partition(name).begin_wait(record, failure, delay);
+    }
+
+    fn partition(&mut self, name: &TopicPartition) -> &mut Partition {
+        self.partitions.get_mut(name).expect("the partition is open")
+    }
+
+    fn progress(&mut self, name: &TopicPartition) -> &mut Progress {
+        self.partition(name).progress.as_mut().expect("the partition is not paused")
+    }
+
+    fn partition_count(&self, name: &TopicPartition) -> usize {
+        self.context.partition_count(&name.topic).unwrap_or(1)
+    }
+
+    fn tables(&self) -> TableReporter {
+        self.context.health().tables()
+    }
+}
+
+/// Returns a delay with which the retries of all waiting tables leave most of the time to the others.
+pub fn retry_delay(attempt: Duration, waiting: usize, backoff: Duration) -> Duration {
+    (attempt * waiting.max(1) as u32 * DELAY_FACTOR).min(DELAY_MAX).max(backoff)
+}
+
+/// Notes that a sink is about to write without positions, which makes the stored ones useless.
+pub async fn turn_off(tables: &TableReporter) -> Result<()> {
+    for (key, memo) in tables.memos().await? {
+        if key.starts_with(MEMO_PREFIX) && memo != OFF {
+            tables.set_memo(&key, Some(OFF.to_owned()));
+        }
+    }
+
+    tables.flush().await
+}
+
+/// Returns whether the last run of a sink has stored positions.
+pub async fn are_stored(tables: &TableReporter) -> Result<bool> {
+    Ok(tables.memos().await?.iter().any(|(key, memo)| key.starts_with(MEMO_PREFIX) && memo != OFF))
+}

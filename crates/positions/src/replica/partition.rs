@@ -1,0 +1,299 @@
+//! Pauses and moves one partition, and reports on its tables.
+
+use std::borrow::Cow;
+use std::slice;
+use std::time::Duration;
+
+use connect_api::sink::Offsets;
+use connect_api::tables::{TableReporter, TableState};
+use connect_api::{SinkRecord, SinkTaskContext, TopicPartition};
+use connect_change_events::ChangeEvent;
+use tokio::time::Instant;
+use twox_hash::XxHash3_64;
+
+use super::{MEMO_PREFIX, Settings};
+use crate::progress::{Mark, Progress, Wish};
+use crate::store::{Failure, Store};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a copy may send only changes before the table is reported. Its source may never end it.
+const SILENCE_MAX: Duration = Duration::from_secs(300);
+const SILENT_COPY: &str = "the source has stopped in the middle of a repeated copy. Until it continues, stale rows \
+    remain, and a table without a key gets no changes. Copy the table again";
+
+pub(super) struct Partition {
+    context: SinkTaskContext,
+    pub name: TopicPartition,
+    /// The ID of its stored row.
+    pub id: String,
+    /// The consumer group's offset when it was opened.
+    pub opened_at: i64,
+    /// `None` while it is paused.
+    pub progress: Option<Progress>,
+    /// Whether this task has replaced the stored token.
+    pub has_fenced: bool,
+    /// Whether it was moved during this call, so that the records of the call do not follow its cursor.
+    has_moved: bool,
+    /// The first offset that is not in the target, from a move or a pause until the worker has followed it.
+    limit: Option<i64>,
+    retry_at: Instant,
+    wait: Option<Wait>,
+    /// The marks that were stored for a step which has not been committed yet.
+    stored_marks: Vec<Mark>,
+    pub last_read: Instant,
+    /// Whether the status of its tables may have changed.
+    needs_report: bool,
+    /// The tables that are reported as being copied again.
+    recopied: Vec<String>,
+}
+
+struct Wait {
+    table: String,
+    /// The wait ends once the records before this offset are written.
+    until: i64,
+}
+
+impl Partition {
+    pub fn new(context: &SinkTaskContext, settings: &Settings, name: &TopicPartition) -> Partition {
+        let topic_id = context.topic_id(&name.topic).unwrap_or_default();
+        let owner = XxHash3_64::oneshot(settings.connector.as_bytes());
+        let log = XxHash3_64::oneshot(format!("{} {topic_id:x} {}", name.topic, name.partition).as_bytes());
+
+        Partition {
+            context: context.clone(),
+            name: name.clone(),
+            id: format!("{owner:016x}{log:016x}"),
+            opened_at: context.read_start(name).unwrap_or(0),
+            progress: None,
+            has_fenced: false,
+            has_moved: false,
+            limit: None,
+            retry_at: Instant::now(),
+            wait: None,
+            stored_marks: Vec::new(),
+            last_read: Instant::now(),
+            needs_report: false,
+            recopied: Vec::new(),
+        }
+    }
+
+    pub fn close(self) {
+        for table in self.wait.iter().map(|wait| &wait.table).chain(&self.recopied) {
+            self.tables().remove(table);
+        }
+    }
+
+    pub fn memo_key(&self) -> String {
+        format!("{MEMO_PREFIX}{}:{}", self.name.topic, self.name.partition)
+    }
+
+    pub fn is_waiting(&self) -> bool {
+        self.wait.is_some()
+    }
+
+    pub fn is_due(&self) -> bool {
+        self.retry_at <= Instant::now()
+    }
+
+    /// Returns when the partition needs a call even without new records.
+    pub fn retry_at(&self) -> Option<Instant> {
+        let is_held_up = self.progress.as_ref().is_none_or(|progress| match progress.is_deferring {
+            true => !progress.is_recopying(),
+            false => !progress.conflicts.is_empty(),
+        });
+
+        is_held_up.then_some(self.retry_at)
+    }
+
+    pub fn retry_soon(&mut self) {
+        self.retry_at = Instant::now() + POLL_INTERVAL;
+    }
+
+    pub fn has_new_table(&self) -> bool {
+        self.progress.iter().flat_map(|it| &it.state.tables).any(|table| table.exists && table.facts.is_none())
+    }
+
+    /// Takes the offset that the worker has reached, which also covers the records that it has dropped.
+    pub fn committable(&self, reached: i64) -> Option<i64> {
+        let limit = match &self.progress {
+            Some(progress) => progress.first_unwritten().unwrap_or(reached),
+            None => self.limit?,
+        };
+
+        Some(limit.min(reached))
+    }
+
+    pub fn pause(&mut self) {
+        if let Some(progress) = self.progress.take() {
+            self.limit = Some(progress.written_until());
+            self.seek(progress.written_until());
+        }
+
+        self.context.pause(slice::from_ref(&self.name));
+    }
+
+    /// Forgets a position that the target no longer has. `stored` is the offset that it has instead.
+    pub fn forget(&mut self, stored: i64) {
+        tracing::warn!(partition = %self.name, stored, "the target has another position than this task has written");
+
+        self.limit = self.progress.take().map(|progress| progress.written_until().min(stored));
+        self.retry_at = Instant::now();
+    }
+
+    pub fn resume(&mut self, mut progress: Progress) {
+        progress.is_dirty |= !self.has_fenced || !progress.state.leftovers.is_empty();
+        progress.is_dirty |= !progress.state.repaired.is_empty();
+
+        self.seek(progress.cursor);
+        self.context.resume(slice::from_ref(&self.name));
+
+        self.progress = Some(progress);
+        self.needs_report = true;
+    }
+
+    pub fn seek(&mut self, offset: i64) {
+        self.context.offset(Offsets::from([(self.name.clone(), offset)]));
+        self.has_moved = true;
+    }
+
+    pub fn on_reset(&mut self, offset: i64) {
+        // A paused partition meets the same reset when it seeks to its stored position.
+        let Some(progress) = &mut self.progress else { return };
+        progress.on_reset(offset);
+
+        if let Some(wait) = &mut self.wait {
+            wait.until = 0;
+        }
+    }
+
+    /// Tries the unwritten records again, unless a repeated copy is about to remove the rows that are in their way.
+    pub fn end_deferral_if_due(&mut self) {
+        if self.progress.as_ref().is_some_and(|it| it.is_deferring && !it.is_recopying() && self.is_due()) {
+            self.pause();
+        }
+    }
+
+    /// Returns the records to handle in this call, after any conflicts that are due. `None` means that there is no work.
+    pub fn take_work<'a>(&mut self, mut records: Cow<'a, [SinkRecord]>) -> Option<Cow<'a, [SinkRecord]>> {
+        let progress = self.progress.as_mut()?;
+
+        if self.has_moved {
+            records = Cow::Borrowed(&[]);
+        } else if records.first().is_some_and(|first| first.original_offset < progress.cursor) {
+            records.to_mut().retain(|record| record.original_offset >= progress.cursor);
+        }
+
+        if !progress.conflicts.is_empty() && self.retry_at <= Instant::now() {
+            records.to_mut().splice(..0, progress.conflicts.drain(..));
+        }
+        (progress.is_dirty || !records.is_empty()).then_some(records)
+    }
+
+    /// Queues marks and their wishes. A step that is tried again does not repeat them.
+    pub fn queue_marks(&mut self, marks: &[Mark]) {
+        for mark in marks {
+            if self.stored_marks.contains(mark) {
+                continue;
+            }
+
+            tracing::warn!(table = mark.table, "the table may differ from its source: {}", mark.message);
+            self.tables().mark(&mark.table, mark.difference, &*mark.message);
+
+            match &mark.wish {
+                Wish::Nothing => {}
+                Wish::Table(table) => self.tables().want_copy(&self.name.topic, Some(table), fastrand::u64(..)),
+                Wish::Topic => self.tables().want_copy(&self.name.topic, None, fastrand::u64(..)),
+            }
+            self.stored_marks.push(mark.clone());
+        }
+    }
+
+    pub fn on_commit(&mut self, mut progress: Progress) {
+        self.stored_marks.retain(|mark| mark.offset > progress.cursor);
+        progress.marks.clear();
+
+        if !std::mem::replace(&mut self.has_fenced, true) {
+            self.tables().set_memo(&self.memo_key(), Some(self.id.clone()));
+        }
+
+        self.progress = Some(progress);
+        self.needs_report = true;
+    }
+
+    pub fn begin_wait(&mut self, record: Option<&SinkRecord>, failure: &Failure, delay: Duration) {
+        let earlier = self.wait.take();
+        let table = self.table_name(record).or_else(|| Some(earlier.as_ref()?.table.clone()));
+        let table = table.unwrap_or_else(|| self.name.topic.to_string());
+
+        if earlier.as_ref().is_none_or(|wait| wait.table != table) {
+            earlier.iter().for_each(|wait| self.tables().remove(&wait.table));
+
+            let error = failure.error();
+            tracing::warn!(table, partition = %self.name, %error, "cannot write the table; its records wait");
+        }
+
+        self.tables().set(&table, failure.status.clone().with_topic(&*self.name.topic));
+        self.retry_at = Instant::now() + delay;
+
+        let until = record.map(|record| record.original_offset + 1).or(earlier.map(|wait| wait.until));
+        self.wait = Some(Wait { table, until: until.unwrap_or(0) });
+    }
+
+    fn table_name(&self, record: Option<&SinkRecord>) -> Option<String> {
+        let progress = self.progress.as_ref()?;
+        let index = match record.and_then(|record| Some((record, ChangeEvent::read(record).ok()??))) {
+            Some((record, event)) => progress.find(record, event.table)?,
+            None => 0,
+        };
+
+        Some(progress.state.tables.get(index)?.target.to_string())
+    }
+
+    pub fn end_put(&mut self, store: &impl Store) {
+        self.has_moved = false;
+
+        if std::mem::take(&mut self.needs_report) {
+            self.report(store);
+        }
+    }
+
+    fn report(&mut self, store: &impl Store) {
+        let tables = self.tables();
+        let Some(progress) = &self.progress else { return };
+
+        let is_over = |wait: &mut Wait| progress.first_unwritten().is_none() && progress.row.next_offset >= wait.until;
+        if let Some(Wait { table, .. }) = self.wait.take_if(is_over) {
+            tracing::info!(table, "the table no longer waits");
+
+            match progress.state.tables.iter().any(|known| known.target.to_string() == table) {
+                true => tables.set(&table, store.status(&table, TableState::Streaming, &self.name.topic)),
+                false => tables.remove(&table),
+            }
+        }
+
+        let recopied = std::mem::take(&mut self.recopied);
+        for table in &progress.state.tables {
+            let name = table.target.to_string();
+            let current = tables.status(&name).map(|status| status.state);
+
+            // Otherwise the store reports on the tables that it writes.
+            let mut status = match &table.recopy {
+                _ if current == Some(TableState::Waiting) => continue,
+                Some(_) => store.status(&name, TableState::Copying, &self.name.topic),
+                None if current.is_some() && !recopied.contains(&name) => continue,
+                None => store.status(&name, TableState::Streaming, &self.name.topic),
+            };
+
+            if table.recopy.is_some() && self.last_read.elapsed() > SILENCE_MAX {
+                status = status.with_problem(SILENT_COPY);
+            }
+
+            tables.set(&name, status);
+            self.recopied.extend(table.recopy.is_some().then_some(name));
+        }
+    }
+
+    fn tables(&self) -> TableReporter {
+        self.context.health().tables()
+    }
+}

@@ -1,0 +1,327 @@
+//! Commits the records of a `put`: first all partitions together, and then whatever is left of each one.
+
+use std::slice;
+
+use connect_api::tables::Difference;
+use connect_api::{ConnectError, SinkRecord, TopicPartition};
+use connect_change_events::{ChangeEvent, CopyMarker};
+use tokio::time::Instant;
+
+use super::{Groups, Replica};
+use crate::progress::Found;
+use crate::step::{Planner, Step, Treatment};
+use crate::store::{Failure, FailureKind, Marker, Store};
+
+/// The maximum number of partitions in one transaction, because a server limits the locks that it can hold.
+const PARTITIONS_MAX: usize = 500;
+/// The maximum number of conflicts during a repeated copy. Stale rows may block all others, and finding each is slow.
+const RECOPY_CONFLICTS_MAX: usize = 50;
+
+/// A partition with the records that have not been committed yet.
+struct Pending<'a> {
+    name: &'a TopicPartition,
+    records: &'a [SinkRecord],
+}
+
+impl<S: Store> Replica<S> {
+    pub(super) async fn write(&mut self, mut groups: Groups<'_>) -> connect_api::Result<()> {
+        let mut work = Vec::new();
+        for (name, partition) in &mut self.partitions {
+            let records = partition.take_work(groups.remove(name).unwrap_or_default());
+            work.extend(records.map(|records| (name.clone(), records)));
+        }
+
+        if let Some(name) = groups.keys().next() {
+            return Err(ConnectError::fatal(format!("the task got records of {name}, which is not open")));
+        }
+
+        let mut pending: Vec<_> = work.iter().map(|(name, records)| Pending { name, records }).collect();
+
+        // After a failure to connect, the other partitions would each wait for the same timeout.
+        let mut outage = None;
+        let mut started = Instant::now();
+
+        for together in pending.chunks_mut(PARTITIONS_MAX) {
+            if outage.is_none() {
+                outage = self.write_together(together).await.err().filter(is_outage);
+            }
+        }
+
+        for one in &mut pending {
+            let result = match outage.clone() {
+                Some(failure) => Err(failure),
+                None => {
+                    started = Instant::now();
+                    self.write_alone(one).await
+                }
+            };
+
+            if let Err(failure) = result {
+                self.pause(one.name, one.records.first(), &failure, started)?;
+                outage = Some(failure).filter(is_outage);
+            }
+        }
+        Ok(())
+    }
+
+    fn plan<'a>(&mut self, name: &TopicPartition, records: &'a [SinkRecord], treatment: Treatment) -> Step<'a> {
+        let planner = Planner { settings: &self.settings, partitions: self.partition_count(name), treatment };
+
+        planner.plan(self.partitions[name].progress.as_ref().expect("the partition is not paused"), records)
+    }
+
+    async fn write_together(&mut self, pending: &mut [Pending<'_>]) -> Result<(), Failure> {
+        let mut members: Vec<_> = pending.iter_mut().filter(|one| !self.partitions[one.name].is_waiting()).collect();
+
+        while members.len() > 1 {
+            let mut steps = Vec::new();
+            members.retain(|one| {
+                let step = self.plan(one.name, one.records, Treatment::Write);
+                let joins = !step.is_alone && (step.count > 0 || one.records.is_empty());
+
+                steps.extend(joins.then_some((one.name, step)));
+                joins
+            });
+
+            let counts: Vec<usize> = steps.iter().map(|(_, step)| step.count).collect();
+            match self.commit(steps).await {
+                Ok(()) => members.drain(..).zip(counts).for_each(|(one, count)| one.records = &one.records[count..]),
+                Err(failure @ Failure { work: Some(index), .. }) if !is_outage(&failure) => _ = members.remove(index),
+                Err(failure) => return Err(failure),
+            }
+        }
+        Ok(())
+    }
+
+    /// Halves the records of a transaction until it has found the one that the store rejects.
+    async fn write_alone(&mut self, pending: &mut Pending<'_>) -> Result<(), Failure> {
+        let name = pending.name;
+        let started = Instant::now();
+        let mut size = usize::MAX;
+        let mut treatment = Treatment::Write;
+
+        loop {
+            self.clean_up(name).await?;
+            if pending.records.is_empty() && !self.progress(name).is_dirty {
+                return Ok(());
+            }
+
+            let records = &pending.records[..size.min(pending.records.len())];
+            if let Some(CopyMarker::End(_)) = records.first().and_then(|record| CopyMarker::of(record)) {
+                self.check_one(name).await?;
+            }
+
+            let step = self.plan(name, records, treatment);
+            let count = step.count;
+            if count == 0 && !records.is_empty() {
+                self.add_table(name, &records[0]).await?;
+                continue;
+            }
+
+            let ends_recopy = matches!(step.work.marker, Some(Marker::End(_)));
+            let may_have_conflicts = self.progress(name).first_unwritten().is_some();
+
+            let Err(failure) = self.commit(vec![(name, step)]).await else {
+                pending.records = &pending.records[count..];
+                size = size.saturating_mul(2);
+                treatment = Treatment::Write;
+
+                if ends_recopy && may_have_conflicts {
+                    let reason = ConnectError::retriable("the stale rows no longer block the unwritten records");
+                    return Err(Failure::new(FailureKind::Outdated, reason));
+                }
+                continue;
+            };
+
+            match failure.kind {
+                FailureKind::Split(index) if (1..count).contains(&index) => size = index,
+                FailureKind::Split(_) | FailureKind::Conflict | FailureKind::BadRecord | FailureKind::Recopy { .. }
+                    if count > 1 =>
+                {
+                    size = count / 2;
+                }
+                FailureKind::Recopy { is_lost } if count == 1 => {
+                    self.confirm_position(name).await?;
+                    self.give_up_recopy(name, &records[0], failure, is_lost)?;
+                }
+                FailureKind::Conflict | FailureKind::BadRecord if count == 1 && treatment == Treatment::Write => {
+                    treatment = self.treat_rejected(pending, failure, started).await?;
+                    size = if treatment == Treatment::Write { usize::MAX } else { 1 };
+                }
+                _ => return Err(failure),
+            }
+        }
+    }
+
+    /// Stores the marks of the steps, and then commits their work in one transaction.
+    async fn commit(&mut self, mut steps: Vec<(&TopicPartition, Step<'_>)>) -> Result<(), Failure> {
+        if steps.is_empty() {
+            return Ok(());
+        }
+
+        if steps.iter().any(|(_, step)| !step.progress.marks.is_empty()) {
+            for (name, step) in &steps {
+                self.partition(name).queue_marks(&step.progress.marks);
+            }
+            self.tables().flush().await?;
+        }
+
+        let works: Vec<_> = steps.iter_mut().map(|(_, step)| std::mem::take(&mut step.work)).collect();
+        let result = self.store.commit(&works).await;
+        let marks = self.store.take_marks();
+        result?;
+
+        for (name, mut step) in steps {
+            for (table, difference) in &marks {
+                step.progress.keep_mark(table, *difference);
+            }
+
+            let partition = self.partition(name);
+            partition.on_commit(step.progress);
+
+            if step.has_reads || step.is_alone {
+                partition.last_read = Instant::now();
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the work tables and the marks that a committed step has made obsolete.
+    async fn clean_up(&mut self, name: &TopicPartition) -> Result<(), Failure> {
+        let progress = self.progress(name);
+        if progress.is_dirty || (progress.state.leftovers.is_empty() && progress.state.repaired.is_empty()) {
+            return Ok(());
+        }
+
+        let leftovers = std::mem::take(&mut progress.state.leftovers);
+        let repaired = std::mem::take(&mut progress.state.repaired);
+        progress.is_dirty = true;
+
+        for work_table in &leftovers {
+            self.store.discard(work_table).await?;
+        }
+
+        for (table, remaining) in &repaired {
+            for difference in [Difference::MissingRows, Difference::ExtraRows, Difference::WrongValues] {
+                if !remaining.contains(difference.name()) {
+                    self.tables().unmark(table, difference);
+                }
+            }
+        }
+
+        self.context.request_commit();
+        Ok(self.tables().flush().await?)
+    }
+
+    async fn add_table(&mut self, name: &TopicPartition, record: &SinkRecord) -> Result<(), Failure> {
+        let source = ChangeEvent::read(record)?.expect("only a change event has a table").table;
+        let target = self.store.locate(&name.topic, &record.topic, source)?;
+        let facts = self.store.inspect(slice::from_ref(&target)).await?.pop().flatten();
+
+        let is_sole_writer = self.settings.deletes_stale_rows && self.partition_count(name) == 1;
+        let has_rows = is_sole_writer && facts.is_some() && self.store.has_rows(&target).await?;
+
+        if has_rows {
+            self.confirm_position(name).await?;
+        }
+
+        self.progress(name).add_table(record, source, Found { target, facts, has_rows });
+        Ok(())
+    }
+
+    /// Fails in a deposed task, which would otherwise take the work of its successor for damage.
+    async fn confirm_position(&mut self, name: &TopicPartition) -> Result<(), Failure> {
+        let step = self.plan(name, &[], Treatment::Write);
+
+        self.commit(vec![(name, step)]).await
+    }
+
+    fn give_up_recopy(
+        &mut self,
+        name: &TopicPartition,
+        record: &SinkRecord,
+        failure: Failure,
+        is_lost: bool,
+    ) -> Result<(), Failure> {
+        let progress = self.progress(name);
+        let index = ChangeEvent::read(record)?.and_then(|event| progress.find(record, event.table));
+        let Some(index) = index else { return Err(failure) };
+
+        let table = &mut progress.state.tables[index];
+        match CopyMarker::of(record) {
+            Some(CopyMarker::Begin(id)) if table.last_copy.as_ref() != Some(&id) => table.last_copy = Some(id),
+            _ if table.recopy.is_none() => return Err(failure),
+            _ => {}
+        }
+
+        let cause = failure.status.problem.as_deref().unwrap_or_default();
+        match is_lost {
+            true => progress.doubt(index, cause),
+            false => progress.abandon_recopy(index, cause),
+        }
+        Ok(())
+    }
+
+    /// Decides what happens to the first record, which the store has rejected. Fails if its table has to wait.
+    async fn treat_rejected(
+        &mut self,
+        pending: &mut Pending<'_>,
+        failure: Failure,
+        started: Instant,
+    ) -> Result<Treatment, Failure> {
+        let name = pending.name;
+        let record = &pending.records[0];
+        let held: usize = self.partitions.values().flat_map(|it| &it.progress).map(|it| it.conflicts.len()).sum();
+
+        let progress = self.progress(name);
+        let is_recopying = progress.is_recopying();
+        let is_conflict =
+            failure.kind == FailureKind::Conflict && !record.key.value.is_null() && !progress.is_deferring;
+        let is_full =
+            (is_recopying && progress.conflicts.len() >= RECOPY_CONFLICTS_MAX) || held >= self.settings.conflicts_max;
+
+        if is_conflict && !is_full {
+            self.begin_wait(name, Some(record), &failure, started);
+            return Ok(Treatment::SetAside);
+        }
+        if !(is_conflict && is_recopying) && self.send_to_dead_letters(record, &failure).await? {
+            return Ok(Treatment::Skip);
+        }
+        if !is_conflict {
+            return Err(failure);
+        }
+
+        self.begin_wait(name, Some(record), &failure, started);
+
+        let progress = self.progress(name);
+        let next_offset = progress.row.next_offset;
+        let is_reading_again = progress.cursor < next_offset;
+
+        progress.is_deferring = true;
+        progress.conflicts.clear();
+        progress.cursor = next_offset;
+
+        pending.records = &pending.records[pending.records.partition_point(|it| it.original_offset < next_offset)..];
+        if is_reading_again && pending.records.is_empty() {
+            self.partition(name).seek(next_offset);
+        }
+        Ok(Treatment::Write)
+    }
+
+    /// Returns false unless the connector tolerates errors. Waits for the queue, because the position passes the record.
+    async fn send_to_dead_letters(&mut self, record: &SinkRecord, failure: &Failure) -> Result<bool, Failure> {
+        let Some(reporter) = self.context.errant_record_reporter().filter(|it| it.tolerates()) else {
+            return Ok(false);
+        };
+
+        reporter.report(record, failure.error())?;
+        reporter.hurry();
+
+        let lost = || Failure::new(FailureKind::Fatal, ConnectError::fatal("the dead letter queue cannot be written"));
+        reporter.stored(0).await.map(|_| true).ok_or_else(lost)
+    }
+}
+
+fn is_outage(failure: &Failure) -> bool {
+    matches!(failure.kind, FailureKind::Unreachable | FailureKind::Fatal)
+}

@@ -1,0 +1,402 @@
+//! Runs the real [`Replica`](crate::Replica) and the real stamps through seeded faults.
+//!
+//! `CONNECT_NODE_COPY_SEEDS` sets the number of seeds.
+
+mod sink;
+mod source;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use connect_api::tables::WANTED_COPY_PREFIX;
+use connect_api::{HealthReporter, Record, SinkRecord, TopicPartition};
+use fastrand::Rng;
+
+use self::sink::{Log, Topics};
+use self::source::{Cells, Database, IDS, KEYED, TABLES, UNIQUE_COLUMN};
+use crate::memory::{Contents, MemoryStore};
+use crate::rule::{REMOVED, Rule};
+
+const STEPS: usize = 200;
+/// The topic of both tables, in the histories that have only one.
+const MERGED: &str = "merged";
+const SECOND_COPY_ROW: Cells = [IDS, -1, 0];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Fault {
+    KillSource,
+    KillSink,
+    FreezeSource,
+    FreezeSink,
+    BreakConnection,
+    RepeatRecord,
+    RequestCopy,
+    TargetGoesBack,
+    EarlyStart,
+    LateCommit,
+    DropTable,
+    Retention,
+    LoseRecord,
+    Fork,
+}
+
+use Fault::*;
+
+/// After these, no table needs a copy.
+const HARMLESS: [Fault; 8] =
+    [KillSource, KillSink, FreezeSource, FreezeSink, BreakConnection, RepeatRecord, RequestCopy, TargetGoesBack];
+const HARMFUL: [Fault; 6] = [EarlyStart, LateCommit, DropTable, Retention, LoseRecord, Fork];
+
+struct World {
+    random: Rng,
+    faults: Vec<Fault>,
+    database: Database,
+    source: source::Task,
+    frozen_source: Option<source::Task>,
+    topics: Topics,
+    health: HealthReporter,
+    sink: sink::Task,
+    frozen_sink: Option<(sink::Task, Vec<SinkRecord>)>,
+    target: MemoryStore,
+    backups: Vec<Contents>,
+    /// The highest counter that a reader has seen in each row.
+    counters: BTreeMap<i64, i64>,
+    has_second_copy: bool,
+}
+
+impl World {
+    async fn new(seed: u64, possible: &[Fault]) -> World {
+        let mut random = Rng::with_seed(seed);
+        let mut faults = possible.to_vec();
+        random.shuffle(&mut faults);
+        faults.truncate(random.usize(1..=faults.len()));
+
+        let mut database = Database::default();
+        (0..12).for_each(|_| database.write(&mut random));
+
+        let target = MemoryStore::default();
+        target.lock().unique_column = random.bool().then(|| UNIQUE_COLUMN.to_owned());
+        let empty = target.lock().clone();
+
+        let names = if random.u8(..4) == 0 { &[MERGED][..] } else { &TABLES };
+        let topics = names.iter().map(|name| (TopicPartition::new(*name, 0), Log::default())).collect();
+        let health = HealthReporter::default();
+
+        World {
+            source: source::Task::start(&mut database),
+            sink: sink::Task::start("sink", &topics, &target, &health).await,
+            frozen_source: None,
+            frozen_sink: None,
+            backups: vec![empty],
+            counters: BTreeMap::new(),
+            has_second_copy: false,
+            random,
+            faults,
+            database,
+            topics,
+            health,
+            target,
+        }
+    }
+
+    async fn run(mut self) -> Result<(), String> {
+        if !self.faults.contains(&EarlyStart) {
+            self.commit().await;
+        }
+
+        for _ in 0..STEPS {
+            match self.random.u8(..100) {
+                ..8 => self.inject().await,
+                8..11 => self.thaw().await,
+                11..15 => self.commit().await,
+                15..40 => self.database.write(&mut self.random),
+                40..70 => self.run_source(),
+                70.. => self.run_sink(i64::MAX).await,
+            }
+            self.observe(Duration::from_millis(200)).await?;
+        }
+
+        self.settle().await
+    }
+
+    /// Runs without faults until the copy has been right for a while.
+    async fn settle(&mut self) -> Result<(), String> {
+        self.thaw().await;
+        let mut quiet_rounds = 0;
+
+        for _ in 0..1000 {
+            self.run_source();
+            self.run_sink(i64::MAX).await;
+            self.observe(Duration::from_millis(400)).await?;
+
+            quiet_rounds = if self.compare().is_ok() { quiet_rounds + 1 } else { 0 };
+            if quiet_rounds == 30 {
+                break;
+            }
+        }
+        self.compare()
+    }
+
+    fn compare(&self) -> Result<(), String> {
+        let marks = self.health.tables().marks();
+        if marks.iter().any(|(table, ..)| table != KEYED) || marks.is_empty() == self.has_second_copy {
+            return Err(format!("the marks are {marks:?}"));
+        }
+
+        for table in TABLES {
+            let mut expected = self.database.rows(table);
+            expected.extend((table == KEYED && self.has_second_copy).then_some(SECOND_COPY_ROW));
+
+            let found = self.rows(table);
+            if found != expected {
+                return Err(format!("{table} has {found:?} instead of {expected:?}"));
+            }
+        }
+
+        let tables: Vec<String> = self.target.lock().tables.keys().cloned().collect();
+        if tables == TABLES { Ok(()) } else { Err(format!("the target has the tables {tables:?}")) }
+    }
+
+    fn rows(&self, table: &str) -> Vec<Cells> {
+        let contents = self.target.lock();
+        let rows = contents.tables.get(table).into_iter().flat_map(|table| &table.rows);
+
+        let mut rows: Vec<Cells> =
+            rows.map(|(_, row)| [0, 1, 2].map(|it| row.values()[it].as_i64().unwrap())).collect();
+        rows.sort_unstable();
+        rows
+    }
+
+    /// Lets time pass, forwards the sink's wishes, and reads the target.
+    async fn observe(&mut self, time: Duration) -> Result<(), String> {
+        tokio::time::advance(time).await;
+        let is_harmless = self.faults.iter().all(|fault| HARMLESS.contains(fault));
+
+        for key in self.health.tables().memos().await.unwrap().keys() {
+            let Some(wish) = key.strip_prefix(WANTED_COPY_PREFIX) else { continue };
+            if is_harmless {
+                return Err(format!("a copy is not needed, but the marks are {:?}", self.health.tables().marks()));
+            }
+
+            let is_wanted = |table: &&str| wish.contains(table) || wish == format!("{MERGED}:");
+            self.database.requests.extend(TABLES.into_iter().filter(is_wanted));
+            self.health.tables().set_memo(key, None);
+        }
+
+        for [id, _, counter] in self.rows(KEYED) {
+            if self.counters.insert(id, counter) > Some(counter) && is_harmless {
+                return Err(format!("the counter of row {id} has gone back"));
+            }
+        }
+        Ok(())
+    }
+
+    fn append(&mut self, record: Record) {
+        let is_its_topic = |name: &TopicPartition| [&*record.topic, MERGED].contains(&&*name.topic);
+        let (_, log) = self.topics.iter_mut().find(|(name, _)| is_its_topic(name)).unwrap();
+
+        log.records.push(record);
+    }
+
+    fn deliver(&mut self, count: usize) {
+        let records: Vec<Record> = self.source.buffer.drain(..count.min(self.source.buffer.len())).collect();
+
+        records.into_iter().for_each(|record| self.append(record));
+    }
+
+    fn run_source(&mut self) {
+        (0..self.random.u8(1..4)).for_each(|_| self.source.poll(&mut self.database));
+
+        let count = self.random.usize(..8);
+        self.deliver(count);
+    }
+
+    async fn run_sink(&mut self, messages: i64) {
+        let batch = self.sink.read(&self.topics, self.random.usize(1..8));
+
+        self.sink.put(&batch, messages).await;
+    }
+
+    async fn commit(&mut self) {
+        self.deliver(usize::MAX);
+        self.database.committed = Some(self.source.offset.clone());
+
+        if self.random.bool() {
+            self.sink.commit(&mut self.topics).await;
+        }
+        self.backups.push(self.target.lock().clone());
+    }
+
+    fn replace_source(&mut self) -> source::Task {
+        let old = std::mem::replace(&mut self.source, source::Task::start(&mut self.database));
+
+        // A task that freezes before it has announced itself causes doubt when it wakes.
+        if !self.faults.contains(&EarlyStart) {
+            self.deliver(usize::MAX);
+        }
+        old
+    }
+
+    async fn replace_sink(&mut self) -> sink::Task {
+        let new = sink::Task::start("sink", &self.topics, &self.target, &self.health).await;
+
+        std::mem::replace(&mut self.sink, new)
+    }
+
+    async fn thaw(&mut self) {
+        self.frozen_source.take().into_iter().flat_map(|task| task.buffer).for_each(|record| self.append(record));
+
+        if let Some((mut task, batch)) = self.frozen_sink.take() {
+            task.put(&batch, i64::MAX).await;
+        }
+    }
+
+    async fn inject(&mut self) {
+        let table = TABLES[self.random.usize(..2)];
+        let amount = self.random.usize(..6);
+        (0..amount).for_each(|_| self.source.poll(&mut self.database));
+
+        match self.faults[self.random.usize(..self.faults.len())] {
+            KillSource | EarlyStart => _ = self.replace_source(),
+            FreezeSource => self.frozen_source = Some(self.replace_source()),
+            LateCommit => {
+                let old = self.replace_source();
+                old.buffer.into_iter().for_each(|record| self.append(record));
+
+                self.database.committed = Some(old.offset);
+                self.replace_source();
+            }
+            Fork => {
+                self.database.fork(amount);
+                (0..self.random.u8(..6)).for_each(|_| self.database.write(&mut self.random));
+                self.frozen_source = Some(self.replace_source());
+            }
+            BreakConnection => self.run_sink(amount as i64).await,
+            KillSink => {
+                self.run_sink(amount as i64).await;
+                self.replace_sink().await;
+            }
+            FreezeSink => {
+                let batch = self.sink.read(&self.topics, amount);
+                self.frozen_sink = Some((self.replace_sink().await, batch));
+            }
+            RepeatRecord => self.source.buffer.clone().into_iter().for_each(|record| self.append(record)),
+            LoseRecord => self.lose_record(),
+            Retention => {
+                let log = self.random.choice(self.topics.values_mut()).unwrap();
+                log.start = log.start.max(log.records.len() as i64 - amount as i64);
+            }
+            RequestCopy => self.database.requests.push(table),
+            DropTable => _ = self.target.lock().tables.remove(table),
+            TargetGoesBack => {
+                *self.target.lock() = self.random.choice(&self.backups).unwrap().clone();
+                self.counters.clear();
+            }
+        }
+    }
+
+    /// Loses a record without a gap in the offsets. Only a later record of its run can show that.
+    fn lose_record(&mut self) {
+        let buffer = &mut self.source.buffer;
+
+        if buffer.iter().skip(1).any(|later| later.topic == buffer[0].topic) {
+            buffer.pop_front();
+            self.deliver(usize::MAX);
+        }
+    }
+
+    async fn add_second_copy(&mut self) {
+        let records = vec![source::event(KEYED, "r", None, Some(SECOND_COPY_ROW))];
+        let topics = Topics::from([(TopicPartition::new("other", 0), Log { records, ..Log::default() })]);
+        let health = HealthReporter::default();
+
+        let mut second = sink::Task::start("second", &topics, &self.target, &health).await;
+        let batch = second.read(&topics, 1);
+        second.put(&batch, i64::MAX).await;
+
+        self.has_second_copy = true;
+    }
+}
+
+async fn first_failure(faults: &[Fault], seeds: u64) -> Option<String> {
+    for seed in 0..seeds {
+        let world = World::new(seed, faults).await;
+        let chosen = world.faults.clone();
+
+        if let Err(problem) = world.run().await {
+            return Some(format!("seed {seed} with {chosen:?}: {problem}"));
+        }
+    }
+    None
+}
+
+fn seeds() -> u64 {
+    std::env::var("CONNECT_NODE_COPY_SEEDS").map_or(40, |count| count.parse().unwrap())
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_change_is_applied_once_without_a_copy() {
+    assert_eq!(first_failure(&HARMLESS, seeds()).await, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_table_ends_equal_and_unmarked() {
+    assert_eq!(first_failure(&[&HARMLESS[..], &HARMFUL].concat(), seeds()).await, None);
+}
+
+/// A second copy adds a row to the keyed table, which the first one then copies again.
+async fn share_table(seed: u64) -> Result<(), String> {
+    let mut world = World::new(seed, &[KillSource, KillSink, FreezeSink, BreakConnection]).await;
+    world.commit().await;
+    world.settle().await?;
+
+    world.add_second_copy().await;
+    world.database.requests.push(KEYED);
+
+    for _ in 0..5 {
+        world.run_source();
+        world.inject().await;
+    }
+    world.settle().await
+}
+
+#[tokio::test(start_paused = true)]
+async fn shared_table_is_marked_and_keeps_the_other_rows() {
+    for seed in 0..seeds() / 4 {
+        assert_eq!(share_table(seed).await, Ok(()), "seed {seed}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_rule_is_needed() {
+    for (rule, fault) in [
+        (Rule::CompareToken, FreezeSink),
+        (Rule::CompareToken, TargetGoesBack),
+        (Rule::CheckWhileIdle, TargetGoesBack),
+        (Rule::DoubtAfterReset, Retention),
+        (Rule::DoubtAfterSequenceGap, LoseRecord),
+        (Rule::DoubtAfterFork, Fork),
+        (Rule::DoubtAfterSecondSnapshot, EarlyStart),
+        (Rule::DoubtAfterLostTable, DropTable),
+        (Rule::DoubtAfterLateCommit, LateCommit),
+        (Rule::SkipResentChanges, KillSource),
+        (Rule::SkipSeenSequences, RepeatRecord),
+        (Rule::SkipEarlierRuns, FreezeSource),
+        (Rule::StoreUnwritten, KillSink),
+    ] {
+        let run = async |seed, removed| {
+            REMOVED.set(removed);
+            World::new(seed, &[fault]).await.run().await
+        };
+
+        let mut seed = 0;
+        while run(seed, Some(rule)).await.is_ok() {
+            seed += 1;
+            assert!(seed < 300, "no history needs {rule:?}");
+        }
+        assert_eq!(run(seed, None).await, Ok(()), "seed {seed} with {fault:?}");
+    }
+
+    REMOVED.set(Some(Rule::SpareSharedTables));
+    assert!(share_table(0).await.is_err());
+}

@@ -1,0 +1,154 @@
+//! Defines what a target stores for one partition. This is a stored format, so a new field needs a default.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use connect_change_events::SourceTable;
+use serde::{Deserialize, Serialize};
+
+use crate::offset_set::OffsetSet;
+use crate::stream::Stream;
+
+const VERSION: u32 = 1;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct State {
+    v: u32,
+    pub history: History,
+    /// Whether the topic has transaction markers, which take an offset each.
+    pub is_transactional: bool,
+    /// Whether a mark has the topic's name, because no table was known.
+    pub is_topic_marked: bool,
+    /// There is only one, unless a transformation merges or splits topics.
+    pub tables: Vec<Table>,
+    /// The work tables to drop.
+    pub leftovers: Vec<TargetName>,
+    /// The tables whose marks are to be removed, each with the differences that remain.
+    pub repaired: BTreeMap<String, BTreeSet<String>>,
+}
+
+impl State {
+    pub fn new(history: History) -> State {
+        State {
+            v: VERSION,
+            history,
+            is_transactional: false,
+            is_topic_marked: false,
+            tables: Vec::new(),
+            leftovers: Vec::new(),
+            repaired: BTreeMap::new(),
+        }
+    }
+
+    pub fn decode(json: &str) -> Option<State> {
+        serde_json::from_str(json).ok().filter(|state: &State| state.v == VERSION)
+    }
+
+    pub fn encode(&self) -> String {
+        serde_json::to_string(self).expect("all map keys are strings")
+    }
+}
+
+/// What preceded the records that the state covers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum History {
+    /// Nothing: the sink reads the partition for the first time, from its start.
+    New,
+    /// The sink reads the partition from its start again.
+    Replayed,
+    /// The sink has written the earlier records without storing positions.
+    Adopted,
+    /// Some records may never have been written.
+    Incomplete,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Table {
+    pub source: SourceName,
+    /// The topic of its records after the sink's transformations.
+    pub route: String,
+    pub target: TargetName,
+    /// Whether the target must have the table.
+    pub exists: bool,
+    pub facts: Option<Facts>,
+    pub stream: Stream,
+    /// The offset after its last record.
+    pub next_offset: i64,
+    /// Its records at these offsets were accepted, but are not in the table yet.
+    pub unwritten: OffsetSet,
+    /// Whether it was marked, and no repeated copy has begun since.
+    pub is_doubted: bool,
+    pub recopy: Option<Recopy>,
+    /// The ID of the last begin marker. A restarted source may repeat the end marker.
+    pub last_copy: Option<String>,
+    /// The sum of the offsets that other sinks had reached in this table at the last check.
+    pub other_offsets: Option<i64>,
+    /// Whether that sum has grown.
+    pub is_shared: bool,
+}
+
+/// An owned [`SourceTable`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SourceName {
+    connector: String,
+    database: String,
+    schema: Option<String>,
+    name: String,
+}
+
+impl SourceName {
+    pub fn new(table: SourceTable<'_>) -> SourceName {
+        SourceName {
+            connector: table.connector.to_owned(),
+            database: table.database.to_owned(),
+            schema: table.schema.map(str::to_owned),
+            name: table.name.to_owned(),
+        }
+    }
+
+    pub fn as_table(&self) -> SourceTable<'_> {
+        let SourceName { connector, database, schema, name } = self;
+
+        SourceTable { connector, database, schema: schema.as_deref(), name }
+    }
+}
+
+/// The unquoted name of a table in the target.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TargetName {
+    pub schema: Option<String>,
+    pub name: String,
+}
+
+impl fmt::Display for TargetName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.schema {
+            Some(schema) => write!(f, "{schema}.{}", self.name),
+            None => f.write_str(&self.name),
+        }
+    }
+}
+
+/// Identifies an existing table.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Facts {
+    /// The name that is the same for all sinks.
+    pub name: String,
+    /// Changes when the table is created again. Empty if the database has nothing of the kind.
+    pub identity: String,
+}
+
+/// A repeated copy between its markers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Recopy {
+    /// The offset of the begin marker.
+    pub begin: i64,
+    pub table: TargetName,
+    /// Has the keys that the copy has sent, or its rows if there is no key.
+    pub work_table: TargetName,
+    pub has_key: bool,
+    /// The differences for which the table was marked since the begin marker.
+    pub(crate) marks: BTreeSet<String>,
+}

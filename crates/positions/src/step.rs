@@ -1,0 +1,356 @@
+//! Decides what one transaction does with the next records of a partition.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+use connect_api::SinkRecord;
+use connect_api::tables::Difference;
+use connect_change_events::{ChangeEvent, CopyMarker, Operation, Stamp, is_own_table, key_columns};
+use twox_hash::XxHash3_64;
+
+use crate::conflicts::supersede;
+use crate::progress::{Progress, SHARED};
+use crate::replica::Settings;
+use crate::rule::Rule;
+use crate::state::{Recopy, Table, TargetName};
+use crate::store::{Marker, Row, Work};
+
+/// What to do with records that belong in their table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Treatment {
+    Write,
+    SetAside,
+    Skip,
+}
+
+pub(crate) struct Step<'a> {
+    /// The progress once the work is committed.
+    pub progress: Progress,
+    pub work: Work<'a>,
+    /// The number of records that the step covers. It ends before the first record of an unknown table.
+    pub count: usize,
+    /// Whether it is a marker or a truncation, which gets a transaction of its own.
+    pub is_alone: bool,
+    /// Whether it has rows that a repeated copy has read.
+    pub has_reads: bool,
+}
+
+pub(crate) struct Planner<'s> {
+    pub settings: &'s Settings,
+    /// The number of the topic's partitions. With several, the order of a table's events is unknown.
+    pub partitions: usize,
+    pub treatment: Treatment,
+}
+
+/// A change event with its index among the records, and the index of its table.
+#[derive(Clone, Copy)]
+struct Event<'a> {
+    record: &'a SinkRecord,
+    change: ChangeEvent<'a>,
+    index: usize,
+    table: usize,
+}
+
+impl Planner<'_> {
+    pub fn plan<'a>(&self, progress: &Progress, records: &'a [SinkRecord]) -> Step<'a> {
+        let existing = progress.state.tables.iter().filter(|table| table.exists).map(|table| table.target.clone());
+        let work = Work {
+            expected_token: progress.row.token,
+            records: Cow::Borrowed(records),
+            existing: existing.collect(),
+            ..Work::default()
+        };
+
+        let mut step = Step { progress: progress.clone(), work, count: 0, is_alone: false, has_reads: false };
+        for record in records {
+            if step.is_alone || !self.add(&mut step, record) {
+                break;
+            }
+            step.count += 1;
+        }
+
+        step.progress.row.token = fastrand::i64(0..);
+        step.progress.is_dirty = false;
+        step.work.row = Row { state: step.progress.state.encode(), ..step.progress.row.clone() };
+        step
+    }
+
+    /// Returns false if the record belongs to a later step.
+    fn add(&self, step: &mut Step<'_>, record: &SinkRecord) -> bool {
+        let index = step.count;
+        let offset = record.original_offset;
+        let is_new = offset >= step.progress.row.next_offset;
+
+        let event = match ChangeEvent::read(record) {
+            Ok(Some(change)) if !is_own_table(change.table.name) => {
+                let Some(table) = step.progress.find(record, change.table) else { return false };
+                Some(Event { record, change, index, table })
+            }
+            // The store explains what is wrong with it.
+            Err(_) if is_new && self.treatment == Treatment::Write => {
+                step.work.writes.push(index);
+                None
+            }
+            _ => None,
+        };
+
+        let is_alone = event.is_some_and(|event| match event.change.operation {
+            Operation::Define => CopyMarker::of(record).is_some(),
+            operation => operation == Operation::Truncate,
+        });
+        if is_alone && index > 0 {
+            return false;
+        }
+
+        step.is_alone = is_alone;
+        let follows_gap = offset > step.progress.row.next_offset;
+        advance(&mut step.progress, record);
+
+        match event {
+            Some(event) if is_new => {
+                self.add_new(step, event, follows_gap);
+                step.progress.state.tables[event.table].next_offset = offset + 1;
+            }
+            Some(event) if step.progress.state.tables[event.table].unwritten.contains(offset) => {
+                self.apply(step, event)
+            }
+            _ => self.check_gap(&mut step.progress, follows_gap),
+        }
+
+        // A range of unwritten offsets may span the records of other tables.
+        if !is_new {
+            let tables = step.progress.state.tables.iter_mut().enumerate();
+            let others = tables.filter(|(table, _)| event.is_none_or(|event| event.table != *table));
+            others.for_each(|(_, table)| table.unwritten.remove(offset..offset + 1));
+        }
+        true
+    }
+
+    /// A repeated copy would delete the row of a record that the worker has dropped.
+    fn check_gap(&self, progress: &mut Progress, has_gap: bool) {
+        if !(has_gap && self.settings.may_miss_records && self.settings.deletes_stale_rows) {
+            return;
+        }
+
+        for index in 0..progress.state.tables.len() {
+            if progress.state.tables[index].recopy.is_some() {
+                progress.abandon_recopy(index, "a transformation or errors.tolerance may have dropped records");
+            }
+        }
+    }
+
+    fn add_new(&self, step: &mut Step<'_>, event: Event<'_>, follows_gap: bool) {
+        let progress = &mut step.progress;
+        let stamp = Stamp::of(event.record).filter(|_| self.partitions == 1);
+        step.work.may_repeat |= stamp.is_none();
+
+        let stream = &mut progress.state.tables[event.table].stream;
+        let verdict = stamp.map(|stamp| stream.accept(&stamp, self.settings.may_miss_records));
+
+        let is_complete = progress.state.tables.len() == 1 && verdict.as_ref().is_some_and(|it| it.follows_last);
+        progress.state.is_transactional |= follows_gap && (is_complete || !self.settings.may_miss_records);
+        self.check_gap(progress, follows_gap && !is_complete);
+
+        if let Some(cause) = verdict.as_ref().and_then(|verdict| verdict.doubt) {
+            progress.doubt(event.table, cause);
+        }
+        if verdict.is_some_and(|verdict| !verdict.is_new) {
+            return;
+        }
+
+        match event.change.operation {
+            Operation::Define if Stamp::of(event.record).is_some_and(|stamp| stamp.is_announcement()) => {}
+            Operation::Define => self.define(step, event),
+            Operation::Truncate if self.partitions > 1 => {
+                let message = format!("a truncation was not applied, because {}", self.unordered(event));
+                progress.mark(event.table, Difference::ExtraRows, message);
+            }
+            _ => self.add_change(step, event),
+        }
+    }
+
+    fn unordered(&self, event: Event<'_>) -> String {
+        let topic = &event.record.original.topic;
+
+        format!("the topic {topic} has {} partitions. Use topics with one partition", self.partitions)
+    }
+
+    fn add_change(&self, step: &mut Step<'_>, event: Event<'_>) {
+        let table = &step.progress.state.tables[event.table];
+        let is_read = event.change.operation == Operation::Read;
+        step.has_reads |= is_read;
+
+        if !self.settings.deletes_stale_rows {
+            return self.apply(step, event);
+        }
+
+        let Some(recopy) = &table.recopy else {
+            // Without a key, the rest of an abandoned copy would duplicate rows.
+            if !(table.is_doubted && is_read && event.record.key.value.is_null()) {
+                self.apply(step, event);
+            }
+            return;
+        };
+
+        match step.work.copied.iter_mut().find(|(known, _)| known.begin == recopy.begin) {
+            Some((_, indexes)) => indexes.push(event.index),
+            None => step.work.copied.push((recopy.clone(), vec![event.index])),
+        }
+
+        if recopy.has_key {
+            self.apply(step, event);
+        }
+    }
+
+    /// Writes a record to its table, or notes that it is unwritten.
+    fn apply(&self, step: &mut Step<'_>, event: Event<'_>) {
+        let offset = event.record.original_offset;
+        let stays_unwritten = step.progress.is_deferring || self.treatment == Treatment::SetAside;
+
+        let table = &mut step.progress.state.tables[event.table];
+        if !stays_unwritten {
+            table.unwritten.remove(offset..offset + 1);
+        } else if !table.unwritten.contains(offset) {
+            // Spanning the gaps keeps the number of ranges small.
+            let continues = step.progress.is_deferring && table.unwritten.contains(table.next_offset - 1);
+            table.unwritten.append(if continues { table.next_offset } else { offset }..offset + 1);
+        }
+
+        match self.treatment {
+            _ if step.progress.is_deferring => {}
+            Treatment::Write => {
+                table.exists |= event.change.after.is_some();
+                self.resolve_conflicts(step, event);
+                step.work.writes.push(event.index);
+            }
+            Treatment::SetAside => {
+                // An earlier record may have the only copy of a value that this one omits.
+                let values = event.change.after.map_or(&[][..], |row| row.values());
+                if !values.iter().any(|value| self.settings.placeholder.matches(value)) {
+                    self.resolve_conflicts(step, event);
+                }
+
+                step.progress.conflicts.push(event.record.clone());
+            }
+            Treatment::Skip => {
+                let message = format!("the change at offset {offset} of {} was skipped", event.record.original);
+                step.progress.mark(event.table, Difference::MissingRows, message);
+            }
+        }
+    }
+
+    /// Drops the records that an event supersedes. The latest of them is the first to supply omitted values.
+    fn resolve_conflicts(&self, step: &mut Step<'_>, event: Event<'_>) {
+        let Progress { conflicts, state, .. } = &mut step.progress;
+        let key = &event.record.key.value;
+
+        for index in (0..conflicts.len()).rev() {
+            let old = &conflicts[index];
+            if old.topic != event.record.topic || (old.key.value != *key && !key.is_null()) {
+                continue;
+            }
+
+            if supersede(old, &mut step.work.records.to_mut()[event.index..=event.index], &self.settings.placeholder) {
+                let offset = conflicts.remove(index).original_offset;
+                state.tables[event.table].unwritten.remove(offset..offset + 1);
+            }
+        }
+    }
+
+    fn define(&self, step: &mut Step<'_>, event: Event<'_>) {
+        if self.treatment != Treatment::Write {
+            return;
+        }
+
+        step.work.writes.push(event.index);
+        step.progress.state.tables[event.table].exists |= event.change.row_schema().is_some();
+
+        let marker = match CopyMarker::of(event.record) {
+            None => None,
+            Some(_) if self.partitions > 1 => {
+                if self.settings.deletes_stale_rows {
+                    let cause = self.unordered(event);
+                    let message = format!("a repeated copy did not remove stale rows, because {cause}");
+                    step.progress.mark(event.table, Difference::ExtraRows, message);
+                }
+                None
+            }
+            Some(CopyMarker::Begin(id)) => begin_recopy(&mut step.progress, event, id).map(Marker::Begin),
+            Some(CopyMarker::End(id)) => self.end_recopy(&mut step.progress, event, &id).map(Marker::End),
+        };
+
+        step.work.marker = marker.filter(|_| self.settings.deletes_stale_rows);
+    }
+
+    fn end_recopy(&self, progress: &mut Progress, event: Event<'_>, id: &str) -> Option<Recopy> {
+        let table = &progress.state.tables[event.table];
+
+        if table.last_copy.as_deref() != Some(id) {
+            if !table.is_doubted {
+                progress.doubt(event.table, "the sink did not get the start of a repeated copy");
+            }
+            return None;
+        }
+
+        let mut recopy = table.recopy.clone()?;
+        let is_merged = |other: &Table| other.target == table.target && other.source != table.source;
+
+        if !self.settings.deletes_stale_rows {
+            recopy.marks.insert(Difference::ExtraRows.name().to_owned());
+        } else if table.is_shared && Rule::SpareSharedTables.applies() {
+            progress.abandon_recopy(event.table, SHARED);
+            return None;
+        } else if progress.state.tables.iter().any(is_merged) {
+            let cause = "its rows come from several databases. If that is intended, set delete.stale.rows=false";
+            progress.abandon_recopy(event.table, cause);
+            return None;
+        } else {
+            progress.state.tables[event.table].unwritten.remove(0..recopy.begin);
+        }
+
+        progress.end_recopy(event.table);
+        progress.state.repaired.insert(recopy.table.to_string(), recopy.marks.clone());
+        Some(recopy)
+    }
+}
+
+/// Moves past a record. The offsets before it that have no record need not be written.
+fn advance(progress: &mut Progress, record: &SinkRecord) {
+    let offset = record.original_offset;
+
+    if offset > progress.cursor {
+        progress.state.tables.iter_mut().for_each(|table| table.unwritten.remove(progress.cursor..offset));
+    }
+
+    progress.cursor = progress.cursor.max(offset + 1);
+    progress.row.next_offset = progress.row.next_offset.max(offset + 1);
+
+    // The record's table now has a mark of its own, or the topic has no table.
+    if progress.state.is_topic_marked && !record.value.value.is_null() {
+        progress.state.is_topic_marked = false;
+
+        if progress.state.tables.iter().all(|table| table.target.to_string() != progress.row.topic) {
+            progress.state.repaired.entry(progress.row.topic.clone()).or_default();
+        }
+    }
+}
+
+/// Returns `None` if this copy has been abandoned at its begin marker.
+fn begin_recopy(progress: &mut Progress, event: Event<'_>, id: String) -> Option<Recopy> {
+    if progress.state.tables[event.table].last_copy.as_ref() == Some(&id) {
+        return None;
+    }
+
+    progress.end_recopy(event.table);
+    let table = &mut progress.state.tables[event.table];
+
+    let begin = event.record.original_offset;
+    let hash = XxHash3_64::oneshot(format!("{} {begin} {id}", progress.row.id).as_bytes());
+    let work_table = TargetName { schema: table.target.schema.clone(), name: format!("__connect_copy_{hash:016x}") };
+    let has_key = key_columns(event.record).is_some_and(|columns| !columns.is_empty());
+
+    table.is_doubted = false;
+    table.last_copy = Some(id);
+    table.recopy = Some(Recopy { begin, table: table.target.clone(), work_table, has_key, marks: BTreeSet::new() });
+    table.recopy.clone()
+}

@@ -1,0 +1,142 @@
+//! Defines what a [`Replica`](crate::Replica) needs from a database.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use connect_api::tables::{Difference, TableState, TableStatus};
+use connect_api::{ConnectError, SinkRecord, async_trait};
+use connect_change_events::SourceTable;
+
+use crate::state::{Facts, Recopy, TargetName};
+
+/// The stored position of one sink in one partition.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Row {
+    /// 32 hexadecimal digits.
+    pub id: String,
+    pub connector: String,
+    pub topic: String,
+    /// Each transaction replaces it.
+    pub token: i64,
+    pub next_offset: i64,
+    /// JSON. If it is empty, the sink continues at the offset of its consumer group, and has doubt.
+    pub state: String,
+}
+
+/// What a transaction does for one partition. Its numbers are indexes of `records`.
+#[derive(Default)]
+pub struct Work<'a> {
+    /// The token that the stored row must have.
+    pub expected_token: i64,
+    pub row: Row,
+    pub records: Cow<'a, [SinkRecord]>,
+    /// The records to apply to their tables, in order. A truncation or a marker is alone in its transaction.
+    pub writes: Vec<usize>,
+    /// The records whose keys or rows go to the work table of a repeated copy.
+    pub copied: Vec<(Recopy, Vec<usize>)>,
+    pub marker: Option<Marker>,
+    /// The tables that must not be created. If one is missing, the position is [outdated](FailureKind::Outdated).
+    pub existing: Vec<TargetName>,
+    /// Whether the records may repeat earlier ones, because they have no stamps.
+    pub may_repeat: bool,
+}
+
+pub enum Marker {
+    /// Provide an empty work table. A deposed task must not drop or empty the one that its successor uses.
+    Begin(Recopy),
+    /// Delete the rows whose keys are not in the work table. Without a key, replace all rows.
+    End(Recopy),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FailureKind {
+    /// The task has to read its position again, once the store is not [busy](Store::is_busy).
+    Outdated,
+    /// The records before this index have to be committed first.
+    Split(usize),
+    /// A record violates a unique index.
+    Conflict,
+    /// A record has another fault.
+    BadRecord,
+    /// The repeated copy cannot go on. If its work table was lost, another one would succeed.
+    Recopy { is_lost: bool },
+    /// The table cannot be written now.
+    Blocked,
+    /// No table can be written now.
+    Unreachable,
+    /// The task has to fail.
+    Fatal,
+}
+
+#[derive(Debug, Clone)]
+pub struct Failure {
+    pub kind: FailureKind,
+    /// The index of the work that has caused it, if that is known.
+    pub work: Option<usize>,
+    error: Arc<ConnectError>,
+    /// The status of a table that waits for this reason.
+    pub status: Box<TableStatus>,
+}
+
+impl Failure {
+    pub fn new(kind: FailureKind, error: ConnectError) -> Failure {
+        let status = TableStatus::new(TableState::Waiting).with_problem(error.message());
+
+        Failure { kind, work: None, error: Arc::new(error), status: Box::new(status) }
+    }
+
+    pub(crate) fn error(&self) -> ConnectError {
+        ConnectError::new(self.error.kind(), self.error.message()).with_remedy_of(&self.error)
+    }
+}
+
+/// An error of the worker's own stores holds up every table.
+impl From<ConnectError> for Failure {
+    fn from(error: ConnectError) -> Failure {
+        Failure::new(FailureKind::Unreachable, error)
+    }
+}
+
+/// A target database.
+#[async_trait]
+pub trait Store: Send {
+    /// Returns the table for a source table in `topic`, which transformations have renamed to `route`.
+    fn locate(&mut self, topic: &str, route: &str, source: SourceTable<'_>) -> Result<TargetName, Failure>;
+
+    /// Returns the positions of all sinks.
+    async fn read(&mut self) -> Result<Vec<Row>, Failure>;
+
+    /// Adds the rows that do not exist.
+    async fn insert(&mut self, rows: &[Row]) -> Result<(), Failure>;
+
+    /// Returns `None` for each table that does not exist.
+    async fn inspect(&mut self, tables: &[TargetName]) -> Result<Vec<Option<Facts>>, Failure>;
+
+    async fn has_rows(&mut self, table: &TargetName) -> Result<bool, Failure>;
+
+    /// Replaces the stored rows and does all work in one transaction, if each row has the expected token.
+    async fn commit(&mut self, works: &[Work<'_>]) -> Result<(), Failure>;
+
+    /// Drops a work table if it exists.
+    async fn discard(&mut self, work_table: &TargetName) -> Result<(), Failure>;
+
+    /// Returns whether an earlier run of the sink has written a topic, perhaps without positions.
+    fn has_written(&self, _topic: &str) -> bool {
+        false
+    }
+
+    /// Returns whether a transaction for the row with this ID continues in the background.
+    fn is_busy(&self, _id: &str) -> bool {
+        false
+    }
+
+    /// Returns the tables that the store itself has marked since the last call.
+    fn take_marks(&mut self) -> Vec<(String, Difference)> {
+        Vec::new()
+    }
+
+    /// Returns the status of a table that does not wait.
+    fn status(&self, _table: &str, state: TableState, topic: &str) -> TableStatus {
+        TableStatus::new(state).with_topic(topic)
+    }
+}

@@ -1,0 +1,349 @@
+//! Implements the [`Store`] of a sink that keeps its positions in the target.
+
+mod recopy;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use connect_api::tables::{Difference, TableState, TableStatus};
+use connect_api::{Condition, Props, TopicPartition, async_trait};
+use connect_change_events::{Operation, SourceTable};
+use connect_positions::{Facts, Failure, FailureKind, Marker, Row, Store, TargetName, Work};
+
+use self::recopy::{CopiedRows, recopy_failure};
+use super::batch::{Batch, BatchRows};
+use super::claims::Claims;
+use super::grouping::regroup;
+use super::reports::waiting_status;
+use super::settings::SinkSettings;
+use super::targets::{TargetCache, read_event};
+use super::work_table::Sweep;
+use super::writer::{BatchWriter, Prepared};
+use crate::error::{ErrorReason, SqlError};
+use crate::login::JDBC_LOGIN;
+use crate::position_table::PositionTable;
+use crate::write::Prelude;
+use crate::{Database, TableName};
+
+const ROW_SECURITY: &str = "row security";
+/// The most tables that the condition for row security names.
+const NAMED_TABLES_MAX: usize = 100;
+
+pub(super) struct SqlStore {
+    connector: String,
+    targets: TargetCache,
+    writer: BatchWriter,
+    claims: Claims,
+    /// The topics that had claims when the task started.
+    written_topics: BTreeSet<String>,
+    positions: Option<PositionTable>,
+    /// The token that this task has last stored in each row. With any other, its tables may have other columns.
+    tokens: HashMap<String, i64>,
+    /// The transactions that run in the background, by the ID of their row.
+    sweeps: HashMap<String, Sweep>,
+    with_row_security: BTreeSet<String>,
+}
+
+/// Why a transaction was not committed.
+enum Stop {
+    /// A database error, with the index of its work if that is known.
+    Error(SqlError, Option<usize>),
+    Failure(Failure),
+}
+
+impl From<SqlError> for Stop {
+    fn from(error: SqlError) -> Stop {
+        Stop::Error(error, None)
+    }
+}
+
+impl From<Failure> for Stop {
+    fn from(failure: Failure) -> Stop {
+        Stop::Failure(failure)
+    }
+}
+
+impl SqlStore {
+    pub fn new(settings: &SinkSettings, writer: BatchWriter, claims: Claims) -> Self {
+        SqlStore {
+            connector: settings.name.clone(),
+            targets: TargetCache::new(settings),
+            writer,
+            written_topics: claims.topics().map(|(_, topic)| topic.to_owned()).collect(),
+            claims,
+            positions: None,
+            tokens: HashMap::new(),
+            sweeps: HashMap::new(),
+            with_row_security: BTreeSet::new(),
+        }
+    }
+
+    async fn position_table(&mut self) -> crate::Result<PositionTable> {
+        let table = match self.positions.take() {
+            Some(table) => table,
+            None => Box::pin(PositionTable::open(&self.writer.database, &self.connector)).await?,
+        };
+
+        Ok(self.positions.insert(table).clone())
+    }
+
+    /// Returns the rows for the target's own tables.
+    fn rows(&mut self, work: &Work<'_>) -> crate::Result<BatchRows> {
+        let mut rows = BatchRows::with_capacity(work.writes.len());
+        let mut claimed = None;
+
+        for &index in &work.writes {
+            let record = &work.records[index];
+            let Some(event) = read_event(record)? else { continue };
+            let is_new = matches!(event.operation, Operation::Read | Operation::Create) && work.copied.is_empty();
+
+            for target in self.targets.targets_for_event(record, &event)?.iter().flatten() {
+                if claimed.replace(event.table) != Some(event.table) {
+                    self.claims.claim(&target.table, &work.row.topic, event.table)?;
+                }
+                rows.push_change(index, record, target, is_new);
+            }
+        }
+        Ok(regroup(Batch { rows: &rows, records: &work.records }, 0..rows.len()))
+    }
+
+    async fn prepare<'a>(&mut self, work: &Work<'_>, batch: Batch<'a>, index: usize) -> Result<Prepared<'a>, Stop> {
+        let existing: Vec<TableName> = work.existing.iter().map(table_name).collect();
+        let tables = &mut self.writer.tables;
+
+        if self.tokens.insert(work.row.id.clone(), work.expected_token) != Some(work.expected_token) {
+            existing.iter().for_each(|name| tables.forget(name));
+        }
+        batch.rows.tables().filter(|name| !existing.contains(name)).for_each(|name| tables.forget(name));
+
+        tables.required = existing;
+        self.writer.reports.may_repeat = work.may_repeat;
+
+        self.writer.prepare_guarded(batch).await.map_err(|(error, split)| match split {
+            Some(record) => in_work(Failure::new(FailureKind::Split(record), error.into()), Some(index)).into(),
+            None => Stop::Error(error, Some(index)),
+        })
+    }
+
+    async fn try_commit(&mut self, works: &[Work<'_>], rows: &[BatchRows]) -> Result<(), Stop> {
+        let mut parts = Vec::new();
+        let mut copied = Vec::new();
+
+        for (index, (work, rows)) in works.iter().zip(rows).enumerate() {
+            parts.push(self.prepare(work, Batch { rows, records: &work.records }, index).await?);
+
+            for (recopy, indexes) in &work.copied {
+                let rows = Box::pin(self.copied_rows(recopy, &work.records, indexes)).await;
+                copied.extend(rows.map_err(|failure| in_work(failure, Some(index)))?);
+            }
+        }
+
+        let positions: Vec<_> = works.iter().map(|work| (work.expected_token, work.row.clone())).collect();
+        let guard = self.position_table().await?.guard(self.writer.database.dialect(), &positions);
+        let mut prelude = Prelude { guard: Some(guard), statements: Vec::new() };
+
+        match works {
+            [Work { marker: Some(Marker::Begin(recopy)), records, .. }] => {
+                prelude.statements.push(Box::pin(self.begin_recopy(recopy, &records[0])).await?);
+            }
+            [Work { marker: Some(Marker::End(recopy)), row, .. }] => {
+                return Ok(Box::pin(self.end_recopy(recopy, row, prelude)).await?);
+            }
+            _ => {}
+        }
+
+        let values: Vec<_> = copied.iter().map(CopiedRows::values).collect();
+        let further: Vec<_> = copied.iter().zip(&values).map(|(rows, values)| rows.as_write(values)).collect();
+        let is_only_copy = !further.is_empty() && works.iter().all(|work| work.writes.is_empty());
+
+        match self.writer.commit_guarded(prelude, parts, &further).await {
+            Err(error) if is_only_copy && error.is_row_error() => Err(recopy_failure(error).into()),
+            result => Ok(result?),
+        }
+    }
+
+    /// Returns whether a work may succeed with new definitions of its tables, which the next attempt reads.
+    fn refresh_tables(&mut self, error: &SqlError, rows: &BatchRows) -> bool {
+        use ErrorReason::{AlreadyExists, Data, Missing, Rejected};
+
+        self.writer.tables.record_failure(self.writer.database.dialect().product, error);
+
+        matches!(error.reason(), Data | Missing | AlreadyExists | Rejected)
+            && self.writer.tables.refresh_once(rows.tables())
+    }
+
+    /// Adds the column and the remedy to the error of one work.
+    async fn explain(&mut self, mut error: SqlError, work: &Work<'_>, rows: &BatchRows) -> SqlError {
+        let batch = Batch { rows, records: &work.records };
+        let Some(last) = rows.len().checked_sub(1) else { return error };
+
+        if work.writes.len() == 1 {
+            error = self.writer.add_column_context(batch, last, error).await;
+        }
+        self.writer.explain_wait(&batch.target(0).table, error).await
+    }
+
+    fn report_row_security(&self) {
+        let health = &self.writer.database.settings().health;
+        if self.with_row_security.is_empty() {
+            return health.clear(ROW_SECURITY);
+        }
+
+        let names: Vec<&str> = self.with_row_security.iter().take(NAMED_TABLES_MAX).map(String::as_str).collect();
+        let message = format!(
+            "row security can silently prevent updates and deletes in {}. Give the sink's user BYPASSRLS or disable \
+             row security, and then copy these tables again",
+            names.join(", ")
+        );
+        health.set(ROW_SECURITY, Condition::warning(message));
+    }
+}
+
+#[async_trait]
+impl Store for SqlStore {
+    fn locate(&mut self, topic: &str, route: &str, source: SourceTable<'_>) -> Result<TargetName, Failure> {
+        let table = self.targets.names().table_for_source(route, source)?;
+        self.claims.claim(&table, topic, source)?;
+
+        Ok(TargetName { schema: table.schema, name: table.name })
+    }
+
+    async fn read(&mut self) -> Result<Vec<Row>, Failure> {
+        self.claims.reload_if_due(&mut self.writer.reports.generated).await;
+
+        match self.position_table().await?.read(&self.writer.database).await {
+            Err(error) if error.reason() == ErrorReason::Missing || error.is_denied() => self.positions = None,
+            result => return Ok(result?),
+        }
+        Ok(self.position_table().await?.read(&self.writer.database).await?)
+    }
+
+    async fn insert(&mut self, rows: &[Row]) -> Result<(), Failure> {
+        Ok(self.position_table().await?.insert(&self.writer.database, rows).await?)
+    }
+
+    async fn inspect(&mut self, tables: &[TargetName]) -> Result<Vec<Option<Facts>>, Failure> {
+        let names: Vec<TableName> = tables.iter().map(table_name).collect();
+        let found = self.writer.database.inspect(&names).await?;
+
+        for (name, facts) in names.iter().zip(&found) {
+            match facts {
+                Some(facts) if facts.has_row_security => self.with_row_security.insert(name.to_string()),
+                _ => self.with_row_security.remove(&name.to_string()),
+            };
+        }
+        self.report_row_security();
+
+        Ok(found
+            .into_iter()
+            .map(|facts| facts.map(|it| Facts { name: it.name.to_string(), identity: it.identity }))
+            .collect())
+    }
+
+    async fn has_rows(&mut self, table: &TargetName) -> Result<bool, Failure> {
+        let name = table_name(table);
+
+        match self.writer.database.has_rows(&name).await {
+            // Writing the table either needs no SELECT, or names the missing privilege.
+            Err(error) if error.is_denied() => Ok(false),
+            Err(error) => Err(self.writer.explain_wait(&name, error).await.into()),
+            Ok(has_rows) => Ok(has_rows),
+        }
+    }
+
+    async fn commit(&mut self, works: &[Work<'_>]) -> Result<(), Failure> {
+        let mut rows = Vec::new();
+        for (index, work) in works.iter().enumerate() {
+            rows.push(self.rows(work).map_err(|error| in_work(error.into(), Some(index)))?);
+        }
+
+        self.writer.start_put();
+        while let Err(stop) = Box::pin(self.try_commit(works, &rows)).await {
+            let failure = match (stop, works) {
+                (Stop::Error(error, _), [_]) if self.refresh_tables(&error, &rows[0]) => continue,
+                (Stop::Error(error, _), [work]) => Box::pin(self.explain(error, work, &rows[0])).await.into(),
+                (Stop::Error(error, index), _) => in_work(error.into(), index),
+                (Stop::Failure(failure), _) => failure,
+            };
+
+            // The target may come back without the last changes of its schema.
+            if failure.kind == FailureKind::Unreachable {
+                self.tokens.clear();
+            }
+            return Err(failure);
+        }
+
+        self.tokens.extend(works.iter().map(|work| (work.row.id.clone(), work.row.token)));
+        Ok(())
+    }
+
+    async fn discard(&mut self, work_table: &TargetName) -> Result<(), Failure> {
+        let database = &self.writer.database;
+        let statement = format!("DROP TABLE IF EXISTS {}", database.dialect().quote_table(&table_name(work_table)));
+
+        match database.execute(&[statement]).await {
+            Err(error) if !error.is_retriable() => tracing::warn!(%work_table, %error, "cannot drop a work table"),
+            result => result?,
+        }
+        Ok(())
+    }
+
+    fn has_written(&self, topic: &str) -> bool {
+        self.written_topics.contains(topic)
+    }
+
+    fn is_busy(&self, id: &str) -> bool {
+        self.sweeps.get(id).is_some_and(Sweep::is_running)
+    }
+
+    fn take_marks(&mut self) -> Vec<(String, Difference)> {
+        self.writer.reports.take_marks().into_iter().collect()
+    }
+
+    fn status(&self, table: &str, state: TableState, topic: &str) -> TableStatus {
+        self.writer.reports.generated.status(table, state, topic)
+    }
+}
+
+impl From<SqlError> for Failure {
+    fn from(error: SqlError) -> Failure {
+        let kind = match error.reason() {
+            _ if error.is_fenced() => FailureKind::Outdated,
+            _ if error.is_duplicate() => FailureKind::Conflict,
+            _ if error.is_row_error() => FailureKind::BadRecord,
+            ErrorReason::Unreachable => FailureKind::Unreachable,
+            ErrorReason::Settings if error.setting() == Some(JDBC_LOGIN.password) => FailureKind::Fatal,
+            _ => FailureKind::Blocked,
+        };
+
+        let status = waiting_status(&error);
+        let mut failure = Failure::new(kind, error.into());
+        *failure.status = status;
+        failure
+    }
+}
+
+fn in_work(mut failure: Failure, index: Option<usize>) -> Failure {
+    failure.work = index;
+    failure
+}
+
+fn table_name(name: &TargetName) -> TableName {
+    TableName::new(name.schema.as_deref(), &*name.name)
+}
+
+/// Makes a stopped sink continue at the offsets that a user is about to set.
+pub(super) async fn invalidate(
+    props: &Props,
+    offsets: &BTreeMap<TopicPartition, Option<i64>>,
+) -> connect_api::Result<()> {
+    let settings = SinkSettings::parse(props).ok().filter(|it| it.replicates() && it.stores_positions);
+    let Some(settings) = settings else { return Ok(()) };
+
+    let database = Database::new(settings.database);
+    let topics: Vec<&str> = offsets.keys().map(|partition| &*partition.topic).collect();
+
+    if let Some(table) = PositionTable::find(&database, &settings.name).await? {
+        table.invalidate(&database, &settings.name, &topics).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,100 @@
+//! Runs a task in replicate mode, with positions in the target if it can.
+
+use connect_api::sink::Offsets;
+use connect_api::{Condition, Result, SinkRecord, SinkTaskContext, TopicPartition};
+use connect_positions::Replica;
+
+use super::claims::{Claims, share_destination};
+use super::positions::SqlStore;
+use super::settings::{POSITIONS_ENABLE, SinkSettings};
+use super::unpositioned::{Replication, forget_recopies};
+use super::writer::BatchWriter;
+use crate::Database;
+use crate::position_table::PositionTable;
+
+pub(super) enum Replicator {
+    Positioned(Box<Replica<SqlStore>>),
+    Unpositioned(Box<Replication>),
+}
+
+impl Replicator {
+    pub async fn start(context: SinkTaskContext, settings: SinkSettings, mut writer: BatchWriter) -> Result<Self> {
+        let mut claims = Claims::new(context.clone(), settings.database.dialect().product);
+        claims.load().await?;
+        writer.reports.generated.load().await?;
+        share_destination(&settings.database).await?;
+
+        if !settings.stores_positions || Box::pin(lacks_privilege(&writer.database, &settings.name)).await? {
+            connect_positions::turn_off(&context.health().tables()).await?;
+
+            return Ok(Replicator::Unpositioned(Box::new(Replication::new(context, &settings, writer, claims))));
+        }
+
+        Box::pin(forget_recopies(&writer.database)).await?;
+
+        let store = SqlStore::new(&settings, writer, claims);
+        let settings = connect_positions::Settings {
+            deletes_stale_rows: settings.deletes_stale_rows,
+            may_miss_records: settings.may_miss_records,
+            checks_while_idle: settings.checks_health,
+            placeholder: settings.placeholder,
+            backoff: settings.retry_backoff,
+            ..connect_positions::Settings::new(settings.name)
+        };
+        Ok(Replicator::Positioned(Box::new(Replica::new(context, settings, store))))
+    }
+
+    pub async fn open(&mut self, partitions: &[TopicPartition]) -> Result<()> {
+        match self {
+            Replicator::Positioned(replica) => Box::pin(replica.open(partitions)).await?,
+            Replicator::Unpositioned(replication) => replication.open(partitions),
+        }
+        Ok(())
+    }
+
+    pub async fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
+        match self {
+            Replicator::Positioned(replica) => Box::pin(replica.put(records)).await,
+            Replicator::Unpositioned(replication) => replication.put(records).await,
+        }
+    }
+
+    pub async fn pre_commit(&mut self, offsets: &Offsets) -> Result<Offsets> {
+        match self {
+            Replicator::Positioned(replica) => replica.pre_commit(offsets).await,
+            Replicator::Unpositioned(replication) => {
+                let mut offsets = offsets.clone();
+
+                replication.limit_offsets(&mut offsets);
+                Ok(offsets)
+            }
+        }
+    }
+
+    pub fn close(&mut self, partitions: &[TopicPartition]) {
+        match self {
+            Replicator::Positioned(replica) => replica.close(partitions),
+            Replicator::Unpositioned(replication) => replication.close(partitions),
+        }
+    }
+}
+
+/// Returns whether the sink has to do without positions, and reports that. A sink that has had them waits instead.
+async fn lacks_privilege(database: &Database, connector: &str) -> Result<bool> {
+    let health = &database.settings().health;
+
+    let error = match PositionTable::open(database, connector).await {
+        Err(error) if error.is_denied() && !connect_positions::are_stored(&health.tables()).await? => error,
+        _ => return Ok(false),
+    };
+
+    let message = format!(
+        "the target stores no position, so changes can be applied twice or lost in its failover: {} Then restart the \
+         sink",
+        error.message_with_statement()
+    );
+
+    tracing::warn!("{message}");
+    health.set("positions", Condition::info(message).with_setting(POSITIONS_ENABLE));
+    Ok(true)
+}
