@@ -1,11 +1,17 @@
 //! Tests the commands that operate a cluster over REST, by running the binary against real workers.
 
+mod copies;
+#[cfg(feature = "slow-tests")]
+mod copy_faults;
 #[cfg(feature = "slow-tests")]
 mod java_worker;
 mod masks;
 mod placement;
 mod replicate;
+mod replicate_age;
 mod replicate_urls;
+#[cfg(feature = "slow-tests")]
+mod source_failover;
 mod terminal;
 #[cfg(feature = "slow-tests")]
 mod tour;

@@ -10,6 +10,7 @@ mod offsets;
 #[cfg(feature = "slow-tests")]
 mod outages;
 mod own_publication;
+mod positions;
 mod publications;
 mod random_changes;
 mod recorded;

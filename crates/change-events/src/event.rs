@@ -43,6 +43,12 @@ impl fmt::Display for SourceTable<'_> {
     }
 }
 
+/// Returns whether a sink keeps its own state in the table with this name, in any schema. Sources ignore such tables,
+/// so that the target of one copy can be the source of another.
+pub fn is_own_table(name: &str) -> bool {
+    name == "__connect_positions" || name.starts_with("__connect_copy_")
+}
+
 /// A change of one row, a truncation, or the definition of a table.
 #[derive(Debug, Clone, Copy)]
 pub struct ChangeEvent<'a> {
@@ -129,24 +135,6 @@ pub fn is_change_record(record: &Record) -> bool {
     record.headers.iter().any(|header| header.key.starts_with("__debezium."))
         || is_named(value, ".Envelope")
         || is_named(&record.key.value, ".Key") && (value.is_null() || is_named(value, ".Value"))
-}
-
-/// A definition event before or after a repeated copy of its table. Every row that exists at the end has an event
-/// between the two. Both have the ID of the attempt.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum CopyMarker {
-    Begin(String),
-    End(String),
-}
-
-impl CopyMarker {
-    pub fn of(record: &Record) -> Option<CopyMarker> {
-        record.headers.iter().find_map(|header| match &*header.key {
-            "__copy_begin" => Some(CopyMarker::Begin(header.value.value.to_string())),
-            "__copy_end" => Some(CopyMarker::End(header.value.value.to_string())),
-            _ => None,
-        })
-    }
 }
 
 /// One half of an update that changed a row's key. It arrives as a delete, followed by a create.

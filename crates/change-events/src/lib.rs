@@ -3,7 +3,9 @@
 //! * [`ChangeEvent`] reads the envelope: the operation, the table, and the row before and after the change.
 //! * [`FieldType`] says what a field holds, and converts its values to plain ones without losing precision.
 //! * [`Placeholder`] recognizes an omitted value: a large one that an update did not change, and does not repeat.
+//! * [`CopyMarker`] and [`Stamp`] are our additions to the format. Sources write them with this crate too.
 
+mod definition;
 mod event;
 mod field_type;
 mod geometry;
@@ -14,7 +16,8 @@ mod temporal;
 #[cfg(test)]
 mod tests;
 
-pub use event::{ChangeEvent, CopyMarker, KeyChange, Operation, SourceTable, is_change_record};
+pub use definition::{CopyMarker, generated_columns, generated_columns_header, key_columns, key_columns_header};
+pub use event::{ChangeEvent, KeyChange, Operation, SourceTable, is_change_record, is_own_table};
 pub use field_type::{FieldType, SourceColumn};
 pub use placeholder::Placeholder;
 pub use plain::to_json;

@@ -15,6 +15,8 @@
 //! | `scan` | reads a table in ranges of pages on several sessions, for the snapshot and the backfill |
 //! | `incremental`, `chunk` | take incremental snapshots on request while streaming continues |
 //! | `offset`, `dedup` | track the WAL position, and skip events of a resent transaction that are already in Kafka |
+//! | `runs` | stamps events with their run, sequence and position |
+//! | `failover` | decides whether standbys get the slot |
 //! | `replay` | verifies after a server restart that the WAL is still the one that the offset belongs to |
 //! | `watch` | detects changes to the publication, and publishes new tables |
 //! | `membership`, `write_safety` | define which tables are published, and which are safe to publish |
@@ -46,6 +48,7 @@ mod connection_test;
 mod copy;
 mod dedup;
 mod definition;
+mod failover;
 mod filter;
 mod flushed;
 mod health;
@@ -66,11 +69,13 @@ mod privileges;
 mod processor;
 mod progress;
 mod publication;
+mod read_through;
 mod reader_mark;
 mod replay;
 mod reselect;
 mod resources;
 mod rule_check;
+mod runs;
 mod scan;
 mod server;
 mod session;

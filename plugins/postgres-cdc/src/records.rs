@@ -50,6 +50,7 @@ mod table;
 mod tests;
 mod types;
 mod unavailable;
+mod value_rules;
 
 use std::sync::Arc;
 
@@ -76,6 +77,7 @@ pub use settings::RecordSettings;
 pub use source::{SnapshotMarker, SourcePosition};
 pub use table::{RowChange, TableRecordBuilder};
 pub use types::TypeCatalog;
+pub(crate) use value_rules::ValueRules;
 
 /// The remedy for changes that lack old values.
 pub(crate) const SET_FULL_IDENTITY: &str = "\

@@ -60,7 +60,7 @@ use queue::{QueueLimits, QueueReceiver};
 use status::StatusSchedule;
 use wire::WireConnection;
 
-pub(crate) use commands::{SET_VALUE_FORMATS, identifier};
+pub(crate) use commands::{FAILOVER_MIN_VERSION, SET_VALUE_FORMATS, identifier};
 pub use error::{Result, StreamError, StreamErrorKind};
 pub use event::{Event, Message, OldTuple};
 pub use lsn::{Lsn, ParseLsnError};

@@ -205,7 +205,6 @@ async fn keyless_table_is_copied_in_one_pass() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: runs in .ci/full"]
 async fn request_for_all_tables_replaces_a_lost_slot() {
     let mut capture = Capture::start(&[ORDERS, TWO_ROWS], &[MARKERS]).await;
     capture.finish(2).await;

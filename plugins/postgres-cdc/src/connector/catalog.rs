@@ -121,16 +121,32 @@ pub(super) async fn estimated_rows(session: &SqlSession, tables: &[u32]) -> Resu
 
 /// Returns the tables of a publication, under the names used in the change stream.
 pub(super) async fn tables(session: &SqlSession, publication: &str) -> Result<Vec<CatalogTable>> {
-    published_tables(session, publication, None).await
+    let reads_filters = true;
+
+    published_tables(session, publication, None, reads_filters).await
+}
+
+/// Like [`tables`], but omits the row filters, because reading one locks its table.
+pub(super) async fn tables_without_filters(session: &SqlSession, publication: &str) -> Result<Vec<CatalogTable>> {
+    let reads_filters = false;
+
+    published_tables(session, publication, None, reads_filters).await
 }
 
 /// Returns the table with this OID, if it is published.
 pub(super) async fn table(session: &SqlSession, publication: &str, oid: u32) -> Result<Option<CatalogTable>> {
-    Ok(published_tables(session, publication, Some(oid)).await?.pop())
+    let reads_filters = true;
+
+    Ok(published_tables(session, publication, Some(oid), reads_filters).await?.pop())
 }
 
-async fn published_tables(session: &SqlSession, publication: &str, oid: Option<u32>) -> Result<Vec<CatalogTable>> {
-    let query = published_tables_query(session.version());
+async fn published_tables(
+    session: &SqlSession,
+    publication: &str,
+    oid: Option<u32>,
+    reads_filters: bool,
+) -> Result<Vec<CatalogTable>> {
+    let query = published_tables_query(session.version(), reads_filters);
     let rows = session.query(&query, &[(&publication, Type::TEXT), (&oid, Type::OID)]).await?;
 
     let table = |row: &Row| {
@@ -147,7 +163,7 @@ async fn published_tables(session: &SqlSession, publication: &str, oid: Option<u
 }
 
 /// Builds the query for published tables. Since PostgreSQL 15, a publication can have column lists and row filters.
-fn published_tables_query(version: u32) -> String {
+fn published_tables_query(version: u32, reads_filters: bool) -> String {
     let is_sent = match version {
         18.. => {
             "coalesce(a.attnum = ANY(r.prattrs), \
@@ -160,7 +176,7 @@ fn published_tables_query(version: u32) -> String {
         15.. => format!(
             "ARRAY(SELECT a.attname::text FROM pg_catalog.pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 \
              AND NOT a.attisdropped AND {is_sent} ORDER BY a.attnum), \
-             CASE WHEN r.prqual IS NOT NULL AND c.oid NOT IN (SELECT id FROM implied) \
+             CASE WHEN {reads_filters} AND r.prqual IS NOT NULL AND c.oid NOT IN (SELECT id FROM implied) \
              THEN pg_catalog.pg_get_expr(r.prqual, c.oid) END"
         ),
         _ => "NULL::text[], NULL::text".to_owned(),
@@ -483,6 +499,8 @@ mod tests {
     fn queries_omit_catalog_columns_missing_on_old_servers() {
         assert!(columns_query(12, true).contains("attgenerated") && !columns_query(11, true).contains("attgenerated"));
         assert!(columns_query(11, true).contains("indnkeyatts") && !columns_query(10, true).contains("indnkeyatts"));
-        assert!(published_tables_query(15).contains("prqual") && !published_tables_query(14).contains("prqual"));
+        assert!(
+            published_tables_query(15, true).contains("prqual") && !published_tables_query(14, true).contains("prqual")
+        );
     }
 }

@@ -21,6 +21,7 @@ pub(super) const PLUGIN_NAME: &str = "plugin.name";
 pub(super) const SLOT_NAME: &str = "slot.name";
 pub(super) const SLOT_DROP_ON_STOP: &str = "slot.drop.on.stop";
 pub(super) const SLOT_FAILOVER: &str = "slot.failover";
+pub(super) const SLOT_FAILOVER_AUTOMATIC: &str = "slot.failover.automatic";
 pub(super) const SLOT_STREAM_PARAMS: &str = "slot.stream.params";
 pub(super) const SLOT_RETRY_DELAY_MS: &str = "slot.retry.delay.ms";
 pub(super) const SLOT_RETENTION_WARNING_BYTES: &str = "slot.retention.warning.bytes";
@@ -53,6 +54,7 @@ pub(super) const SCHEMA_EXCLUDE_LIST: &str = "schema.exclude.list";
 pub(super) const MESSAGE_PREFIX_INCLUDE_LIST: &str = "message.prefix.include.list";
 pub(super) const MESSAGE_PREFIX_EXCLUDE_LIST: &str = "message.prefix.exclude.list";
 pub(super) const SKIPPED_OPERATIONS: &str = "skipped.operations";
+pub(super) const PROVIDE_POSITIONS: &str = "provide.positions";
 pub(super) const PROVIDE_TABLE_DEFINITIONS: &str = "provide.table.definitions";
 pub(super) const PROVIDE_TRANSACTION_METADATA: &str = "provide.transaction.metadata";
 
@@ -182,8 +184,16 @@ fn slot() -> Vec<ConfigKey> {
             SLOT_FAILOVER,
             Type::Boolean,
             Medium,
-            "Whether to create the slot as a failover slot, which is synchronized to standbys. Requires PostgreSQL \
+            "Whether to make the slot a failover slot, which is synchronized to standbys. Requires PostgreSQL \
              17 or later.",
+        )
+        .default_value(false),
+        key(
+            SLOT_FAILOVER_AUTOMATIC,
+            Type::Boolean,
+            Low,
+            "Whether the slot is a failover slot while the server supports that and no standby holds it back. An \
+             explicit slot.failover takes precedence.",
         )
         .default_value(false),
         key(
@@ -370,6 +380,14 @@ fn tables() -> Vec<ConfigKey> {
             Type::Boolean,
             Low,
             "Whether to send an event without a row for a table that is empty or whose columns have changed.",
+        )
+        .default_value(false),
+        key(
+            PROVIDE_POSITIONS,
+            Type::Boolean,
+            Low,
+            "Whether events have a header with which a sink applies each change once. Requires \
+             provide.table.definitions.",
         )
         .default_value(false),
         key(

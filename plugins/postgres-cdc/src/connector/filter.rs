@@ -1,6 +1,7 @@
 //! Applies the include and exclude lists for tables and logical decoding messages.
 
 use connect_api::ParsedConfig;
+use connect_change_events::is_own_table;
 
 use super::definition::{
     MESSAGE_PREFIX_EXCLUDE_LIST, MESSAGE_PREFIX_INCLUDE_LIST, SCHEMA_EXCLUDE_LIST, SCHEMA_INCLUDE_LIST,
@@ -118,8 +119,10 @@ impl TableFilter {
     }
 
     pub fn includes(&self, schema: &str, name: &str) -> bool {
-        let is_system_table =
-            SYSTEM_SCHEMAS.contains(&schema) || schema.starts_with(TEMP_SCHEMA_PREFIX) || name == POSTGIS_TABLE;
+        let is_system_table = SYSTEM_SCHEMAS.contains(&schema)
+            || schema.starts_with(TEMP_SCHEMA_PREFIX)
+            || name == POSTGIS_TABLE
+            || is_own_table(name);
         let is_included =
             !is_system_table && self.schemas.includes(schema) && self.tables.includes(&format!("{schema}.{name}"));
         is_included || self.is_signal_table(schema, name)
@@ -174,6 +177,15 @@ mod tests {
             assert_eq!(found.join(" "), expected, "{setting}");
             assert_eq!(tables.has_include_list(), setting.ends_with("include.list"));
         }
+    }
+
+    #[test]
+    fn tables_of_a_sink_are_never_captured() {
+        let tables = tables(TABLE_INCLUDE_LIST, ".*").unwrap();
+
+        assert!(!tables.includes("__connect", "__connect_positions"));
+        assert!(!tables.includes("public", "__connect_copy_1f_rows"));
+        assert!(tables.includes("public", "__connect_positions_of_staff"));
     }
 
     #[test]

@@ -26,6 +26,8 @@ use self::memo::Memo;
 pub(super) use self::shape::{Shape, initial_values, load_shapes};
 pub(super) use self::survey::{Survey, filled_parts};
 use super::incremental::MvccSnapshot;
+use super::offset::Offset;
+use super::plan::SnapshotMode;
 use super::reselect::{self, POST_PROCESSORS};
 use super::settings::ConnectorSettings;
 use crate::records::{HISTORY_MEMO_PREFIX, RecordFactory, RowChange, SET_FULL_IDENTITY, TableRecordBuilder};
@@ -48,6 +50,8 @@ struct State {
     tables: HashMap<String, TableEntry>,
     /// Whether a table without a memo is known to be new.
     has_history: bool,
+    /// Whether an earlier task has stored memos that are gone.
+    has_lost_memos: bool,
     /// The current transaction, with the position and the time of its commit.
     transaction: u32,
     position: Lsn,
@@ -91,6 +95,7 @@ impl TableLedger {
             connector: settings.name.clone(),
             has_markers: settings.has_copy_markers,
             is_automatic: settings.snapshot.is_automatic,
+            is_for_copy: settings.provides_definitions,
         });
         let mut state = State::default();
 
@@ -102,6 +107,25 @@ impl TableLedger {
             state.tables.insert(name.clone(), TableEntry::new(name, health.tables(), options.clone(), memo));
         }
         TableLedger { health, null_remedy: settings.null_remedy.clone(), options, state: Mutex::new(state) }
+    }
+
+    /// Finds out whether the memos are lost. Debezium and release 0.3 stored none, but neither had the settings of a
+    /// copy with its own publication, whose snapshot stores them before any offset.
+    pub fn check_memos(&self, settings: &ConnectorSettings, stored: Option<&Offset>) {
+        let had_memos = settings.publication.is_dedicated()
+            && settings.rules.mode != SnapshotMode::Never
+            && stored.is_some_and(|offset| offset.lineage.is_some());
+
+        let mut state = self.state.lock();
+        let has_memos = state.has_history || state.tables.values().any(|table| table.memo.lost_shape.is_some());
+        state.has_lost_memos = had_memos && !has_memos;
+    }
+
+    /// Makes every table due for a definition event.
+    pub fn repeat_definitions(&self) {
+        for table in self.state.lock().tables.values_mut() {
+            table.is_defined = false;
+        }
     }
 
     pub fn reporter(&self) -> TableReporter {
@@ -196,6 +220,7 @@ impl TableLedger {
                 let covered_from = Some(start.stream_from).filter(|from| is_complete && *from < start.lsn);
                 table.memo.covered_commits = covered_from.map(|from| from.0..start.lsn.0);
 
+                table.memo.rules.take_if(|_| is_complete);
                 table.begin_copy(is_complete);
                 table.is_defined = true;
                 table.adopt(shape, start.filled_parts);

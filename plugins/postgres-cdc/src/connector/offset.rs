@@ -17,10 +17,12 @@
 //! | `server_id`, `max_commit_usec` | the [lineage] (server and history) of the LSNs; not written by Debezium |
 //! | `backfill_tables` | new tables whose rows are still to be read; not written by Debezium |
 //! | `backfill_progress` | the unread tables and pages of a snapshot or [backfill]; not written by Debezium |
+//! | `lsn_pending_commit` | inside a transaction, the LSN of its commit; only with `provide.positions` |
 
 mod backfill;
 mod key;
 mod lineage;
+mod position;
 mod progress;
 
 use connect_api::{ByteString, FieldMap, Value};
@@ -37,6 +39,7 @@ pub(super) use progress::{ChunkRequest, IncrementalProgress, RequestedTable};
 
 const LSN: &str = "lsn";
 const LSN_COMMIT: &str = "lsn_commit";
+const LSN_PENDING_COMMIT: &str = "lsn_pending_commit";
 const LSN_PROC: &str = "lsn_proc";
 const LSN_EVENTS_PROCESSED: &str = "lsn_events_processed";
 const MESSAGE_TYPE: &str = "messageType";
@@ -55,7 +58,7 @@ const INITIAL: &str = "INITIAL";
 const NOOP: &str = "NOOP";
 
 /// The number of fields with fixed names, which is used to preallocate the field list.
-const FIELDS_MAX: usize = 14;
+const FIELDS_MAX: usize = 15;
 
 /// The position after the last processed event, and the state needed to resume there.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -64,6 +67,8 @@ pub(super) struct Offset {
     pub lsn: Lsn,
     /// The end of the last complete transaction, or the LSN at which streaming starts.
     pub commit: Option<Lsn>,
+    /// The LSN of the current transaction's commit record. Set only if events have positions.
+    pub pending_commit: Option<Lsn>,
     /// The event's transaction ID.
     pub transaction: Option<u32>,
     /// The commit time or snapshot time, in microseconds since the Unix epoch.
@@ -207,6 +212,7 @@ impl Offset {
 
     pub fn begin(&mut self, lsn: Lsn, transaction: u32, time: i64) {
         self.advance(lsn, EventKind::Begin);
+        self.pending_commit = None;
         (self.transaction, self.time, self.rows) = (Some(transaction), time, 0);
         if let Some(lineage) = &mut self.lineage {
             lineage.max_commit_time = lineage.max_commit_time.max(time);
@@ -215,7 +221,7 @@ impl Offset {
 
     /// Advances past a row change or a truncation.
     pub fn advance_past_change(&mut self, lsn: Lsn, event: EventKind) {
-        let is_same_lsn = self.lsn == lsn && self.event.is_some_and(EventKind::is_row_change);
+        let is_same_lsn = self.lsn == lsn && self.is_after_change();
         self.rows = if is_same_lsn { self.rows + 1 } else { 1 };
         self.advance(lsn, event);
         self.last_processed_lsn = Some(lsn);
@@ -225,6 +231,7 @@ impl Offset {
     pub fn advance_past_message(&mut self, lsn: Lsn, is_transactional: bool) {
         self.advance(lsn, EventKind::Message);
         if !is_transactional {
+            self.pending_commit = None;
             (self.transaction, self.commit, self.last_processed_lsn, self.rows) = (None, Some(lsn), Some(lsn), 0);
         }
     }
@@ -232,6 +239,7 @@ impl Offset {
     /// Advances to the end of a transaction, or past WAL that has no changes.
     pub fn commit(&mut self, end: Lsn) {
         self.advance(end, EventKind::Commit);
+        self.pending_commit = None;
         (self.commit, self.last_processed_lsn, self.rows) = (Some(end), Some(end), 0);
     }
 
@@ -254,6 +262,10 @@ impl Offset {
     /// Returns the highest LSN that the connector has seen. A slot that starts after it has lost changes.
     pub fn max_lsn(&self) -> Lsn {
         self.lsn.max(self.resume_lsn())
+    }
+
+    pub fn is_after_change(&self) -> bool {
+        self.event.is_some_and(EventKind::is_row_change)
     }
 
     /// Returns the number of row changes at the last event's LSN, including that event.
@@ -290,6 +302,7 @@ impl Offset {
         }
         fields.extend(self.lineage.iter().flat_map(Lineage::fields));
         fields.push(self.copies.field());
+        fields.push((LSN_PENDING_COMMIT, self.pending_commit.map(position)));
         if !self.backfill.is_empty() {
             let tables = serde_json::Value::from(self.backfill.clone());
             fields.push((BACKFILL_TABLES, Some(Value::text(tables.to_string()))));
@@ -328,6 +341,7 @@ impl Offset {
                 )
             })?,
             commit: position(LSN_COMMIT),
+            pending_commit: position(LSN_PENDING_COMMIT),
             transaction: number(TX_ID).map(|transaction| transaction as u32),
             time: number(TS_USEC).unwrap_or_default(),
             event,

@@ -130,7 +130,9 @@ impl ReplicationSlot {
             // read the new timeline yet.
             None => fork.lsn >= confirmed,
         };
-        self.forks.iter().find(ends_offset_timeline).map(|fork| fork.lsn).filter(|fork| *fork < offset.max_lsn())
+        let is_passed = |fork: &Lsn| *fork < offset.max_lsn() || Some(*fork) <= offset.pending_commit;
+
+        self.forks.iter().find(ends_offset_timeline).map(|fork| fork.lsn).filter(is_passed)
     }
 
     /// Returns why the server invalidated the slot, naming the setting that prevents it.
@@ -560,6 +562,17 @@ mod tests {
         let mut promoted = offset();
         promoted.lineage = Some(Lineage::new(ServerId::new("7", 2, 0), 0));
         assert_eq!(plan(&promoted), StartupPlan::Stream(promoted.clone()));
+    }
+
+    #[test]
+    fn partly_sent_transaction_whose_commit_is_lost_is_rewound() {
+        let mut offset = own_offset().rewind_to_fork(Lsn(60));
+        offset.begin(Lsn(65), 7, 0);
+        offset.pending_commit = Some(Lsn(70));
+
+        let plan = rules(SnapshotMode::Initial).plan(Some(&offset), Some(&slot_on("7", 2, 60))).unwrap();
+
+        assert_eq!(plan, StartupPlan::Stream(offset.rewind_to_fork(Lsn(70))));
     }
 
     /// The next offset that this connector writes has a lineage. If that offset were still behind the slot, the next

@@ -2,14 +2,13 @@
 
 mod backfill;
 mod incremental;
+mod stamps;
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use connect_api::{
-    ByteString, Bytes, ConnectError, Header, Record, Result, SchemaAndValue, SourceOffset, SourcePartition,
-    SourceRecord, schema,
-};
+use connect_api::{ByteString, Bytes, ConnectError, Record, Result, SourceOffset, SourcePartition, SourceRecord};
+use connect_change_events::CopyMarker;
 
 use super::dedup::DeliveredPrefix;
 use super::filter::NameFilter;
@@ -17,6 +16,7 @@ use super::incremental::{ChunkScheduler, SignalSettings};
 use super::ledger::TableLedger;
 use super::offset::{EventKind, Lineage, Offset, SnapshotState, TransactionCounts};
 use super::progress::IncrementalCount;
+use super::runs::RunTracker;
 use super::skipped::SkippedOperations;
 use crate::Relation;
 use crate::records::{
@@ -50,6 +50,8 @@ pub(super) struct ChangeProcessor {
     /// Tables by OID. `None` marks a table that is not captured.
     tables: HashMap<u32, Option<TableRecordBuilder>>,
     ledger: Arc<TableLedger>,
+    /// `None` unless events have positions.
+    runs: Option<Arc<RunTracker>>,
     /// The offset after the last event, whether or not the event produced a record.
     offset: Offset,
     /// The offset of the last record.
@@ -106,6 +108,7 @@ impl ChangeProcessor {
             partition,
             tables: HashMap::new(),
             ledger: Arc::default(),
+            runs: None,
             last_record_offset: Arc::new(offset.fields()),
             has_unreported_offset: offset.event.is_none(),
             offset,
@@ -189,7 +192,10 @@ impl ChangeProcessor {
         self.ledger.observe(&event);
 
         match event {
-            stream::Event::Begin { transaction, committed_at, .. } => self.begin(lsn, transaction, committed_at)?,
+            stream::Event::Begin { transaction, commit, committed_at } => {
+                self.begin(lsn, transaction, committed_at)?;
+                self.offset.pending_commit = self.runs.is_some().then_some(commit);
+            }
             stream::Event::Commit { end, .. } => self.commit(end, out)?,
             stream::Event::Insert { relation, new } => {
                 self.change(lsn, EventKind::Insert, &[relation], RowChange::Insert(&new), now)?;
@@ -291,8 +297,17 @@ impl ChangeProcessor {
             ..counts.next_position(name, lsn)
         });
         let context = RecordContext { position: &position, transaction: transaction_position.as_ref(), now };
+
+        // The table may have been dropped or renamed before the run began.
+        self.pending.extend(self.announcement(records, now)?);
+
+        let start = self.pending.len();
         let events = records.append(&mut self.pending, change, &context)?;
         let emitted_events = events - self.events.skipped.remove_from(&mut self.pending);
+        if let Some(runs) = &self.runs {
+            runs.stamp(&mut self.pending[start..], name, Some(self.offset.position()));
+        }
+
         if emitted_events > 0 && !self.is_signal_table(relation) {
             self.ledger.on_change(records, change);
         }
@@ -312,7 +327,8 @@ impl ChangeProcessor {
         content: Bytes,
         now: i64,
     ) -> Result<()> {
-        if self.is_duplicate(lsn, 1) {
+        // A message has the LSN of the next WAL record, and is not among the rows that an offset counts there.
+        if self.is_duplicate(lsn, usize::from(!self.offset.is_after_change())) {
             return Ok(());
         }
         self.offset.advance_past_message(lsn, is_transactional);
@@ -383,26 +399,36 @@ impl ChangeProcessor {
         (self.last_record_offset, self.has_unreported_offset) = (offset, false);
     }
 
-    /// Emits a table's definition event with the offset after the last event. `marker` is an additional header.
+    /// Emits a table's definition event with the offset after the last event.
     pub fn emit_definition(
         &mut self,
         records: &TableRecordBuilder,
-        marker: Option<(&'static str, &str)>,
+        marker: Option<CopyMarker>,
         now: i64,
         out: &mut Vec<SourceRecord>,
     ) -> Result<()> {
-        let position = SourcePosition { time: now / NANOS_PER_MICRO, ..self.position(self.offset.lsn) };
-        let context = RecordContext { position: &position, transaction: None, now };
-        records.append_definition(&mut self.pending, self.ledger.generated_columns(records.name()), &context)?;
+        self.pending.extend(self.definition(records, now)?);
 
-        if let (Some((name, id)), Some(record)) = (marker, self.pending.last_mut()) {
-            let value = SchemaAndValue::new(schema::STRING.clone(), id);
-            record.headers.push(Header { key: ByteString::from_static(name), value });
+        if let (Some(marker), Some(record)) = (marker, self.pending.last_mut()) {
+            marker.attach(record);
         }
 
         self.ledger.on_definition(records);
         self.emit_pending(out);
         Ok(())
+    }
+
+    fn definition(&self, records: &TableRecordBuilder, now: i64) -> Result<Vec<Record>> {
+        let position = SourcePosition { time: now / NANOS_PER_MICRO, ..self.position(self.offset.lsn) };
+        let context = RecordContext { position: &position, transaction: None, now };
+
+        let mut definition = vec![];
+        records.append_definition(&mut definition, &self.ledger.generated_columns(records.name()), &context)?;
+
+        if let Some(runs) = &self.runs {
+            runs.stamp(&mut definition, records.name(), None);
+        }
+        Ok(definition)
     }
 
     /// Emits a heartbeat record with the offset after the last event.

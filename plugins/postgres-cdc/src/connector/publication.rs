@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashSet};
 
 use connect_api::tables::TableState;
 use connect_api::{ConnectError, Result};
+use connect_change_events::is_own_table;
 use connect_jdbc::ErrorReason;
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
@@ -314,7 +315,7 @@ impl Publication {
         let tables = list_tables(session, self).await?;
         let published = tables.into_iter().filter(SelectedTable::stores_published_rows);
 
-        Ok(published.filter_map(|table| table.hazard).collect())
+        Ok(published.filter(|table| !is_own_table(&table.name.1)).filter_map(|table| table.hazard).collect())
     }
 
     /// Warns about published tables on which the server rejects updates and deletes. That breaks unrelated applications

@@ -9,14 +9,15 @@ use connect_jdbc::url::ServerConfig;
 use super::definition::{
     DATABASE_DBNAME, DATABASE_INITIAL_STATEMENTS, FLUSH_LSN_SOURCE, HEARTBEAT_ACTION_QUERY, HEARTBEAT_INTERVAL_MS,
     INCREMENTAL_SNAPSHOT_CHUNK_SIZE, INCREMENTAL_SNAPSHOT_WATERMARKING_STRATEGY, LSN_FLUSH_MODE, MAX_BATCH_SIZE,
-    MAX_QUEUE_SIZE, MAX_QUEUE_SIZE_IN_BYTES, OFFSET_MISMATCH_STRATEGY, PROVIDE_TABLE_DEFINITIONS,
+    MAX_QUEUE_SIZE, MAX_QUEUE_SIZE_IN_BYTES, OFFSET_MISMATCH_STRATEGY, PROVIDE_POSITIONS, PROVIDE_TABLE_DEFINITIONS,
     PROVIDE_TRANSACTION_METADATA, PUBLICATION_AUTOCREATE_MODE, PUBLICATION_NAME, PUBLICATION_SKIP_KEYLESS_TABLES,
     PUBLISH_VIA_PARTITION_ROOT, SIGNAL_ENABLED_CHANNELS, SKIPPED_OPERATIONS, SLOT_DROP_ON_STOP, SLOT_FAILOVER,
-    SLOT_NAME, SLOT_RETRY_DELAY_MS, SLOT_STREAM_PARAMS, SNAPSHOT_AUTOMATIC, SNAPSHOT_DELAY_MS,
+    SLOT_FAILOVER_AUTOMATIC, SLOT_NAME, SLOT_RETRY_DELAY_MS, SLOT_STREAM_PARAMS, SNAPSHOT_AUTOMATIC, SNAPSHOT_DELAY_MS,
     SNAPSHOT_INCLUDE_COLLECTION_LIST, SNAPSHOT_LOCK_TIMEOUT_MS, SNAPSHOT_LOCKING_MODE, SNAPSHOT_MAX_THREADS,
     SNAPSHOT_MODE, SNAPSHOT_SELECT_STATEMENT_OVERRIDES, SOURCE_CHANNEL, STATUS_UPDATE_INTERVAL_MS, STREAMING_DELAY_MS,
     definition,
 };
+use super::failover::FailoverSettings;
 use super::filter::{NameFilter, TableFilter, patterns};
 use super::identity::ReplicaIdentityRules;
 use super::ignored::{ignored_settings, without_empty_threads};
@@ -58,14 +59,16 @@ pub(super) struct ConnectorSettings {
     pub statements: Option<String>,
     pub rules: StartupRules,
     pub drops_slot_on_stop: bool,
-    /// Whether to create the slot as a failover slot.
-    pub has_failover: bool,
+    pub failover: FailoverSettings,
     pub publication: Publication,
     pub identities: ReplicaIdentityRules,
     pub tables: TableFilter,
     pub snapshot: SnapshotSettings,
     pub events: EventSettings,
     pub provides_definitions: bool,
+    pub provides_positions: bool,
+    /// See [`may_drop_records`].
+    pub is_filtered: bool,
     /// Whether repeated copies have markers. A sink would delete the rows whose reads or deletes were skipped.
     pub has_copy_markers: bool,
     /// Whether every update gets an event with its new row.
@@ -162,6 +165,10 @@ impl ConnectorSettings {
             || config.bool("skip.messages.without.change")
             || stream_options.options.iter().any(|(name, _)| name == "origin");
 
+        if config.bool(PROVIDE_POSITIONS) && !config.bool(PROVIDE_TABLE_DEFINITIONS) {
+            return Err(format!("{PROVIDE_POSITIONS}: requires {PROVIDE_TABLE_DEFINITIONS}=true"));
+        }
+
         Ok(ConnectorSettings {
             name: props.get("name").cloned().unwrap_or_default(),
             server: server(config, props)?,
@@ -175,7 +182,10 @@ impl ConnectorSettings {
                 mismatch_strategy: mode_value(config, OFFSET_MISMATCH_STRATEGY, MismatchStrategy::from_setting)?,
             },
             drops_slot_on_stop: config.bool(SLOT_DROP_ON_STOP),
-            has_failover: config.bool(SLOT_FAILOVER),
+            failover: FailoverSettings {
+                explicit: props.contains_key(SLOT_FAILOVER).then(|| config.bool(SLOT_FAILOVER)),
+                is_automatic: config.bool(SLOT_FAILOVER_AUTOMATIC),
+            },
             publication: Publication {
                 name: config.string(PUBLICATION_NAME).to_owned(),
                 autocreate_mode: mode_value(config, PUBLICATION_AUTOCREATE_MODE, AutocreateMode::from_setting)?,
@@ -205,6 +215,8 @@ impl ConnectorSettings {
                 signals,
             },
             provides_definitions: config.bool(PROVIDE_TABLE_DEFINITIONS),
+            provides_positions: config.bool(PROVIDE_POSITIONS),
+            is_filtered: may_drop_records(props),
             reselection: Reselection::new(config, props)?,
             null_remedy: props.get(NULL_REMEDY).cloned(),
             has_copy_markers,
@@ -452,6 +464,7 @@ mod tests {
     fn errors_are_attributed_to_invalid_setting() {
         for (settings, setting) in [
             (&[("plugin.name", "decoderbufs")][..], "plugin.name"),
+            (&[("provide.positions", "true")][..], "provide.positions"),
             (&[("slot.name", "My-Slot")][..], "slot.name"),
             (&[("snapshot.mode", "sometimes")][..], "snapshot.mode"),
             (&[("table.include.list", "a("), ("schema.include.list", "b")][..], "table.include.list"),

@@ -177,7 +177,7 @@ impl SnapshotReader {
             let context = RecordContext { position: &position, transaction: None, now: now_nanos() };
 
             let generated_columns = self.ledger.generated_columns(&table.name);
-            table.scan.records.append_definition(&mut self.record_buffer, generated_columns, &context)?;
+            table.scan.records.append_definition(&mut self.record_buffer, &generated_columns, &context)?;
 
             // This event overtakes the held row, so its offset must not be past that row.
             let offset = self.held_row.as_ref().map_or(&self.offsets.in_progress, |row| &row.offset);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use connect_api::health::Waiting;
 use connect_api::{ConnectError, OffsetStorageReader, Remedy, Result, SourcePartition};
+use connect_change_events::Phase;
 use tokio::time::{Instant, sleep};
 use tokio_postgres::Row;
 
@@ -14,7 +15,8 @@ use super::catalog::{self, CatalogTable};
 use super::chunk::{ChunkReader, ChunkSource};
 use super::clock::now_nanos;
 use super::commit_wait::current_snapshot;
-use super::definition::{SLOT_FAILOVER, SNAPSHOT_DELAY_MS};
+use super::definition::SNAPSHOT_DELAY_MS;
+use super::failover::SlotFailover;
 use super::health::TaskHealth;
 use super::incremental::SignalSettings;
 use super::ledger::{Shape, SnapshotStart, TableLedger, filled_parts, load_shapes};
@@ -26,6 +28,7 @@ use super::processor::ChangeProcessor;
 use super::reader_mark;
 use super::replay::ReplayVerifier;
 use super::rule_check;
+use super::runs::RunTracker;
 use super::session::{BackendProcess, SqlSession, get};
 use super::settings::ConnectorSettings;
 use super::snapshot::{PendingTable, SnapshotOffsets, SnapshotPoint, SnapshotReader, SnapshotSessions};
@@ -57,6 +60,9 @@ pub(super) struct SourceOpener {
     pub offsets: Arc<dyn OffsetStorageReader>,
     pub health: TaskHealth,
     pub ledger: Arc<TableLedger>,
+    /// `None` unless events have positions.
+    pub runs: Option<Arc<RunTracker>>,
+    pub failover: SlotFailover,
 }
 
 /// What precedes a snapshot.
@@ -84,6 +90,26 @@ impl SourceOpener {
         offset: Option<Offset>,
         prepare_publication: bool,
     ) -> Result<ActiveSource> {
+        let Some(runs) = &self.runs else { return Box::pin(self.connect(offset, prepare_publication)).await };
+        self.ledger.reporter().flush().await?;
+
+        let reached = offset.as_ref().filter(|_| runs.has_begun()).map(Offset::position);
+        let mut source = Box::pin(self.connect(offset, prepare_publication)).await?;
+
+        match &mut source {
+            ActiveSource::Snapshot(_) => runs.begin(Phase::Snapshot),
+            ActiveSource::Streaming(stream) if reached != Some(stream.offset().position()) => {
+                let _waiting = self.health.waiting_for_response();
+                stream.begin_run(runs, &self.settings).await?;
+            }
+            // No other run has sent the changes after this run's snapshot.
+            ActiveSource::Streaming(_) if !runs.is_resuming() => runs.become_current(),
+            ActiveSource::Streaming(_) | ActiveSource::Finished => {}
+        }
+        Ok(source)
+    }
+
+    async fn connect(&self, offset: Option<Offset>, prepare_publication: bool) -> Result<ActiveSource> {
         let ConnectorSettings { rules, publication, identities, tables, .. } = &self.settings;
         let waiting = self.health.waiting_for_response();
         let session = StreamReader::open_catalog_session(&self.settings).await?;
@@ -137,7 +163,7 @@ impl SourceOpener {
         let plan = match rules.plan(offset.as_ref(), slot.as_ref()) {
             Err(error) if error.remedy() == Some(Remedy::CopyTables) && self.must_copy_all_tables().await? => {
                 drop(waiting);
-                let slot = self.usable_slot(slot, &mut replication_session).await?;
+                let slot = self.usable_slot(&session, slot, &mut replication_session).await?;
                 let start = slot.confirmed.unwrap_or_default();
 
                 tracing::warn!(%error, %start, "continuing at a new position, because all tables are copied again");
@@ -172,7 +198,7 @@ impl SourceOpener {
             }
             StartupPlan::NewSlot => {
                 drop(waiting);
-                let slot = self.usable_slot(None, &mut replication_session).await?;
+                let slot = self.usable_slot(&session, None, &mut replication_session).await?;
 
                 let _waiting = self.health.waiting_for_response();
                 let mut offset = Offset::starting_at(slot.wal_end);
@@ -218,6 +244,7 @@ impl SourceOpener {
     /// Returns the slot, or a new one if it is missing or invalidated.
     async fn usable_slot(
         &self,
+        session: &SqlSession,
         slot: Option<ReplicationSlot>,
         replication_session: &mut stream::ReplicationSession,
     ) -> Result<ReplicationSlot> {
@@ -227,7 +254,7 @@ impl SourceOpener {
             None => {}
         }
 
-        let start = self.new_slot(replication_session).await?.start;
+        let start = self.new_slot(session, replication_session).await?.start;
         Ok(ReplicationSlot { wal_end: start, confirmed: Some(start), ..ReplicationSlot::default() })
     }
 
@@ -267,7 +294,16 @@ impl SourceOpener {
         if offset.as_ref().is_none_or(|offset| offset.max_lsn() >= confirmed) {
             return Ok(offset);
         }
-        Ok(self.stored_offset().await?.filter(|stored| stored.flushable_lsn() >= confirmed).or(offset))
+
+        let Some(stored) = self.stored_offset().await?.filter(|stored| stored.flushable_lsn() >= confirmed) else {
+            return Ok(offset);
+        };
+
+        // Sinks that have seen this task's run skip whatever an earlier run has sent since.
+        if self.runs.as_deref().is_some_and(RunTracker::has_begun) {
+            self.ledger.on_gap(stored.resume_lsn());
+        }
+        Ok(Some(stored))
     }
 
     /// Opens a replication connection.
@@ -275,14 +311,15 @@ impl SourceOpener {
         Ok(stream::ReplicationSession::open(&self.settings.server).await?)
     }
 
-    async fn new_slot(&self, replication_session: &mut stream::ReplicationSession) -> Result<CreatedSlot> {
+    async fn new_slot(
+        &self,
+        session: &SqlSession,
+        replication_session: &mut stream::ReplicationSession,
+    ) -> Result<CreatedSlot> {
         let _waiting = self.health.waiting_for_slot();
 
         let slot = &self.settings.rules.slot;
-        let creates_failover_slot = self.settings.has_failover && replication_session.has_failover().await?;
-        if self.settings.has_failover && !creates_failover_slot {
-            tracing::warn!(slot, "{SLOT_FAILOVER} has no effect: it requires a primary running PostgreSQL 17 or later");
-        }
+        let creates_failover_slot = self.failover.is_wanted(session).await?;
         tracing::info!(slot, "creating the replication slot; this waits for all open write transactions to finish");
         let created = if creates_failover_slot {
             replication_session.create_failover_slot(slot).await
@@ -295,11 +332,13 @@ impl SourceOpener {
     async fn stream(
         &self,
         session: SqlSession,
-        replication_session: stream::ReplicationSession,
+        mut replication_session: stream::ReplicationSession,
         offset: Offset,
         slot: &ReplicationSlot,
         current_lineage: Lineage,
     ) -> Result<ActiveSource> {
+        self.failover.alter_slot(&session, &mut replication_session).await?;
+
         let confirmed = slot.confirmed.unwrap_or_default();
         let replay = ReplayVerifier::new(&offset, confirmed, &current_lineage);
         let from = if replay.is_some() { confirmed } else { offset.resume_lsn() };
@@ -319,7 +358,8 @@ impl SourceOpener {
         let (records, events) = (self.records.clone(), self.settings.events.clone().for_server(slot.is_on_standby));
         let chunk_reader = events.signals.clone().map(|signals| self.chunk_reader(signals));
         let mut processor = ChangeProcessor::new(records, events, self.partition.clone(), offset, slot.wal_end)
-            .with_ledger(self.ledger.clone());
+            .with_ledger(self.ledger.clone())
+            .with_runs(self.runs.clone());
         if replay.is_none() {
             processor.adopt_lineage(current_lineage.clone());
         }
@@ -375,7 +415,7 @@ impl SourceOpener {
                 }
                 let exported = match base {
                     SnapshotBase::TemporarySlot => create_temporary_slot(&mut replication_session).await?,
-                    _ => self.new_slot(&mut replication_session).await?,
+                    _ => self.new_slot(session, &mut replication_session).await?,
                 };
                 (Some(exported), Some(replication_session))
             }

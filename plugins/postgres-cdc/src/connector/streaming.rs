@@ -1,5 +1,6 @@
 //! Implements the streaming phase, which reads changes from the replication slot until the connection ends.
 
+mod announcements;
 mod lookups;
 
 use std::collections::{HashSet, VecDeque};
@@ -168,9 +169,9 @@ impl StreamReader {
         self.processor.set_added_tables(tables);
     }
 
-    /// Returns whether a copy request is waiting for a survey to be taken.
+    /// Returns whether a copy request or a resumed run is waiting for a survey to be taken.
     pub fn needs_survey(&self) -> bool {
-        self.survey.is_none() && self.backfill.needs_survey()
+        self.survey.is_none() && (self.backfill.needs_survey() || self.processor.is_resuming())
     }
 
     /// Returns whether the backfill has made progress that is not known to be committed.
@@ -180,6 +181,10 @@ impl StreamReader {
 
     pub fn on_commit(&mut self, committed: &Offset) {
         self.backfill.on_commit(committed, &mut self.processor);
+    }
+
+    pub fn has_rows_to_copy(&self, settings: &ConnectorSettings) -> bool {
+        self.backfill.has_work(settings, &self.processor)
     }
 
     pub fn has_survey(&self) -> bool {
@@ -198,6 +203,12 @@ impl StreamReader {
         out: &mut Vec<SourceRecord>,
     ) -> Result<()> {
         if let Some(survey) = self.survey.take_if(|survey| survey.lsn <= read_lsn) {
+            // The survey was taken while this stream held the slot, so no earlier run has read beyond it. The backfill
+            // waits for a survey too.
+            if let Some(runs) = self.processor.runs() {
+                runs.become_current();
+            }
+
             Box::pin(survey.apply(&self.catalog_session, settings, self.processor.ledger(), self.offset())).await?;
 
             if settings.provides_definitions {

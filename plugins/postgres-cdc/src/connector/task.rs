@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use connect_api::health::Waiting;
 use connect_api::tables::{Difference, TableState};
@@ -16,11 +16,14 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::catalog::{self, CatalogTable};
 use super::definition::STREAMING_DELAY_MS;
+use super::failover::SlotFailover;
 use super::health::TaskHealth;
 use super::lag::LagMetrics;
 use super::ledger::{Survey, TableLedger};
 use super::offset::Offset;
 use super::plan::SnapshotMode;
+use super::read_through::PendingSurvey;
+use super::runs::RunTracker;
 use super::session::SqlSession;
 use super::settings::ConnectorSettings;
 use super::snapshot::SnapshotReader;
@@ -44,6 +47,9 @@ const PROBATION: Duration = Duration::from_secs(5);
 const DROP_SLOT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often offsets are written while existing rows are read. This bounds the work that a crash repeats.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(500);
+/// A copy writes its offset this long after its last record, because `pg_upgrade` rejects a slot with unconfirmed
+/// changes.
+const IDLE_FLUSH_DELAY: Duration = Duration::from_secs(5);
 
 /// The task of the PostgreSQL CDC connector.
 #[derive(Default)]
@@ -63,6 +69,7 @@ struct RunningTask {
     /// Whether startup has succeeded once, which means that the publication is prepared.
     has_opened: bool,
     watch: PublicationWatcher,
+    survey: Option<PendingSurvey>,
     /// When the current snapshot or stream was opened.
     opened_at: Instant,
     /// Set while the snapshot's polls return no rows.
@@ -70,6 +77,8 @@ struct RunningTask {
     /// The offset of the last record that the current snapshot has returned.
     snapshot_offset: Option<SourceOffset>,
     flushed_at: Instant,
+    /// See [`IDLE_FLUSH_DELAY`].
+    idle_flush_at: Option<Instant>,
 }
 
 enum TaskState {
@@ -122,9 +131,15 @@ impl SourceTask for PostgresConnectorTask {
             ledger.mark_excluded_columns(&records);
         }
 
-        let opener = Arc::new(SourceOpener { settings, records, partition, offsets, health, ledger });
+        let new_runs = || Arc::new(RunTracker::new(&memos, &ledger.reporter(), settings.is_filtered));
+        let runs = settings.provides_positions.then(new_runs);
+        let failover = SlotFailover::new(&settings.rules.slot, settings.failover, context.health().clone());
+
+        let opener = Arc::new(SourceOpener { settings, records, partition, offsets, health, ledger, runs, failover });
         // With `snapshot.mode=always`, every start ignores the offset.
         let offset = opener.stored_offset().await?.filter(|_| opener.settings.rules.mode != SnapshotMode::Always);
+        opener.ledger.check_memos(&opener.settings, offset.as_ref());
+
         let prepare_publication = true;
         let state = TaskState::Opening(Box::pin(opener.clone().open(offset.clone(), prepare_publication)));
         let watch = PublicationWatcher::new(opener.settings.stream_options.status_interval);
@@ -136,10 +151,12 @@ impl SourceTask for PostgresConnectorTask {
             metrics,
             has_opened: false,
             watch,
+            survey: None,
             opened_at: Instant::now(),
             snapshot_wait: None,
             snapshot_offset: None,
             flushed_at: Instant::now(),
+            idle_flush_at: None,
         });
         Ok(())
     }
@@ -171,7 +188,9 @@ impl SourceTask for PostgresConnectorTask {
         let is_due = running.flushed_at.elapsed() >= FLUSH_INTERVAL
             && match &running.state {
                 TaskState::Reading(ActiveSource::Snapshot(_)) => true,
-                TaskState::Reading(ActiveSource::Streaming(streaming)) => streaming.awaits_commit(),
+                TaskState::Reading(ActiveSource::Streaming(streaming)) => {
+                    running.idle_flush_at.take_if(|due| *due <= Instant::now()).is_some() || streaming.awaits_commit()
+                }
                 _ => false,
             };
 
@@ -240,10 +259,18 @@ impl RunningTask {
                     self.state = TaskState::Reading(opened?);
                     (self.has_opened, self.opened_at) = (true, Instant::now());
                 }
+
+                if let TaskState::Reading(ActiveSource::Streaming(streaming)) = &mut self.state {
+                    return Ok(streaming.take_announcements());
+                }
             }
             TaskState::Reading(ActiveSource::Snapshot(snapshot)) => {
                 let waiting = self.snapshot_wait.take().unwrap_or_else(|| health.waiting_for_snapshot_rows());
-                let records = snapshot.read(settings.max_batch_size).await?;
+                let mut records = snapshot.read(settings.max_batch_size).await?;
+                if let Some(runs) = &self.opener.runs {
+                    runs.stamp_snapshot(&mut records);
+                }
+
                 self.failures = 0;
                 if let Some(record) = records.last() {
                     self.snapshot_offset = Some(record.source_offset.clone());
@@ -271,10 +298,31 @@ impl RunningTask {
                 let _waiting = health.waiting_for_response();
 
                 if self.watch.is_due(streaming.needs_survey()) {
+                    if let Some(session) = streaming.catalog()
+                        && self.opener.failover.check(session).await?
+                    {
+                        self.offset = Some(streaming.offset().clone());
+                        self.open(Duration::ZERO);
+                        return Ok(vec![]);
+                    }
+
+                    let started_at = SystemTime::now();
                     Box::pin(check_publication(&mut self.watch, &self.opener, streaming)).await?;
+
+                    if streaming.has_survey() {
+                        let interval = started_at.elapsed().unwrap_or_default() + self.watch.time_to_next_check();
+                        self.survey.get_or_insert(PendingSurvey { started_at, interval });
+                    }
                 }
 
                 let records = streaming.read(settings).await?;
+                if settings.provides_positions && !records.is_empty() {
+                    self.idle_flush_at = Some(Instant::now() + IDLE_FLUSH_DELAY);
+                }
+
+                if let Some(survey) = self.survey.take_if(|_| !streaming.has_survey()) {
+                    survey.confirm(&self.opener, streaming);
+                }
 
                 self.metrics.set(Some(streaming.lag()));
                 streaming.report(health, !records.is_empty() || self.opened_at.elapsed() >= PROBATION);
@@ -291,6 +339,8 @@ impl RunningTask {
     }
 
     fn open(&mut self, delay: Duration) {
+        self.survey = None;
+
         let (opener, offset, prepare_publication) = (self.opener.clone(), self.offset.clone(), !self.has_opened);
         self.state = TaskState::Opening(Box::pin(async move {
             sleep(delay).await;

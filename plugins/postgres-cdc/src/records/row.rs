@@ -29,16 +29,16 @@ pub(super) struct ColumnReader {
     /// The column's index in a row.
     pub index: usize,
     pub column: String,
-    type_name: String,
+    pub type_name: String,
     field: String,
     schema: SchemaRef,
-    value_format: ValueFormat,
+    pub value_format: ValueFormat,
     size: ColumnSize,
     /// The value to use for null.
     null_value: Value,
     /// The placeholder for an unchanged TOAST value.
     unavailable: Option<Value>,
-    transform: Option<ColumnTransform>,
+    pub transform: Option<ColumnTransform>,
     /// The mask that replaces every value, including null.
     mask: Option<Value>,
     /// How to handle values that cannot be converted.

@@ -13,6 +13,7 @@ use super::modes::{BinaryMode, DecimalMode, FailureMode, HstoreMode, IntervalMod
 use super::names::TopicNames;
 use super::parse::decode_hex;
 use super::rules::ColumnRules;
+use super::value_rules::mode_values;
 
 /// The validated settings defined by [`config_keys`](super::config_keys).
 pub struct RecordSettings {
@@ -20,6 +21,8 @@ pub struct RecordSettings {
     pub(super) schema_names: NameMode,
     pub(super) field_names: NameMode,
     pub(super) modes: TypeModes,
+    /// The settings behind `modes`, with their values.
+    pub(super) mode_values: Vec<(&'static str, String)>,
     pub(super) rules: ColumnRules,
     pub(super) placeholder: Bytes,
     /// How to handle values that cannot be converted.
@@ -78,6 +81,7 @@ impl RecordSettings {
                 binary: mode(config, BINARY_HANDLING_MODE, BinaryMode::parse)?,
                 includes_unknown: config.bool(INCLUDE_UNKNOWN_DATATYPES),
             },
+            mode_values: mode_values(config),
             rules: ColumnRules::new(config, props)?,
             placeholder: placeholder.into(),
             failure_mode: mode(config, EVENT_CONVERTING_FAILURE_HANDLING_MODE, FailureMode::parse)?,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use connect_api::{
     ByteString, Header, Headers, Record, SchemaAndValue, SchemaBuilder, SchemaRef, Struct, Value, schema,
 };
+use connect_change_events::{generated_columns_header, key_columns_header};
 use parking_lot::Mutex;
 
 use super::context::RecordContext;
@@ -13,7 +14,7 @@ use super::row::{ColumnReader, RowReader, column_name};
 use super::rules::ColumnName;
 use super::source::{SnapshotMarker, SourcePosition};
 use super::types::TypeCatalog;
-use super::{RecordSettings, SharedRecordState};
+use super::{RecordSettings, SharedRecordState, ValueRules};
 use crate::{Datum, Relation, ReplicaIdentity};
 
 /// A change to one row, or a truncation.
@@ -194,6 +195,11 @@ impl TableRecordBuilder {
         self.value.columns().iter().map(|reader| reader.column.as_str())
     }
 
+    /// Describes the settings that determine the values in the records.
+    pub(crate) fn value_rules(&self) -> ValueRules {
+        ValueRules::new(&self.shared.settings, self.value.columns())
+    }
+
     /// Returns whether the default in a column's schema is this value, which is in PostgreSQL's text format.
     pub(crate) fn has_default(&self, column: &str, text: Option<&str>) -> bool {
         self.value.columns().iter().any(|reader| reader.column == column && reader.has_default(text))
@@ -279,21 +285,16 @@ impl TableRecordBuilder {
     pub(crate) fn append_definition(
         &self,
         out: &mut Vec<Record>,
-        generated_columns: Vec<String>,
+        generated_columns: &[String],
         context: &RecordContext<'_>,
     ) -> connect_api::Result<()> {
         let fields: Vec<&str> =
             self.key.iter().flat_map(|key| key.schema().fields()).map(|field| &*field.name).collect();
-        let header = |key: &'static str, names: serde_json::Value| {
-            let value = SchemaAndValue::new(schema::STRING.clone(), names.to_string().as_str());
-            Header { key: ByteString::from_static(key), value }
-        };
 
         let mut event = ChangeEvent::new(DEFINITION, SchemaAndValue::NULL, Value::Null, Value::Null);
-        event.headers.push(header("__key_columns", fields.into()));
-        if !generated_columns.is_empty() {
-            event.headers.push(header("__generated_columns", generated_columns.into()));
-        }
+        event.headers.push(key_columns_header(&fields));
+        event.headers.extend(generated_columns_header(generated_columns));
+
         self.push(out, event, context, 0)
     }
 

@@ -26,7 +26,7 @@ const MESSAGES_MIN_VERSION: u32 = 14;
 /// The first version with parenthesized options.
 const PARENTHESIZED_OPTIONS_MIN_VERSION: u32 = 15;
 /// The first version with failover slots.
-pub(super) const FAILOVER_MIN_VERSION: u32 = 17;
+pub(crate) const FAILOVER_MIN_VERSION: u32 = 17;
 
 /// Builds `CREATE_REPLICATION_SLOT`. `is_failover` requires a primary of version [`FAILOVER_MIN_VERSION`] or later.
 pub(super) fn create_slot(name: &str, version: u32, is_failover: bool) -> String {

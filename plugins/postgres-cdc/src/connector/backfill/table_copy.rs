@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use std::future::pending;
 
 use connect_api::{Result, SourceRecord};
+use connect_change_events::CopyMarker;
 use connect_jdbc::{ErrorReason, SqlError};
 use tokio::time::Instant;
 
@@ -26,9 +27,6 @@ use crate::connector::settings::ConnectorSettings;
 use crate::connector::uuid::new_uuid;
 use crate::records::{RowChange, SnapshotMarker};
 use crate::stream::{Event, Lsn};
-
-const BEGIN_HEADER: &str = "__copy_begin";
-const END_HEADER: &str = "__copy_end";
 
 /// A range of pages with more changes than this is read again.
 const RANGE_CHANGES_MAX: usize = 50_000;
@@ -146,7 +144,7 @@ impl TableCopy {
         self.save_cursor(processor);
 
         if self.provides_definitions {
-            let marker = self.cursor.id.as_deref().map(|id| (BEGIN_HEADER, id));
+            let marker = self.cursor.id.clone().map(CopyMarker::Begin);
             processor.emit_definition(&self.plan.scan.records, marker, now_nanos(), out)?;
         }
         Ok(())
@@ -174,8 +172,8 @@ impl TableCopy {
             state.finished.insert(self.oid());
         });
 
-        match self.cursor.id.as_deref() {
-            Some(id) => processor.emit_definition(&self.plan.scan.records, Some((END_HEADER, id)), now_nanos(), out),
+        match self.cursor.id.clone() {
+            Some(id) => processor.emit_definition(&self.plan.scan.records, Some(CopyMarker::End(id)), now_nanos(), out),
             None => Ok(()),
         }
     }

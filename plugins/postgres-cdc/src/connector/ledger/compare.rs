@@ -301,3 +301,6 @@ fn is_untouched(shape: &Shape) -> String {
 fn among_first_rows(source: &str, condition: &str) -> String {
     format!("EXISTS (SELECT FROM (SELECT xmin, cmin FROM {source} LIMIT {SEARCHED_ROWS_MAX}) r WHERE {condition})")
 }
+
+#[cfg(test)]
+mod tests;

@@ -26,6 +26,8 @@ pub(super) struct RepairOptions {
     /// Whether copies have the markers with which a sink removes stale rows.
     pub has_markers: bool,
     pub is_automatic: bool,
+    /// Whether the connector is known to feed a copy.
+    pub is_for_copy: bool,
 }
 
 pub(super) struct TableEntry {
@@ -91,16 +93,18 @@ impl TableEntry {
 
     pub fn save(&self) {
         let is_needed = self.memo.shape.is_some() || self.memo.has_rows;
-        let json = serde_json::to_string(&self.memo).ok().filter(|json| json.len() <= MEMO_BYTES_MAX);
-        let json = json.unwrap_or_else(|| {
-            let lost_shape = self.memo.shape.as_ref().map(Shape::fingerprint);
-            let Memo { repairs, needs_copy, has_begun_copy, .. } = self.memo.clone();
-            let rest = Memo { is_lost: true, has_rows: true, ..Memo::default() };
+        let encode = |memo: &Memo| serde_json::to_string(memo).ok().filter(|json| json.len() <= MEMO_BYTES_MAX);
 
-            serde_json::to_string(&Memo { lost_shape, repairs, needs_copy, has_begun_copy, ..rest }).unwrap_or_default()
+        let json = encode(&self.memo).or_else(|| {
+            let lost_shape = self.memo.shape.as_ref().map(Shape::fingerprint).or(self.memo.lost_shape);
+            let Memo { repairs, needs_copy, has_begun_copy, rules, .. } = self.memo.clone();
+            let rest = Memo { is_lost: true, has_rows: true, ..Memo::default() };
+            let summary = Memo { lost_shape, repairs, needs_copy, has_begun_copy, rules, ..rest };
+
+            encode(&summary).or_else(|| encode(&Memo { rules: None, ..summary }))
         });
 
-        self.reporter.set_memo(&self.name, is_needed.then_some(json));
+        self.reporter.set_memo(&self.name, json.filter(|_| is_needed));
     }
 
     pub fn report_status(&self) {
@@ -248,6 +252,7 @@ impl TableEntry {
     }
 
     pub fn begin_backfill(&mut self, start: &BackfillStart<'_>) {
+        self.adopt_rules(start.records);
         self.begin_copy(start.is_complete);
         self.check_new_columns(start.records, start.is_complete);
         self.overlap = start.snapshot.cloned();
@@ -306,6 +311,13 @@ impl TableEntry {
         self.relation = Some(relation.clone());
 
         let before = self.memo.clone();
+
+        // Changed rules are adopted only by a definition. Until then, a resent truncation could remove their mark.
+        match self.changed_rule(records) {
+            Some(cause) => self.mark(WrongValues, &cause),
+            None => self.adopt_rules(records),
+        }
+
         if let Some(column) = records.doubtful_column() {
             self.mark(
                 WrongValues,
@@ -343,8 +355,28 @@ impl TableEntry {
         let (before, sends_all_rows) = (self.memo.clone(), false);
 
         self.is_defined = true;
+        self.adopt_rules(records);
         self.check_new_columns(records, sends_all_rows);
         self.save_changes(&before);
+    }
+
+    /// Describes a rule for values that is not the one with which earlier rows were sent.
+    fn changed_rule(&self, records: &TableRecordBuilder) -> Option<String> {
+        let earlier = self.memo.rules.as_ref().filter(|_| self.options.is_for_copy)?;
+        let columns = records.column_names().filter(|name| self.memo.is_lost || self.memo.sent_columns.contains(*name));
+        let rule = earlier.difference(&records.value_rules(), columns)?;
+
+        Some(format!("{rule} was changed after earlier rows were sent"))
+    }
+
+    fn adopt_rules(&mut self, records: &TableRecordBuilder) {
+        if let Some(cause) = self.changed_rule(records).filter(|_| self.memo.has_rows) {
+            self.mark(WrongValues, &cause);
+        }
+
+        if self.options.is_for_copy {
+            self.memo.rules.get_or_insert_default().update(records.value_rules(), records.column_names());
+        }
     }
 
     fn save_changes(&self, before: &Memo) {

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::shape::Shape;
 use crate::connector::incremental::is_before;
+use crate::records::ValueRules;
 use crate::{Column, Relation};
 
 /// What consumers have received of a table. This is stored as JSON, so fields may only be added.
@@ -51,6 +52,9 @@ pub(super) struct Memo {
     pub covered_commits: Option<Range<u64>>,
     /// The LSN of the last mark or change of shape. A truncation that is resent from before it repairs nothing.
     pub changed_at: u64,
+    /// The rules with which the rows of a copy were sent, if they are known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rules: Option<ValueRules>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

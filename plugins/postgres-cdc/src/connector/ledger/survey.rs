@@ -127,9 +127,11 @@ impl Survey {
         shapes.into_iter().rev().map(|(_, shape)| shape).collect()
     }
 
-    /// Takes the tables as they are if nothing is known about their past, as after an upgrade.
+    /// Takes the tables as they are if nothing is known about their past, as after an upgrade. If a copy has lost
+    /// that knowledge, they are marked.
     async fn adopt_unknown_tables(&self, session: &SqlSession, ledger: &TableLedger) {
         let has_history = std::mem::replace(&mut ledger.state.lock().has_history, true);
+        let has_lost_memos = ledger.state.lock().has_lost_memos;
         let is_unknown = |name: &str| {
             ledger.with_table(name, |table| table.memo.is_lost || (!has_history && table.memo.shape.is_none()))
         };
@@ -140,6 +142,15 @@ impl Survey {
             ledger.with_table(&shape.table_name(), |table| {
                 if table.memo.lost_shape.is_some_and(|fingerprint| fingerprint != shape.fingerprint()) {
                     let cause = "it was altered around a restart, and has too many columns or partitions to tell how";
+                    table.mark(Difference::WrongValues, cause);
+                }
+
+                let is_unreadable = table.memo.is_lost && table.memo.lost_shape.is_none();
+                if has_lost_memos || (is_unreadable && ledger.options.is_for_copy) {
+                    let cause = "what the connector had stored about it is lost, so it may have been altered unnoticed";
+
+                    // The remedy depends on the table's key.
+                    table.memo.shape = Some(shape.clone());
                     table.mark(Difference::WrongValues, cause);
                 }
 

@@ -33,10 +33,6 @@ impl ChangeProcessor {
         let time = now / NANOS_PER_MICRO;
         let position = SourcePosition { snapshot, time, origin: None, ..self.position(self.offset.max_lsn()) };
 
-        records.append(&mut self.pending, change, &RecordContext { position: &position, transaction: None, now })?;
-        if matches!(change, RowChange::Read(_)) {
-            self.ledger.on_change(records, change);
-        }
-        Ok(())
+        self.append_queried_row(records, change, &RecordContext { position: &position, transaction: None, now })
     }
 }

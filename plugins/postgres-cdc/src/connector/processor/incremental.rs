@@ -43,6 +43,10 @@ impl ChangeProcessor {
     /// Returns the next snapshot step, if one is due. The step must be [completed](ChangeProcessor::complete_step)
     /// before the next call.
     pub fn next_step(&mut self) -> Option<SnapshotStep> {
+        if self.is_resuming() {
+            return None;
+        }
+
         // Without a signal table for the watermarks, a snapshot in progress stays paused.
         let step = self.events.signals.as_ref().and_then(|_| self.chunks.next_step(&mut self.offset.incremental))?;
 
@@ -170,8 +174,7 @@ impl ChangeProcessor {
         for (row, key) in remaining.rows {
             row_count += 1;
             self.offset.incremental.set_last_key(&key);
-            records.append(&mut self.pending, RowChange::Read(&row), &context)?;
-            self.ledger.on_change(&records, RowChange::Read(&row));
+            self.append_queried_row(&records, RowChange::Read(&row), &context)?;
             self.emit_pending(out);
         }
         // Continue after the chunk's last key, even if a change has removed that row from the window.

@@ -1,7 +1,11 @@
 //! Tests for converting changes of two tables to records, including restarts at every offset.
 
+use std::collections::BTreeMap;
+
+use connect_api::tables::TableReporter;
 use connect_api::testing::props;
 use connect_api::{FieldMap, Value};
+use connect_change_events::{ChangeEvent, Operation, Phase, Position, Stamp};
 
 use super::super::definition::{MESSAGE_PREFIX_EXCLUDE_LIST, definition};
 use super::*;
@@ -297,4 +301,72 @@ fn change_to_unknown_table_fails() {
     let insert = message(100, stream::Event::Insert { relation: table(3, "other"), new: row(1) });
     let error = processor.process(insert, 0, &mut vec![]).unwrap_err();
     assert!(error.message().contains("public.other"), "{error}");
+}
+
+/// Returns two transactions with every kind of change that shares its LSN with another event.
+fn transactions_with_shared_lsns() -> [Vec<Message>; 2] {
+    let (orders, users) = (table(1, "orders"), table(2, "users"));
+    let update = stream::Event::Update { relation: orders.clone(), old: Some(OldTuple::Key(row(1))), new: row(9) };
+    let truncate =
+        stream::Event::Truncate { relations: vec![users, orders], cascades: false, restarts_identities: false };
+
+    [
+        vec![begin(100, 7), insert(100, 1), logical(110, true, "audit"), insert(110, 2), insert(110, 3), commit(151)],
+        vec![begin(101, 8), message(101, update), message(120, truncate), insert(130, 4), commit(152)],
+    ]
+}
+
+fn resumed_run(offset: &Offset, messages: &[Message]) -> Vec<SourceRecord> {
+    let runs = RunTracker::new(&BTreeMap::new(), &TableReporter::default(), false);
+    runs.begin(Phase::Resumed(offset.position()));
+
+    process_all(&mut processor(ALL_EVENTS_SETTINGS, offset.clone()).with_runs(Some(Arc::new(runs))), messages)
+}
+
+fn positions(records: &[SourceRecord]) -> Vec<Position> {
+    records.iter().filter_map(|record| Stamp::of(record)?.position).collect()
+}
+
+#[test]
+fn events_are_counted_by_table_after_an_announcement() {
+    let mut counts: HashMap<String, u64> = HashMap::new();
+
+    for record in resumed_run(&Offset::starting_at(Lsn(50)), &transactions_with_shared_lsns().concat()) {
+        let event = ChangeEvent::read(&record).unwrap();
+        assert_eq!(Stamp::of(&record).is_some(), event.is_some());
+
+        if let Some((event, stamp)) = event.zip(Stamp::of(&record)) {
+            let count = counts.entry(event.table.to_string()).or_default();
+            assert_eq!(stamp.sequence, *count);
+            assert_eq!(stamp.is_announcement(), event.operation == Operation::Define);
+            *count += 1;
+        }
+    }
+
+    assert_eq!((counts["public.orders"], counts["public.users"]), (8, 2));
+}
+
+#[test]
+fn resumed_run_sends_exactly_the_later_positions() {
+    let transactions = transactions_with_shared_lsns();
+    let records = resumed_run(&Offset::starting_at(Lsn(50)), &transactions.concat());
+    let all = positions(&records);
+    assert!(all.len() == 8 && all.is_sorted_by(Position::is_before), "{all:?}");
+
+    for offset in records.iter().map(offset_of) {
+        let resent = transactions.iter().filter(|messages| messages.last().unwrap().lsn > offset.resume_lsn());
+        let resent: Vec<Message> = resent.flatten().cloned().collect();
+        let later: Vec<Position> = all.iter().copied().filter(|it| offset.position().is_before(it)).collect();
+
+        assert_eq!(positions(&resumed_run(&offset, &resent)), later, "{offset:?}");
+    }
+}
+
+#[test]
+fn position_does_not_depend_on_other_published_changes() {
+    let start = Offset::starting_at(Lsn(50));
+    let both = resumed_run(&start, &[begin(100, 7), insert(100, 1), insert(110, 2)]);
+    let second = resumed_run(&start, &[begin(100, 7), insert(110, 2)]);
+
+    assert_eq!(positions(&both)[1..], positions(&second));
 }

@@ -7,15 +7,15 @@ use connect_api::{ConnectError, Result, SourceRecord};
 use connect_jdbc::ErrorReason;
 
 use super::{BATCH_BYTES_MAX, StreamReader};
-use crate::Relation;
-use crate::connector::catalog::describe;
+use crate::connector::catalog::{CatalogColumn, columns, describe};
 use crate::connector::clock::now_nanos;
 use crate::connector::commit_wait::CommitWait;
-use crate::connector::ledger::{Survey, initial_values};
+use crate::connector::ledger::{Shape, Survey, initial_values};
 use crate::connector::reselect::{self, BATCH_ROWS_MAX, POST_PROCESSORS, changes_key, omitted_positions};
 use crate::connector::settings::ConnectorSettings;
 use crate::records::TypeCatalog;
 use crate::stream::Event;
+use crate::{Column, Relation};
 
 /// The maximum number of messages that are read ahead to find more updates for one query.
 const LOOKAHEAD_MAX: usize = 256;
@@ -73,11 +73,11 @@ impl StreamReader {
         Ok(true)
     }
 
-    async fn describe_table(&mut self, relation: &Relation) -> Result<(Relation, TypeCatalog)> {
+    async fn describe_table(&mut self, relation: &Relation) -> connect_jdbc::Result<(Relation, TypeCatalog)> {
         let values = initial_values(&self.catalog_session, relation.id).await?;
         self.processor.ledger().set_initial_values(&format!("{}.{}", relation.schema, relation.name), values);
 
-        Ok(describe(&self.catalog_session, relation, self.processor.record_factory()).await?)
+        describe(&self.catalog_session, relation, self.processor.record_factory()).await
     }
 
     /// Emits the definition events that are due after a survey has been applied.
@@ -85,14 +85,43 @@ impl StreamReader {
         let start = Instant::now();
 
         for shape in survey.undefined_tables(self.processor.ledger()) {
-            if shape.has_whole_key() && start.elapsed() < DEFINITIONS_TIME_MAX {
-                let (relation, types) = self.describe_table(&shape.to_relation()).await?;
-                let records = self.processor.record_factory().table(&relation, &types)?;
+            if start.elapsed() >= DEFINITIONS_TIME_MAX {
+                break;
+            }
 
-                self.processor.emit_definition(&records, None, now_nanos(), out)?;
+            match self.describe_shape(shape).await {
+                Ok(Some((relation, types))) => {
+                    let records = self.processor.record_factory().table(&relation, &types)?;
+                    self.processor.emit_definition(&records, None, now_nanos(), out)?;
+                }
+                Err(error) if error.reason() != ErrorReason::Contention => return Err(error.into()),
+                // A locked table is tried again after the next survey.
+                Ok(None) | Err(_) => {}
             }
         }
         Ok(())
+    }
+
+    /// Returns `None` if the definition would lack a part of the key.
+    async fn describe_shape(&mut self, shape: &Shape) -> connect_jdbc::Result<Option<(Relation, TypeCatalog)>> {
+        let mut relation = shape.to_relation();
+
+        // Every table needs an event that shows a run to be current, even if a column filter excludes its key.
+        if !shape.has_whole_key() && self.processor.runs().is_some() {
+            let all_columns = columns(&self.catalog_session, shape.oid).await?;
+            let records = self.processor.record_factory();
+
+            for CatalogColumn { number, name, type_oid, modifier, .. } in all_columns {
+                if shape.key.contains(&number) && !records.includes_column(shape.oid, &shape.table_name(), &name) {
+                    relation.columns.push(Column { name, type_oid, modifier, is_key: true, details: None });
+                }
+            }
+        }
+
+        if relation.columns.iter().filter(|column| column.is_key).count() < shape.key.len() {
+            return Ok(None);
+        }
+        self.describe_table(&relation).await.map(Some)
     }
 
     async fn can_wait(&mut self) -> Result<bool> {

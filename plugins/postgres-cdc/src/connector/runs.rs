@@ -1,0 +1,175 @@
+//! Numbers the runs of a task, and stamps their events. See `docs/internals/copies.md`.
+//!
+//! A stamped record must reach the worker, because a sink takes a gap in the sequence for lost records.
+
+use std::collections::{BTreeMap, HashSet};
+use std::fmt::Write as _;
+
+use connect_api::tables::TableReporter;
+use connect_api::{Record, SourceRecord};
+use connect_change_events::{ChangeEvent, Phase, Position, Stamper};
+use parking_lot::Mutex;
+
+use super::clock::now_nanos;
+
+/// Holds the first run of the latest task. Release 0.4.0 takes a memo with any other prefix for a table.
+const MEMO_KEY: &str = "__names:run";
+/// The numbers that are left to the previous task, which does not store its later runs.
+const RUNS_PER_TASK: u64 = 1_000_000;
+const NANOS_PER_MICRO: u64 = 1000;
+
+/// The runs of one task. Only that task uses them, so the lock is never contended.
+pub(super) struct RunTracker {
+    first: u64,
+    is_filtered: bool,
+    current: Mutex<Option<Run>>,
+}
+
+struct Run {
+    stamper: Stamper,
+    announced_tables: HashSet<String>,
+}
+
+impl Run {
+    fn is_resuming(&self) -> bool {
+        matches!(self.stamper.phase, Phase::Resumed(_))
+    }
+}
+
+impl RunTracker {
+    /// Reserves the task's numbers in a memo, which must be flushed before the first run begins.
+    pub fn new(memos: &BTreeMap<String, String>, reporter: &TableReporter, is_filtered: bool) -> RunTracker {
+        let stored: i64 = memos.get(MEMO_KEY).and_then(|memo| memo.parse().ok()).unwrap_or_default();
+        let clock = now_nanos().unsigned_abs() / NANOS_PER_MICRO;
+        let first = clock.max(stored.unsigned_abs() + RUNS_PER_TASK);
+
+        reporter.set_memo(MEMO_KEY, Some(first.to_string()));
+        RunTracker { first, is_filtered, current: Mutex::default() }
+    }
+
+    pub fn has_begun(&self) -> bool {
+        self.current.lock().is_some()
+    }
+
+    pub fn begin(&self, phase: Phase) {
+        let mut current = self.current.lock();
+        let number = current.as_ref().map_or(self.first, |run| run.stamper.run() + 1);
+        let stamper = Stamper::new(number, phase, self.is_filtered);
+
+        *current = Some(Run { stamper, announced_tables: HashSet::new() });
+    }
+
+    /// Returns whether the stream may still have changes that an earlier run has sent.
+    pub fn is_resuming(&self) -> bool {
+        self.current.lock().as_ref().is_some_and(Run::is_resuming)
+    }
+
+    pub fn become_current(&self) {
+        if let Some(run) = &mut *self.current.lock() {
+            run.stamper.phase = Phase::Current;
+        }
+    }
+
+    /// Returns whether the table's next event has to announce the run. That is true at most once.
+    pub fn take_announcement(&self, table: &str) -> bool {
+        let mut current = self.current.lock();
+        let run = current.as_mut().filter(|run| run.is_resuming() && !run.announced_tables.contains(table));
+
+        run.is_some_and(|run| run.announced_tables.insert(table.to_owned()))
+    }
+
+    /// Stamps the records of one change, row or definition. `last` is the position of a change's last event.
+    pub fn stamp(&self, records: &mut [Record], table: &str, last: Option<Position>) {
+        let Some(run) = &mut *self.current.lock() else { return };
+
+        let is_event = |record: &Record| !record.value.value.is_null();
+        let count = records.iter().filter(|record| is_event(record)).count() as u64;
+        let events = records.iter_mut().filter(|record| is_event(record));
+
+        for (record, later_events) in events.zip((0..count).rev()) {
+            let position = last.map(|last| Position { index: last.index.saturating_sub(later_events), ..last });
+            run.stamper.stamp(record, table, position);
+        }
+    }
+
+    /// Stamps a complete batch of the initial snapshot, which discards a batch after an error.
+    pub fn stamp_snapshot(&self, batch: &mut [SourceRecord]) {
+        let Some(run) = &mut *self.current.lock() else { return };
+        let mut table = String::new();
+
+        for SourceRecord { record, .. } in batch {
+            let Ok(Some(event)) = ChangeEvent::read(record) else { continue };
+
+            table.clear();
+            _ = write!(table, "{}", event.table);
+
+            run.stamper.stamp(record, &table, None);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use connect_api::{HeaderConverter, SchemaAndValue, schema};
+    use connect_change_events::{CopyMarker, Stamp, key_columns, key_columns_header};
+    use connect_converters::simple_header::SimpleHeaderConverter;
+
+    use super::*;
+
+    fn stamped(runs: &RunTracker, position: Option<Position>) -> Record {
+        let mut record = Record::new("shop", SchemaAndValue::new(schema::STRING.clone(), "event"));
+
+        runs.stamp(std::slice::from_mut(&mut record), "public.orders", position);
+        record
+    }
+
+    #[tokio::test]
+    async fn runs_increase_although_the_clock_is_behind() {
+        let reporter = TableReporter::default();
+        let mut last: u64 = 1 << 60;
+        reporter.set_memo(MEMO_KEY, Some(last.to_string()));
+
+        for _task in 0..2 {
+            let runs = RunTracker::new(&reporter.memos().await.unwrap(), &reporter, false);
+
+            for _run in 0..3 {
+                runs.begin(Phase::Snapshot);
+                let stamp = Stamp::of(&stamped(&runs, None)).unwrap();
+
+                assert!(stamp.run > last && stamp.sequence == 0, "{stamp}");
+                last = stamp.run;
+            }
+        }
+    }
+
+    #[test]
+    fn headers_survive_the_default_converter() {
+        let far = Position { commit: u64::MAX, index: 0x1e5, time: 10 };
+        let marker = CopyMarker::Begin("copy-1".to_owned());
+        let columns = ["id", "a \"b\", c"];
+
+        for (phase, position, is_filtered) in
+            [(Phase::Snapshot, None, false), (Phase::Resumed(far), Some(far), true), (Phase::Current, None, false)]
+        {
+            let runs = RunTracker::new(&BTreeMap::new(), &TableReporter::default(), is_filtered);
+            runs.begin(phase);
+
+            let mut record = stamped(&runs, position);
+            marker.attach(&mut record);
+            record.headers.push(key_columns_header(&columns));
+
+            let stamp = Some(Stamp { run: runs.first, sequence: 0, is_filtered, phase, position });
+            assert_eq!(Stamp::of(&record), stamp);
+
+            for header in &mut record.headers {
+                let mut converter = SimpleHeaderConverter::default();
+                let bytes = converter.from_connect_header("shop", &header.key, &header.value).unwrap();
+                header.value = converter.to_connect_header("shop", &header.key, bytes.as_ref()).unwrap();
+            }
+
+            assert_eq!(Stamp::of(&record), stamp);
+            assert_eq!(CopyMarker::of(&record).as_ref(), Some(&marker));
+            assert_eq!(key_columns(&record).unwrap(), columns);
+        }
+    }
+}
