@@ -1,6 +1,7 @@
 //! Tests for what the JDBC sink does with change events, on PostgreSQL, MariaDB and SQLite.
 
 mod mysql_limits;
+mod positions;
 mod recopy;
 mod upsert_columns;
 

@@ -25,6 +25,7 @@ pub mod prometheus;
 #[allow(dead_code, reason = "the remaining items are used by the converter tests")]
 pub mod registry;
 pub mod relay;
+pub mod round_trips;
 pub mod run;
 pub mod udp_relay;
 pub mod veth;

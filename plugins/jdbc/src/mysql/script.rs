@@ -108,8 +108,8 @@ impl Connection {
 
         let mut results = self.conn.query_iter(sql).await.map_err(|error| failed(writes[0], error))?;
         for write in writes {
-            // Each call consumes the result of one statement.
-            results.for_each(drop).await.map_err(|error| failed(write, error))?;
+            // This consumes the result of one statement. The driver's `for_each` would skip its error.
+            while results.next().await.map_err(|error| failed(write, error))?.is_some() {}
         }
         results.drop_result().await.map_err(|error| failed(None, error))
     }
