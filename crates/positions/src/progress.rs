@@ -109,7 +109,7 @@ impl Progress {
         }
     }
 
-    fn add_mark(&mut self, table: String, difference: Difference, message: String, wish: Wish) {
+    pub fn add_mark(&mut self, table: String, difference: Difference, message: String, wish: Wish) {
         if let Some(remaining) = self.state.repaired.get_mut(&table) {
             remaining.insert(difference.name().to_owned());
         }
@@ -126,6 +126,7 @@ impl Progress {
     }
 
     fn doubt_with(&mut self, index: usize, cause: &str, wish: Wish) {
+        self.state.tables[index].is_abandoned |= self.state.tables[index].recopy.is_some();
         self.end_recopy(index);
 
         let table = &mut self.state.tables[index];
@@ -138,7 +139,7 @@ impl Progress {
     /// Gives up a repeated copy for a reason that would stop the next one too.
     pub fn abandon_recopy(&mut self, index: usize, cause: &str) {
         self.end_recopy(index);
-        self.state.tables[index].is_doubted = true;
+        self.state.tables[index].is_abandoned = true;
 
         self.mark(index, Difference::ExtraRows, format!("a repeated copy did not remove stale rows, because {cause}"));
     }
@@ -203,6 +204,10 @@ impl Progress {
             self.state.is_topic_marked || matches!(CopyMarker::of(record), Some(CopyMarker::Begin(_)));
 
         match self.state.history {
+            _ if is_known_target && has_rows && !is_known_source => {
+                let message = format!("it has rows from another source than the database {}", source.database);
+                self.mark(index, Difference::ExtraRows, message);
+            }
             _ if is_known_target => {}
             // A transformation may spread the rows over several tables on purpose.
             _ if is_known_source => self.mark(index, Difference::MissingRows, NEW_NAME.to_owned()),
@@ -211,7 +216,7 @@ impl Progress {
             History::Adopted if !exists => self.doubt(index, LOST_TABLE),
             History::Replayed if has_rows => self.doubt(index, "its topic is written again over its existing rows"),
             History::New if has_rows => {
-                let message = "it had rows before this copy began. Copy the table again to remove them. If they are \
+                let message = "it had rows before this copy began, which the next repeated copy removes. If they are \
                                intended, set delete.stale.rows=false and dismiss this mark";
                 self.mark(index, Difference::ExtraRows, message.to_owned());
             }
@@ -252,14 +257,14 @@ impl Progress {
     }
 
     /// Takes the sum of the offsets that other sinks have reached in a table. An ended copy's offset stays the same.
-    pub fn check_other_writers(&mut self, index: usize, offsets: i64) {
+    pub fn check_other_writers(&mut self, index: usize, offsets: Option<i64>) {
         let table = &mut self.state.tables[index];
-        let earlier = table.other_offsets.replace(offsets);
+        let earlier = std::mem::replace(&mut table.other_offsets, offsets);
 
-        self.is_dirty |= earlier != Some(offsets);
-        table.is_shared &= offsets > 0;
+        self.is_dirty |= earlier != offsets;
+        table.is_shared &= offsets > Some(0);
 
-        if earlier.is_some_and(|earlier| earlier < offsets) {
+        if earlier.is_some() && earlier < offsets {
             table.is_shared = true;
             self.mark(index, Difference::ExtraRows, SHARED.to_owned());
         }

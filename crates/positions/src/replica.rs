@@ -8,11 +8,11 @@ mod partition;
 mod write;
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use connect_api::sink::Offsets;
-use connect_api::tables::TableReporter;
+use connect_api::tables::{Difference, TableReporter};
 use connect_api::{Result, SinkRecord, SinkTaskContext, TopicPartition};
 use connect_change_events::Placeholder;
 use tokio::time::Instant;
@@ -73,11 +73,26 @@ pub struct Replica<S> {
     store: S,
     partitions: BTreeMap<TopicPartition, Partition>,
     checked_at: Instant,
+    /// Whether the check before the last offset commit has failed.
+    is_check_overdue: bool,
+    /// Until when an end marker does not cause another check.
+    rests_until: Instant,
+    /// The marks that the store has set for steps which have not been committed yet.
+    store_marks: BTreeSet<(String, Difference)>,
 }
 
 impl<S: Store> Replica<S> {
     pub fn new(context: SinkTaskContext, settings: Settings, store: S) -> Self {
-        Replica { context, settings, store, partitions: BTreeMap::new(), checked_at: Instant::now() }
+        Replica {
+            context,
+            settings,
+            store,
+            partitions: BTreeMap::new(),
+            checked_at: Instant::now(),
+            is_check_overdue: false,
+            rests_until: Instant::now(),
+            store_marks: BTreeSet::new(),
+        }
     }
 
     /// Seeks to the stored positions, and fences the tasks that had these partitions before.
@@ -109,6 +124,10 @@ impl<S: Store> Replica<S> {
         // The worker may hold records that it has read, so nothing is written and no partition moves here.
         if checks {
             self.check_before_commit().await;
+        }
+
+        if self.is_check_overdue {
+            return Ok(Offsets::new());
         }
 
         let limit = |(name, offset): (&TopicPartition, &i64)| {

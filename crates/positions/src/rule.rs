@@ -9,7 +9,6 @@ pub(crate) enum Rule {
     DoubtAfterFork,
     DoubtAfterSecondSnapshot,
     DoubtAfterLostTable,
-    DoubtAfterLateCommit,
     SkipResentChanges,
     SkipSeenSequences,
     SkipEarlierRuns,

@@ -8,12 +8,13 @@ mod source;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use connect_api::tables::WANTED_COPY_PREFIX;
+use connect_api::tables::{TableState, WANTED_COPY_PREFIX};
 use connect_api::{HealthReporter, Record, SinkRecord, TopicPartition};
 use fastrand::Rng;
 
 use self::sink::{Log, Topics};
 use self::source::{Cells, Database, IDS, KEYED, TABLES, UNIQUE_COLUMN};
+use crate::Settings;
 use crate::memory::{Contents, MemoryStore};
 use crate::rule::{REMOVED, Rule};
 
@@ -33,7 +34,6 @@ enum Fault {
     RequestCopy,
     TargetGoesBack,
     EarlyStart,
-    LateCommit,
     DropTable,
     Retention,
     LoseRecord,
@@ -45,7 +45,7 @@ use Fault::*;
 /// After these, no table needs a copy.
 const HARMLESS: [Fault; 8] =
     [KillSource, KillSink, FreezeSource, FreezeSink, BreakConnection, RepeatRecord, RequestCopy, TargetGoesBack];
-const HARMFUL: [Fault; 6] = [EarlyStart, LateCommit, DropTable, Retention, LoseRecord, Fork];
+const HARMFUL: [Fault; 5] = [EarlyStart, DropTable, Retention, LoseRecord, Fork];
 
 struct World {
     random: Rng,
@@ -55,6 +55,7 @@ struct World {
     frozen_source: Option<source::Task>,
     topics: Topics,
     health: HealthReporter,
+    settings: Settings,
     sink: sink::Task,
     frozen_sink: Option<(sink::Task, Vec<SinkRecord>)>,
     target: MemoryStore,
@@ -81,10 +82,11 @@ impl World {
         let names = if random.u8(..4) == 0 { &[MERGED][..] } else { &TABLES };
         let topics = names.iter().map(|name| (TopicPartition::new(*name, 0), Log::default())).collect();
         let health = HealthReporter::default();
+        let settings = Settings { conflicts_max: if random.bool() { 3 } else { 1000 }, ..Settings::new("sink") };
 
         World {
             source: source::Task::start(&mut database),
-            sink: sink::Task::start("sink", &topics, &target, &health).await,
+            sink: sink::Task::start(&settings, &topics, &target, &health).await,
             frozen_source: None,
             frozen_sink: None,
             backups: vec![empty],
@@ -95,6 +97,7 @@ impl World {
             database,
             topics,
             health,
+            settings,
             target,
         }
     }
@@ -124,8 +127,16 @@ impl World {
         self.thaw().await;
         let mut quiet_rounds = 0;
 
-        for _ in 0..1000 {
+        for round in 0..600 {
+            // A table waits for good if more rows exchange their codes than the task can set aside.
+            let is_waiting = self.health.tables().status(KEYED).is_some_and(|it| it.state == TableState::Waiting);
+            if round >= 100 && is_waiting && self.settings.conflicts_max < IDS as usize {
+                self.settings = Settings::new("sink");
+                self.replace_sink().await;
+            }
+
             self.run_source();
+            self.commit_source();
             self.run_sink(i64::MAX).await;
             self.observe(Duration::from_millis(400)).await?;
 
@@ -170,7 +181,7 @@ impl World {
     /// Lets time pass, forwards the sink's wishes, and reads the target.
     async fn observe(&mut self, time: Duration) -> Result<(), String> {
         tokio::time::advance(time).await;
-        let is_harmless = self.faults.iter().all(|fault| HARMLESS.contains(fault));
+        let is_harmless = self.is_harmless();
 
         for key in self.health.tables().memos().await.unwrap().keys() {
             let Some(wish) = key.strip_prefix(WANTED_COPY_PREFIX) else { continue };
@@ -189,6 +200,10 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    fn is_harmless(&self) -> bool {
+        self.faults.iter().all(|fault| HARMLESS.contains(fault))
     }
 
     fn append(&mut self, record: Record) {
@@ -217,9 +232,13 @@ impl World {
         self.sink.put(&batch, messages).await;
     }
 
-    async fn commit(&mut self) {
+    fn commit_source(&mut self) {
         self.deliver(usize::MAX);
         self.database.committed = Some(self.source.offset.clone());
+    }
+
+    async fn commit(&mut self) {
+        self.commit_source();
 
         if self.random.bool() {
             self.sink.commit(&mut self.topics).await;
@@ -238,7 +257,7 @@ impl World {
     }
 
     async fn replace_sink(&mut self) -> sink::Task {
-        let new = sink::Task::start("sink", &self.topics, &self.target, &self.health).await;
+        let new = sink::Task::start(&self.settings, &self.topics, &self.target, &self.health).await;
 
         std::mem::replace(&mut self.sink, new)
     }
@@ -259,13 +278,6 @@ impl World {
         match self.faults[self.random.usize(..self.faults.len())] {
             KillSource | EarlyStart => _ = self.replace_source(),
             FreezeSource => self.frozen_source = Some(self.replace_source()),
-            LateCommit => {
-                let old = self.replace_source();
-                old.buffer.into_iter().for_each(|record| self.append(record));
-
-                self.database.committed = Some(old.offset);
-                self.replace_source();
-            }
             Fork => {
                 self.database.fork(amount);
                 (0..self.random.u8(..6)).for_each(|_| self.database.write(&mut self.random));
@@ -310,7 +322,7 @@ impl World {
         let topics = Topics::from([(TopicPartition::new("other", 0), Log { records, ..Log::default() })]);
         let health = HealthReporter::default();
 
-        let mut second = sink::Task::start("second", &topics, &self.target, &health).await;
+        let mut second = sink::Task::start(&Settings::new("second"), &topics, &self.target, &health).await;
         let batch = second.read(&topics, 1);
         second.put(&batch, i64::MAX).await;
 
@@ -331,7 +343,9 @@ async fn first_failure(faults: &[Fault], seeds: u64) -> Option<String> {
 }
 
 fn seeds() -> u64 {
-    std::env::var("CONNECT_NODE_COPY_SEEDS").map_or(40, |count| count.parse().unwrap())
+    let is_quick = std::env::var("CONNECT_NODE_TESTS").is_ok_and(|tests| tests == "quick");
+
+    std::env::var("CONNECT_NODE_COPY_SEEDS").map_or(if is_quick { 20 } else { 500 }, |count| count.parse().unwrap())
 }
 
 #[tokio::test(start_paused = true)]
@@ -378,7 +392,6 @@ async fn every_rule_is_needed() {
         (Rule::DoubtAfterFork, Fork),
         (Rule::DoubtAfterSecondSnapshot, EarlyStart),
         (Rule::DoubtAfterLostTable, DropTable),
-        (Rule::DoubtAfterLateCommit, LateCommit),
         (Rule::SkipResentChanges, KillSource),
         (Rule::SkipSeenSequences, RepeatRecord),
         (Rule::SkipEarlierRuns, FreezeSource),

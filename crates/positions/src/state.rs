@@ -80,6 +80,8 @@ pub(crate) struct Table {
     pub unwritten: OffsetSet,
     /// Whether it was marked, and no repeated copy has begun since.
     pub is_doubted: bool,
+    /// Whether a repeated copy was given up, and its end marker has yet to come.
+    pub is_abandoned: bool,
     pub recopy: Option<Recopy>,
     /// The ID of the last begin marker. A restarted source may repeat the end marker.
     pub last_copy: Option<String>,
@@ -151,4 +153,41 @@ pub struct Recopy {
     pub has_key: bool,
     /// The differences for which the table was marked since the begin marker.
     pub(crate) marks: BTreeSet<String>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn version_1_is_read_and_written_unchanged() {
+        let name = serde_json::json!({"schema": "public", "name": "orders"});
+        let stored = serde_json::json!({
+            "v": 1,
+            "history": "adopted",
+            "is_transactional": true,
+            "is_topic_marked": false,
+            "tables": [{
+                "source": {"connector": "postgresql", "database": "shop", "schema": "public", "name": "orders"},
+                "route": "shop.public.orders",
+                "target": name,
+                "exists": true,
+                "facts": {"name": "public.orders", "identity": "16384"},
+                "stream": {"run": 7, "next_sequence": 9, "last": "a.b.c", "is_replaying": true, "expects_gap": false},
+                "next_offset": 12,
+                "unwritten": [[3, 5]],
+                "is_doubted": false,
+                "is_abandoned": false,
+                "recopy": {"begin": 2, "table": name, "work_table": name, "has_key": true, "marks": ["wrong_values"]},
+                "last_copy": "copy-1",
+                "other_offsets": 0,
+                "is_shared": false,
+            }],
+            "leftovers": [name],
+            "repaired": {"public.orders": ["extra_rows"]},
+        });
+
+        let state = State::decode(&stored.to_string()).unwrap();
+        assert_eq!(serde_json::to_value(state).unwrap(), stored);
+    }
 }

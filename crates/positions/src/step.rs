@@ -9,7 +9,7 @@ use connect_change_events::{ChangeEvent, CopyMarker, Operation, Stamp, is_own_ta
 use twox_hash::XxHash3_64;
 
 use crate::conflicts::supersede;
-use crate::progress::{Progress, SHARED};
+use crate::progress::{Progress, SHARED, Wish};
 use crate::replica::Settings;
 use crate::rule::Rule;
 use crate::state::{Recopy, Table, TargetName};
@@ -89,6 +89,11 @@ impl Planner<'_> {
             // The store explains what is wrong with it.
             Err(_) if is_new && self.treatment == Treatment::Write => {
                 step.work.writes.push(index);
+                None
+            }
+            Err(_) if is_new => {
+                let topic = step.progress.row.topic.clone();
+                step.progress.add_mark(topic, Difference::MissingRows, skipped(record), Wish::Nothing);
                 None
             }
             _ => None,
@@ -186,7 +191,7 @@ impl Planner<'_> {
 
         let Some(recopy) = &table.recopy else {
             // Without a key, the rest of an abandoned copy would duplicate rows.
-            if !(table.is_doubted && is_read && event.record.key.value.is_null()) {
+            if !(table.is_abandoned && is_read && event.record.key.value.is_null()) {
                 self.apply(step, event);
             }
             return;
@@ -232,10 +237,7 @@ impl Planner<'_> {
 
                 step.progress.conflicts.push(event.record.clone());
             }
-            Treatment::Skip => {
-                let message = format!("the change at offset {offset} of {} was skipped", event.record.original);
-                step.progress.mark(event.table, Difference::MissingRows, message);
-            }
+            Treatment::Skip => step.progress.mark(event.table, Difference::MissingRows, skipped(event.record)),
         }
     }
 
@@ -275,8 +277,22 @@ impl Planner<'_> {
                 }
                 None
             }
-            Some(CopyMarker::Begin(id)) => begin_recopy(&mut step.progress, event, id).map(Marker::Begin),
-            Some(CopyMarker::End(id)) => self.end_recopy(&mut step.progress, event, &id).map(Marker::End),
+            Some(CopyMarker::Begin(id)) => {
+                let was_doubted = step.progress.state.tables[event.table].is_doubted;
+                let recopy = begin_recopy(&mut step.progress, event, id);
+
+                if !self.settings.deletes_stale_rows && recopy.as_ref().is_some_and(|it| was_doubted || !it.has_key) {
+                    let message = "it was copied again, and the sink's settings keep its earlier rows".to_owned();
+                    step.progress.mark(event.table, Difference::ExtraRows, message);
+                }
+                recopy.map(Marker::Begin)
+            }
+            Some(CopyMarker::End(id)) => {
+                let recopy = self.end_recopy(&mut step.progress, event, &id);
+
+                step.progress.state.tables[event.table].is_abandoned = false;
+                recopy.map(Marker::End)
+            }
         };
 
         step.work.marker = marker.filter(|_| self.settings.deletes_stale_rows);
@@ -293,7 +309,9 @@ impl Planner<'_> {
         }
 
         let mut recopy = table.recopy.clone()?;
-        let is_merged = |other: &Table| other.target == table.target && other.source != table.source;
+        let is_merged = |other: &Table| {
+            other.target == table.target && other.source != table.source && other.next_offset > recopy.begin
+        };
 
         if !self.settings.deletes_stale_rows {
             recopy.marks.insert(Difference::ExtraRows.name().to_owned());
@@ -309,9 +327,16 @@ impl Planner<'_> {
         }
 
         progress.end_recopy(event.table);
+
+        // The target may have lost the transaction that knew of a mark on the topic.
+        progress.state.repaired.entry(progress.row.topic.clone()).or_default();
         progress.state.repaired.insert(recopy.table.to_string(), recopy.marks.clone());
         Some(recopy)
     }
+}
+
+fn skipped(record: &SinkRecord) -> String {
+    format!("the change at offset {} of {} was skipped", record.original_offset, record.original)
 }
 
 /// Moves past a record. The offsets before it that have no record need not be written.
@@ -350,6 +375,7 @@ fn begin_recopy(progress: &mut Progress, event: Event<'_>, id: String) -> Option
     let has_key = key_columns(event.record).is_some_and(|columns| !columns.is_empty());
 
     table.is_doubted = false;
+    table.is_abandoned = false;
     table.last_copy = Some(id);
     table.recopy = Some(Recopy { begin, table: table.target.clone(), work_table, has_key, marks: BTreeSet::new() });
     table.recopy.clone()

@@ -21,9 +21,6 @@ pub(crate) struct Stream {
     last: Option<Position>,
     /// Whether the run has yet to send `last` again.
     is_replaying: bool,
-    /// The last change that only a deposed task has sent so far.
-    #[serde(with = "position_text")]
-    owed: Option<Position>,
     /// Whether a gap before the next event has been dealt with.
     pub expects_gap: bool,
 }
@@ -41,9 +38,6 @@ impl Stream {
     /// `is_filtered` says that the sink's worker may drop events on purpose.
     pub fn accept(&mut self, stamp: &Stamp, is_filtered: bool) -> Verdict {
         if stamp.run < self.run && stamp.sequence > 0 {
-            let is_beyond = |position: &Position| self.owed.or(self.last).is_none_or(|it| it.is_before(position));
-            self.owed = stamp.position.filter(is_beyond).or(self.owed);
-
             return Verdict { is_new: !Rule::SkipEarlierRuns.applies(), ..Verdict::default() };
         }
         if stamp.run == self.run && stamp.sequence < self.next_sequence {
@@ -74,9 +68,6 @@ impl Stream {
             Rule::DoubtAfterSecondSnapshot.applies().then_some(SECOND_SNAPSHOT)
         } else if self.is_replaying && !resends_last {
             self.fork()
-        } else if !resends_last && self.owed.take().is_some() {
-            // The run may have resumed at an offset that the deposed task has committed.
-            Rule::DoubtAfterLateCommit.applies().then_some(OVERLAP)
         } else {
             None
         };
@@ -101,16 +92,12 @@ impl Stream {
             }
         }
 
-        if let Some(position) = stamp.position {
-            self.last = Some(position);
-            self.owed.take_if(|owed| !position.is_before(owed));
-        }
+        self.last = stamp.position.or(self.last);
         Verdict { is_new: true, doubt, ..Verdict::default() }
     }
 
     fn fork(&mut self) -> Option<&'static str> {
         self.last = None;
-        self.owed = None;
         self.is_replaying = false;
 
         Rule::DoubtAfterFork.applies().then_some(FORKED)

@@ -18,6 +18,8 @@ type Rows = HashMap<String, Row>;
 const UNUSED: &str = "{}";
 /// A target that does not respond must not hold up an offset commit, or the end of the task.
 const COMMIT_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+/// Limits the share of time for reading all rows while thousands of tables are copied again.
+const REST_FACTOR: u32 = 10;
 
 impl<S: Store> Replica<S> {
     /// Resumes the partitions that are due, and checks their tables. `checks_all` includes the running partitions.
@@ -39,6 +41,10 @@ impl<S: Store> Replica<S> {
             self.checked_at = Instant::now();
         }
 
+        if checks_all && std::mem::take(&mut self.is_check_overdue) {
+            self.context.request_commit();
+        }
+
         match result {
             Ok(()) => Ok(()),
             Err(failure) => names.iter().try_for_each(|name| self.pause(name, None, &failure, started)),
@@ -54,7 +60,8 @@ impl<S: Store> Replica<S> {
             self.check_tables(&names, &rows).await
         };
 
-        if let Ok(Ok(())) = tokio::time::timeout(COMMIT_CHECK_TIMEOUT, check).await {
+        self.is_check_overdue = !matches!(tokio::time::timeout(COMMIT_CHECK_TIMEOUT, check).await, Ok(Ok(())));
+        if !self.is_check_overdue {
             self.checked_at = Instant::now();
         }
 
@@ -130,9 +137,19 @@ impl<S: Store> Replica<S> {
 
     /// Checks one partition, before its work deletes rows that another sink may have written.
     pub(super) async fn check_one(&mut self, name: &TopicPartition) -> Result<(), Failure> {
-        let rows = self.read_rows(&[]).await?;
+        let started = Instant::now();
+        if started < self.rests_until {
+            return Ok(());
+        }
 
-        self.check_tables(std::slice::from_ref(name), &rows).await
+        let names = std::slice::from_ref(name);
+        let rows = self.read_rows(names).await?;
+        self.rests_until = started + started.elapsed() * REST_FACTOR;
+
+        if self.partitions[name].progress.is_none() {
+            return Err(Failure::new(FailureKind::Outdated, ConnectError::retriable("the position has changed")));
+        }
+        self.check_tables(names, &rows).await
     }
 
     async fn check_tables(&mut self, names: &[TopicPartition], rows: &Rows) -> Result<(), Failure> {
@@ -151,11 +168,12 @@ impl<S: Store> Replica<S> {
 
         for ((name, index), facts) in places.into_iter().zip(found) {
             let is_sole_writer = self.settings.deletes_stale_rows && self.partition_count(name) == 1;
-            let offsets = facts.as_ref().and_then(|facts| other_offsets.get(facts)).filter(|_| is_sole_writer);
+            let offsets =
+                facts.as_ref().filter(|_| is_sole_writer).map(|it| other_offsets.get(it).copied().unwrap_or(0));
 
             let progress = self.progress(name);
             progress.check_facts(index, facts);
-            progress.check_other_writers(index, offsets.copied().unwrap_or(0));
+            progress.check_other_writers(index, offsets);
         }
         Ok(())
     }

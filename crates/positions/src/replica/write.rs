@@ -14,6 +14,8 @@ use crate::store::{Failure, FailureKind, Marker, Store};
 
 /// The maximum number of partitions in one transaction, because a server limits the locks that it can hold.
 const PARTITIONS_MAX: usize = 500;
+/// Each attempt at a shared transaction plans all of its partitions again, without the one that has failed.
+const ATTEMPTS_MAX: usize = 10;
 /// The maximum number of conflicts during a repeated copy. Stale rows may block all others, and finding each is slow.
 const RECOPY_CONFLICTS_MAX: usize = 50;
 
@@ -73,7 +75,8 @@ impl<S: Store> Replica<S> {
     async fn write_together(&mut self, pending: &mut [Pending<'_>]) -> Result<(), Failure> {
         let mut members: Vec<_> = pending.iter_mut().filter(|one| !self.partitions[one.name].is_waiting()).collect();
 
-        while members.len() > 1 {
+        let mut attempts = 0..ATTEMPTS_MAX;
+        while members.len() > 1 && attempts.next().is_some() {
             let mut steps = Vec::new();
             members.retain(|one| {
                 let step = self.plan(one.name, one.records, Treatment::Write);
@@ -168,12 +171,18 @@ impl<S: Store> Replica<S> {
 
         let works: Vec<_> = steps.iter_mut().map(|(_, step)| std::mem::take(&mut step.work)).collect();
         let result = self.store.commit(&works).await;
-        let marks = self.store.take_marks();
+        self.store_marks.extend(self.store.take_marks());
         result?;
 
         for (name, mut step) in steps {
-            for (table, difference) in &marks {
-                step.progress.keep_mark(table, *difference);
+            let tables = &step.progress.state.tables;
+            let marks: Vec<_> = self
+                .store_marks
+                .extract_if(.., |(name, _)| tables.iter().any(|it| it.target.to_string() == *name))
+                .collect();
+
+            for (table, difference) in marks {
+                step.progress.keep_mark(&table, difference);
             }
 
             let partition = self.partition(name);

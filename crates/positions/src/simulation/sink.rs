@@ -32,16 +32,15 @@ pub struct Task {
 }
 
 impl Task {
-    pub async fn start(name: &str, topics: &Topics, store: &MemoryStore, health: &HealthReporter) -> Task {
+    pub async fn start(settings: &Settings, topics: &Topics, store: &MemoryStore, health: &HealthReporter) -> Task {
         let context = SinkTaskContext::default().with_health(health.clone());
         let positions: Offsets = topics.iter().map(|(name, log)| (name.clone(), log.committed)).collect();
         context.set_read_starts(positions.clone());
 
         let messages_left = Arc::new(AtomicI64::new(i64::MAX));
         let connection = Connection { store: store.clone(), messages_left: messages_left.clone() };
-        let settings = Settings { conflicts_max: 4, ..Settings::new(name) };
 
-        let mut replica = Replica::new(context.clone(), settings, connection);
+        let mut replica = Replica::new(context.clone(), settings.clone(), connection);
         replica.open(&topics.keys().cloned().collect::<Vec<_>>()).await.unwrap();
 
         Task { replica, context, positions, paused: BTreeSet::new(), messages_left }

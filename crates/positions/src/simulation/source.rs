@@ -141,7 +141,9 @@ impl Task {
 
             self.offset.sent += 1;
             self.send(table, event(table, operation, before, after), Some(position));
-        } else if let Some(&table) = database.requests.get(self.offset.finished_requests) {
+        } else if let Some(&table) = database.requests.get(self.offset.finished_requests)
+            && database.committed.as_ref().is_some_and(|it| it.finished_requests == self.offset.finished_requests)
+        {
             self.copy_chunk(database, table);
         }
     }

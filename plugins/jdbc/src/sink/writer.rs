@@ -288,7 +288,7 @@ impl BatchWriter {
         self.commit_earlier_rows(run.target, transaction).await?;
 
         let prepared = self.tables.prepare(&self.database, run, &mut self.reports).await;
-        if prepared.as_ref().is_err_and(SqlError::is_row_error) {
+        if prepared.as_ref().is_err_and(|error| error.is_row_error() || error.is_fenced()) {
             self.check_privileges(run.action, run.target).await?;
         }
         prepared

@@ -12,7 +12,7 @@ fn marked(mut definition: SinkRecord, header: &'static str, id: &str) -> SinkRec
 }
 
 /// Returns the begin and the end marker.
-fn markers_of(id: &str, key: &str, columns: &[Cell]) -> [SinkRecord; 2] {
+pub(super) fn markers_of(id: &str, key: &str, columns: &[Cell]) -> [SinkRecord; 2] {
     ["__copy_begin", "__copy_end"].map(|header| marked(definition(key, columns), header, id))
 }
 
@@ -57,10 +57,10 @@ impl Replica {
         panic!("the table still waits: {:?}", self.tables().report());
     }
 
-    async fn work_tables(&self) -> Vec<TableName> {
+    pub(super) async fn work_tables(&self) -> Vec<TableName> {
         let mut names = self.database.tables(&TableFilter::default()).await.unwrap();
 
-        names.retain(|table| table.name.starts_with("__"));
+        names.retain(|table| table.name.starts_with("__connect_copy"));
         names
     }
 

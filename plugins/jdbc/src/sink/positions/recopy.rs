@@ -68,7 +68,8 @@ impl SqlStore {
         let batch = Batch { rows: &rows, records };
 
         // This widens the target's columns, which the work table then follows.
-        let staged = if recopy.has_key { Vec::new() } else { self.writer.statements(batch).await? };
+        let staged =
+            if recopy.has_key { Vec::new() } else { self.writer.statements(batch).await.map_err(recopy_failure)? };
         let (target, table) = self.open_work_table(recopy).await?;
 
         if recopy.has_key {
