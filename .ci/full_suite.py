@@ -15,7 +15,8 @@ RESULTS = Path("target/full/results.json")
 
 # A test in tests/it belongs to the first group whose pattern matches the start of its name.
 GROUPS = {
-    "copy": "postgres_cdc::random_changes::|commands::verify::|commands::replicate::",
+    "copy": "postgres_cdc::random_changes::|commands::verify::|commands::replicate::|commands::replicate_age::|commands::copies::",
+    "copy-faults": "commands::copy_faults::",
     "databases": "postgres_cdc::|jdbc::",
     "java": "java::|takeover::",
     "mirror": "mirror::|mirror_command::",
@@ -29,7 +30,7 @@ GROUPS = {
 PARTITIONS = {"java": 2, "other": 2}
 # These parts repeat tests in another environment, which .ci/run-part sets up.
 REPEATS = {
-    "oldest-postgres": "postgres_cdc::|commands::(masks|replicate|verify)::",
+    "oldest-postgres": "postgres_cdc::|commands::(copies|masks|replicate|verify)::",
     "mirror-records": "mirror::(records_|data_loss::|failover::|failures::|obstacles::)",
 }
 

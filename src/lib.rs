@@ -51,6 +51,8 @@ pub use connect_config as config;
 #[doc(hidden)]
 pub use connect_converters as converters;
 #[doc(hidden)]
+pub use connect_copy as copy;
+#[doc(hidden)]
 pub use connect_failpoints as failpoints;
 #[doc(hidden)]
 pub use connect_gossip as gossip;

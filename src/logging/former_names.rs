@@ -21,6 +21,8 @@ pub(super) const RENAMED: &[(&str, &str)] = &[
     ("connect_java::leash", "connect_java_host::kill_handle"),
     ("connect_java::line", "connect_java_host::connection"),
     ("connect_java::window", "connect_java_host::shared_buffer"),
+    ("connect_jdbc::sink::recopy", "connect_jdbc::sink::unpositioned::recopy"),
+    ("connect_jdbc::sink::replication", "connect_jdbc::sink::unpositioned"),
     ("connect_node::actors::advertised", "connect_node::peers::advertised"),
     ("connect_node::actors::clients", "connect_node::runtime::clients"),
     ("connect_node::actors::connector_pump", "connect_node::runtime::connector_runner"),
@@ -60,6 +62,7 @@ pub(super) const RENAMED: &[(&str, &str)] = &[
     ("connect_storage::topic_log::loss", "connect_storage::topic_log::monitor"),
     ("connect_storage::topic_log::scout", "connect_storage::topic_log::end_probe"),
     ("connect_storage::topic_log::turn", "connect_storage::topic_log::write_lock"),
+    ("connect_verify", "connect_copy"),
 ];
 
 /// Modules that still exist, each paired with a module that took over some of its log lines.

@@ -9,7 +9,7 @@ const PROGRAM: &str = "connect_node";
 
 /// The components that are separate crates. Each logs under the target `connect_<name>`, for which
 /// `connect_node::<name>` is an alias.
-const CRATES: [&str; 47] = [
+const CRATES: [&str; 48] = [
     "access",
     "backend",
     "backoff",
@@ -20,6 +20,7 @@ const CRATES: [&str; 47] = [
     "commands",
     "config",
     "converters",
+    "copy",
     "cpu",
     "database_url",
     "expressions",
@@ -44,6 +45,7 @@ const CRATES: [&str; 47] = [
     "object_store",
     "offset_moves",
     "pipeline",
+    "positions",
     "postgres_cdc",
     "process",
     "program_host",
@@ -56,7 +58,6 @@ const CRATES: [&str; 47] = [
     "tap",
     "tls",
     "transforms",
-    "verify",
 ];
 
 /// The targets for Java's source task classes. The same modules implement both transactional and non-transactional

@@ -2,8 +2,11 @@
 //! programs and Java plugins.
 
 mod config_providers;
+mod copies;
+mod debezium;
 mod installed;
 mod java;
+pub(crate) mod known_jars;
 mod live;
 mod programs;
 mod registry;

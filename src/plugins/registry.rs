@@ -4,11 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
+use connect_copy::{CopySource, CopyTarget};
 use twox_hash::XxHash3_64;
 
 use super::version::{RangeError, VersionRange, compare};
 use super::{EARLIER_RELEASES, LATER_KAFKA_VERSIONS, VERSION};
-use super::{InstalledPlugin, LookupError, Plugin, PluginCategory};
+use super::{InstalledPlugin, LookupError, Plugin, PluginCategory, copies};
 use connect_config::plugin_names::{search, search_task};
 use connect_config::runtime::PluginRuntime;
 
@@ -92,6 +93,8 @@ pub struct Registry {
     pub(crate) generation: u64,
     /// The password settings that each class in `plugin.path` has had in earlier generations.
     pub(super) former_passwords: BTreeMap<Arc<str>, BTreeSet<String>>,
+    pub(crate) copy_sources: Vec<&'static dyn CopySource>,
+    pub(crate) copy_targets: Vec<&'static dyn CopyTarget>,
 }
 
 /// The plugin names that this worker advertises to others. Computed lazily and cached, because computing them takes
@@ -134,6 +137,8 @@ impl Registry {
             runtime,
             generation: 0,
             former_passwords: BTreeMap::new(),
+            copy_sources: copies::SOURCES.to_vec(),
+            copy_targets: copies::TARGETS.to_vec(),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Handles `POST /replications`.
+//! Handles the requests under `/replications`.
 
 use super::body::parse_object;
 use super::call::ApiCall;
@@ -13,6 +13,10 @@ pub(super) async fn create(call: ApiCall) -> ApiResult {
 
 pub(super) async fn dry_run_create(call: ApiCall) -> ApiResult {
     ok(&call.service().replicate(parse_object(&call.body, SHAPE)?, true).await?)
+}
+
+pub(super) async fn plugins(call: ApiCall) -> ApiResult {
+    ok(&call.service().copy_plugins().await?)
 }
 
 #[cfg(test)]

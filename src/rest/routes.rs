@@ -146,6 +146,7 @@ routes! {
     "/connectors/{connector}/topics/reset"         => PUT(Edit) connectors::reset_topics [no_dry_run];
     "/connectors/{connector}/status"               => GET(View) connectors::status;
     "/connectors/{connector}/health"               => GET(View) health::connector;
+    "/connectors/{connector}/age"                  => GET(View) health::copy_age;
     "/connectors/{connector}/tables"               => GET(View) health::tables;
     "/connectors/{connector}/tables/copy"          => POST(Edit) health::copy_tables [no_dry_run];
     "/connectors/{connector}/tables/dismiss"       => POST(Edit) health::dismiss_marks [no_dry_run];
@@ -167,6 +168,7 @@ routes! {
     "/connectors/{connector}/tasks/{task}/restart" => POST(Operate) tasks::restart [no_dry_run];
     "/replications"                                => POST(Edit) replication::create
                                                           [dry_run replication::dry_run_create];
+    "/replications/plugins"                        => GET(View) replication::plugins;
     "/activity"                                    => GET(View) history::activity;
     "/connector-plugins"                           => GET(View) plugins::list;
     "/connector-plugins/{plugin}/config"           => GET(View) plugins::config;

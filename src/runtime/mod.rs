@@ -20,7 +20,6 @@ pub(crate) mod lease;
 pub(crate) mod limits;
 mod line_limit;
 pub(crate) mod mirror;
-#[cfg(feature = "changes")]
 pub(crate) mod null_defaults;
 pub mod panics;
 pub mod plugin_runtime;

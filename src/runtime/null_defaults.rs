@@ -1,21 +1,22 @@
-//! Tells the PostgreSQL CDC source whether its value converter replaces null with a field's default. The source knows
+//! Tells the source of a copy whether its value converter replaces null with a field's default. The source knows
 //! which columns that damages, but cannot see the worker's converter settings.
 
 use connect_api::Props;
 use connect_config::WorkerConfig;
-use connect_postgres_cdc::connector::NULL_REMEDY;
 
 use super::task_runner::converter_settings;
-use crate::plugins::InstalledPlugin;
+use crate::plugins::{InstalledPlugin, Registry};
 
-const SOURCE_CLASS: &str = "io.debezium.connector.postgresql.PostgresConnector";
 const CONVERTER: &str = "value.converter";
 
 /// Returns the setting to add to the plugin's settings, if there is one.
-pub fn hint(worker: &WorkerConfig, plugin: &InstalledPlugin, connector: &Props) -> Option<(String, String)> {
-    if plugin.java.is_some() || *plugin.class != *SOURCE_CLASS {
-        return None;
-    }
+pub fn hint(
+    registry: &Registry,
+    worker: &WorkerConfig,
+    plugin: &InstalledPlugin,
+    connector: &Props,
+) -> Option<(String, String)> {
+    let remedy_setting = registry.copy_source(plugin)?.null_remedy_setting()?;
 
     let (class, settings) = converter_settings(&worker.value_converter, connector, CONVERTER);
     let setting = missing_setting(&class, &settings)?;
@@ -25,7 +26,7 @@ pub fn hint(worker: &WorkerConfig, plugin: &InstalledPlugin, connector: &Props) 
         true => format!("{CONVERTER}.{setting}"),
         false => format!("{CONVERTER}={class} and {CONVERTER}.{setting}"),
     };
-    Some((NULL_REMEDY.to_owned(), remedy))
+    Some((remedy_setting.to_owned(), remedy))
 }
 
 /// Returns the setting that a known converter lacks to keep null.

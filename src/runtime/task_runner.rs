@@ -127,8 +127,7 @@ pub fn prepare(
     limits::pass_allowed_paths(&deps.config, &inputs.id.connector, plugin, &mut inputs.props);
     super::python_types::pass_hint(&deps.config, &inputs.connector_props, &mut inputs.props);
     super::python_types::mark_followed_transformations(&registry, &mut inputs.connector_props);
-    #[cfg(feature = "changes")]
-    inputs.props.extend(super::null_defaults::hint(&deps.config, plugin, &inputs.connector_props));
+    inputs.props.extend(super::null_defaults::hint(&registry, &deps.config, plugin, &inputs.connector_props));
     let plugin_status = selected.log_and_describe(&registry, &inputs.connector_props);
 
     let kind = if matches!(plugin.factory, PluginFactory::Sink(..)) { TaskKind::Sink } else { TaskKind::Source };

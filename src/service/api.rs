@@ -21,7 +21,9 @@ use connect_rest_model::{
     ClusterView, ConnectorInfo, ConnectorOffsets, ConnectorStatus, DryRunAction, EvictedWorker, ExpandedConnector,
     LoggerInfo, OffsetChange, OffsetsPreview, SavepointInfo, SavepointSummary, ServerInfo, TaskInfo, TaskStatus,
 };
-use connect_rest_model::{ConnectionTestResponse, MoveOffsetsResponse, ReplicationPlan, ReplicationRequest};
+use connect_rest_model::{
+    ConnectionTestResponse, CopyPlugins, MoveOffsetsResponse, ReplicationPlan, ReplicationRequest,
+};
 use connect_rest_model::{CopyTablesRequest, CopyTablesResponse, DismissMarksRequest, DismissMarksResponse, TableList};
 use connect_rest_model::{DrainResponse, PinsResponse, PlacementView, TaskMove};
 use connect_storage::config_records::TargetState;
@@ -79,6 +81,9 @@ pub trait ManagementApi: Send + Sync {
         sink: String,
         action: super::VerificationAction,
     ) -> Pending<'_, connect_rest_model::Verification>;
+
+    /// Returns how far a database copy is behind its source.
+    fn copy_age(&self, name: String) -> Pending<'_, connect_rest_model::CopyAge>;
 
     /// Removes the marks of tables.
     fn dismiss_marks(&self, name: String, request: DismissMarksRequest) -> Pending<'_, DismissMarksResponse>;
@@ -164,6 +169,9 @@ pub trait ManagementApi: Send + Sync {
 
     /// Plans and tests the two connectors that copy a database, and creates them unless this is a dry run.
     fn replicate(&self, request: ReplicationRequest, is_dry_run: bool) -> Pending<'_, ReplicationPlan>;
+
+    /// Lists the sources and targets of copies, with their recommended settings.
+    fn copy_plugins(&self) -> Pending<'_, CopyPlugins>;
 
     /// Checks a connector change without applying it.
     fn dry_run(&self, name: String, change: ConnectorChange) -> Pending<'_, DryRun>;

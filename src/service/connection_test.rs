@@ -5,7 +5,6 @@
 //! except for a history entry if its result may quote a record.
 
 mod calls;
-mod known_jars;
 mod records;
 mod report;
 pub(super) mod routing;
@@ -31,7 +30,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::errors::reference_error;
 use super::validation::{SettingError, errors_and_unused_settings};
 use super::{HerderError, HerderResult, RequestContext, TrialConfig};
-use crate::plugins::{InstalledPlugin, PluginFactory};
+use crate::plugins::{InstalledPlugin, PluginFactory, known_jars};
 use crate::runtime::deps::Deps;
 use crate::runtime::executor::CALLS_MAX;
 use crate::runtime::plugin_runtime::{default_converters, select};
@@ -340,8 +339,7 @@ fn validate_blocking(
 
     let name = settings.get("name").cloned().unwrap_or_default();
     limits::pass_allowed_paths(&deps.config, &name, selected.plugin, &mut settings);
-    #[cfg(feature = "changes")]
-    settings.extend(crate::runtime::null_defaults::hint(&deps.config, selected.plugin, &settings));
+    settings.extend(crate::runtime::null_defaults::hint(&registry, &deps.config, selected.plugin, &settings));
 
     let (plugin, has_java_chain) = (selected.plugin.clone(), selected.java_chain.is_some());
     Ok(Ok(ValidConfig { settings, plugin, has_java_chain, has_offsets: None, unused }))

@@ -27,7 +27,9 @@ use connect_rest_model::{
     ClusterView, ConnectorInfo, ConnectorOffsets, ConnectorStatus, EvictedWorker, ExpandedConnector, LoggerInfo,
     OffsetsPreview, SavepointInfo, SavepointSummary, ServerInfo, TaskInfo, TaskStatus,
 };
-use connect_rest_model::{ConnectionTestResponse, MoveOffsetsResponse, ReplicationPlan, ReplicationRequest};
+use connect_rest_model::{
+    ConnectionTestResponse, CopyPlugins, MoveOffsetsResponse, ReplicationPlan, ReplicationRequest,
+};
 use connect_rest_model::{CopyTablesRequest, CopyTablesResponse, DismissMarksRequest, DismissMarksResponse, TableList};
 use connect_rest_model::{DrainResponse, PinsResponse, PlacementView, TaskMove};
 use connect_storage::config_records::TargetState;
@@ -100,6 +102,10 @@ impl ManagementApi for ConnectService {
 
     fn copy_tables(&self, name: String, request: CopyTablesRequest) -> Pending<'_, CopyTablesResponse> {
         self.run(Needs::KAFKA, move |context| async move { context.copy_tables(&name, request).await })
+    }
+
+    fn copy_age(&self, name: String) -> Pending<'_, connect_rest_model::CopyAge> {
+        self.run(Needs::LATEST_STATE, move |context| async move { context.copy_age(&name).await })
     }
 
     fn dismiss_marks(&self, name: String, request: DismissMarksRequest) -> Pending<'_, DismissMarksResponse> {
@@ -227,6 +233,10 @@ impl ManagementApi for ConnectService {
         self.run(Needs::KAFKA_AND_LATEST_STATE, move |context| async move {
             context.replicate(&request, is_dry_run, &slots).await
         })
+    }
+
+    fn copy_plugins(&self) -> Pending<'_, CopyPlugins> {
+        Box::pin(async { Ok(super::replication::connectors::describe_all(&self.deps.registry(), &self.deps.config)) })
     }
 
     fn dry_run(&self, name: String, change: ConnectorChange) -> Pending<'_, DryRun> {

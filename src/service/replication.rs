@@ -1,15 +1,15 @@
 //! Sets up a copy of a database: plans a source and a sink, tests both, and creates them. They are ordinary connectors,
 //! and nothing else is stored.
 
-mod connection;
+pub(super) mod connectors;
 mod plan;
 mod repeated;
-mod table_list;
 #[cfg(test)]
 mod tests;
 
 use connect_access::Role;
 use connect_api::{ConnectionTest, Props};
+use connect_copy::{CopyConnector, Endpoint, URL_CHECK, check};
 use connect_rest_model::{CheckOutcome, PlannedConnector, ReplicationPlan, ReplicationRequest};
 use connect_storage::records::{RawConfig, non_null_settings};
 use futures_util::FutureExt;
@@ -18,8 +18,7 @@ use tokio::sync::Semaphore;
 use super::errors::offset_read_error;
 use super::{HerderError, HerderResult, RequestContext, TrialConfig};
 use crate::runtime::connector_plugin;
-use connection::PlannedConnection;
-use plan::{Planner, TABLE_LIST, URL_CHECK, check, is_same_connector};
+use plan::{Planner, TABLE_LIST, is_same_connector};
 
 impl RequestContext {
     /// Creates the connectors that are missing, unless this is a dry run or a check fails.
@@ -29,15 +28,16 @@ impl RequestContext {
         is_dry_run: bool,
         test_slots: &Semaphore,
     ) -> HerderResult<ReplicationPlan> {
-        let planner = Planner::new(request, &self.deps.config).map_err(HerderError::BadRequest)?;
+        let planner =
+            Planner::new(request, &self.deps.registry(), &self.deps.config).map_err(HerderError::BadRequest)?;
         let former = planner.with_former_locations().map_err(HerderError::BadRequest)?;
 
         let mut plan = match self.find_existing(&planner).or_else(|| self.find_existing(&former)) {
             Some(plan) => plan,
             None => self.choose_unused(&planner).await?,
         };
-        self.adopt_stored(&mut plan.source, &planner.source, &request.source.settings)?;
-        self.adopt_stored(&mut plan.sink, &planner.target, &request.target.settings)?;
+        self.adopt_stored(&mut plan.source, planner.source, &planner.source_endpoint, &request.source.settings)?;
+        self.adopt_stored(&mut plan.sink, planner.target, &planner.target_endpoint, &request.target.settings)?;
 
         self.test_plan(&planner, &mut plan, test_slots).await?;
         let may_create = !is_dry_run && !plan.has_failure();
@@ -58,14 +58,17 @@ impl RequestContext {
     fn find_existing(&self, planner: &Planner<'_>) -> Option<ReplicationPlan> {
         let mut plans = planner.names().into_iter().map(|name| planner.plan(&name));
 
-        plans.find(|it| self.matches_stored(&it.source) == Some(true) && self.matches_stored(&it.sink) == Some(true))
+        plans.find(|it| {
+            self.matches_stored(planner.source, &it.source) == Some(true)
+                && self.matches_stored(planner.target, &it.sink) == Some(true)
+        })
     }
 
     /// Returns `None` if no connector has this name.
-    fn matches_stored(&self, planned: &PlannedConnector) -> Option<bool> {
+    fn matches_stored(&self, plugin: &dyn CopyConnector, planned: &PlannedConnector) -> Option<bool> {
         let stored = self.stored_settings(&planned.name)?;
 
-        Some(self.author.caller.can(Role::Edit, &planned.name) && is_same_connector(&planned.config, &stored))
+        Some(self.author.caller.can(Role::Edit, &planned.name) && is_same_connector(plugin, &planned.config, &stored))
     }
 
     /// Returns the first plan whose name has never been used. The offsets and topics of an earlier copy would make a
@@ -85,8 +88,8 @@ impl RequestContext {
             let prefix = format!("{name}.");
             let has_topics = topics.keys().any(|topic| topic.starts_with(&prefix));
             if has_topics
-                || self.matches_stored(&plan.source).is_some()
-                || self.matches_stored(&plan.sink) == Some(false)
+                || self.matches_stored(planner.source, &plan.source).is_some()
+                || self.matches_stored(planner.target, &plan.sink) == Some(false)
             {
                 continue;
             }
@@ -112,7 +115,8 @@ impl RequestContext {
     fn adopt_stored(
         &self,
         connector: &mut PlannedConnector,
-        connection: &PlannedConnection,
+        plugin: &dyn CopyConnector,
+        endpoint: &Endpoint,
         requested: &Props,
     ) -> HerderResult<()> {
         let Some(stored) = self.stored_settings(&connector.name) else { return Ok(()) };
@@ -129,7 +133,7 @@ impl RequestContext {
             )));
         }
 
-        connector.checks = repeated::warnings(connector, connection, &stored);
+        connector.checks = repeated::warnings(connector, plugin, endpoint, &stored);
         connector.config = stored;
         connector.exists = true;
         connector.creates.clear();
@@ -143,14 +147,16 @@ impl RequestContext {
         slots: &Semaphore,
     ) -> HerderResult<()> {
         let source_test = ConnectionTest::default();
-        self.test_planned(&mut plan.source, "database.password", &source_test, slots).await?;
+        self.test_planned(&mut plan.source, planner.source, &source_test, slots).await?;
 
         let sink_test = ConnectionTest::default();
         if let Some(tables) = source_test.captured_tables().filter(|_| !plan.source.exists) {
-            planner.check_target_schema(&mut plan.sink, &tables);
+            if !plan.sink.exists {
+                planner.target.fit_to_tables(&mut plan.sink, &planner.request.target.settings, &tables);
+            }
             sink_test.set_captured_tables(tables);
         }
-        self.test_planned(&mut plan.sink, "connection.password", &sink_test, slots).await?;
+        self.test_planned(&mut plan.sink, planner.target, &sink_test, slots).await?;
 
         // The sink's topics and records do not exist yet.
         plan.sink.checks.retain(|it| it.outcome != CheckOutcome::Skipped);
@@ -170,7 +176,7 @@ impl RequestContext {
     async fn test_planned(
         &self,
         connector: &mut PlannedConnector,
-        password_setting: &str,
+        plugin: &dyn CopyConnector,
         test: &ConnectionTest,
         slots: &Semaphore,
     ) -> HerderResult<()> {
@@ -182,24 +188,19 @@ impl RequestContext {
         let config = TrialConfig::Supplied(to_raw(&connector.config));
         let response = self.test_connection(&connector.name, config, test.clone(), slots).boxed().await?;
 
-        // Debezium's validation reports every failed login under the host name.
-        let is_login_rejected = response.checks.iter().any(|check| match check.setting.as_deref() {
-            Some("database.hostname") => check.message.contains("Access denied"),
-            setting => setting == Some(password_setting),
-        });
+        let is_login_rejected = response.checks.iter().any(|check| plugin.is_rejected_login(check));
+        let lacks_password = plugin.password_setting().is_some_and(|setting| !connector.config.contains_key(setting));
 
-        connector.needs_password =
-            is_login_rejected && !connector.exists && !connector.config.contains_key(password_setting);
+        connector.needs_password = is_login_rejected && lacks_password && !connector.exists;
         connector.checks.extend(response.checks);
         Ok(())
     }
 
-    /// Checks that the source's plugin is installed, and that a file cannot end up on several workers.
-    fn check_workers(&self, planner: &Planner<'_>, plan: &mut ReplicationPlan) {
-        let is_missing = connector_plugin::find(&self.deps.registry(), &plan.source.config).is_err();
+    fn check_installed(&self, plugin: &dyn CopyConnector, connector: &mut PlannedConnector) {
+        let is_missing = connector_plugin::find(&self.deps.registry(), &connector.config).is_err();
 
-        if let Some(plugin) = planner.source_plugin().filter(|_| is_missing) {
-            let command = format!("connect-node plugins install {plugin}");
+        if let Some(jar) = plugin.jar().filter(|_| is_missing) {
+            let command = format!("connect-node plugins install {jar}");
             let remedy = match self.deps.config.java.plugin_path.is_empty() {
                 false => format!("Run `{command} --worker-config FILE` on each worker."),
                 true => format!(
@@ -208,11 +209,17 @@ impl RequestContext {
                 ),
             };
 
-            let message = "Debezium's connector for this database is not installed";
-            plan.source.checks = vec![check(CheckOutcome::Failure, "plugin", message, &remedy)];
+            let message = format!("{} for this database is not installed", plugin.title());
+            connector.checks = vec![check(CheckOutcome::Failure, "plugin", &message, &remedy)];
         }
+    }
 
-        if planner.has_file_target() && self.placement(&self.author.caller).workers.len() > 1 {
+    /// Checks that the plugins are installed, and that a file cannot end up on several workers.
+    fn check_workers(&self, planner: &Planner<'_>, plan: &mut ReplicationPlan) {
+        self.check_installed(planner.source, &mut plan.source);
+        self.check_installed(planner.target, &mut plan.sink);
+
+        if planner.target_endpoint.is_local_file && self.placement(&self.author.caller).workers.len() > 1 {
             let message = "the cluster has several workers, and each would write to its own file";
             let remedy = "Keep the sink on one machine with a worker label.";
             plan.sink.checks.push(check(CheckOutcome::Warning, "file", message, remedy));

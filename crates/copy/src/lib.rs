@@ -1,6 +1,9 @@
-//! Compares the tables of a source database with the copies that a sink keeps, while both keep changing.
+//! Defines what a connector needs to take part in a database copy, and verifies copies.
 //!
-//! Each table passes these steps:
+//! A plugin implements [`CopySource`] or [`CopyTarget`]. The worker knows databases only through these two traits.
+//!
+//! A verification compares the source's tables with the target's, while both keep changing. Each table passes these
+//! steps:
 //!
 //! 1. `plan` sends a row through the transformations, to find the target table and the origin of each column.
 //! 2. `reader` reads both tables, and brings their values into a *normal form*: text that is the same for equal values.
@@ -12,23 +15,36 @@
 //! what they lose shows as a difference.
 
 mod chain;
+mod column_rule;
+mod contract;
+mod endpoint;
 mod findings;
 mod interfaces;
 mod jobs;
+mod normal_form;
 mod plan;
 mod reader;
 mod rows;
 mod run;
+pub mod server;
+pub mod settings;
 mod sieve;
 mod suspect;
 mod table;
+pub mod table_list;
 
 pub use chain::{Chain, ChainStep};
+pub use column_rule::{ColumnRule, ColumnType, Content};
+pub use connect_database_url::UrlProblem;
+pub use connect_rest_model::{CheckOutcome, ConnectionCheck, PlannedConnector, ReplicationDatabase};
+pub use contract::{CopyConnector, CopySource, CopyTarget, NewCopy, OpenSource, OpenTarget, TopicStorage};
+pub use endpoint::{Endpoint, URL_CHECK, Unapplied, UrlForm, check};
 pub use findings::Repair;
 pub use interfaces::{
-    ComparedField, EventKind, Key, Pipeline, RowStream, Source, SourceColumn, SourceShape, SourceTable, Target,
-    TargetLayout, TargetTable,
+    ComparedField, EventKind, Key, LogPosition, Pipeline, RowStream, Source, SourceColumn, SourceShape, SourceTable,
+    Target, TargetLayout, TargetTable,
 };
 pub use jobs::{Job, Jobs};
+pub use normal_form::Form;
 pub use rows::{Row, RowBatch};
 pub use run::Verifier;

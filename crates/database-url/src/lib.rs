@@ -6,6 +6,7 @@
 
 mod driver;
 pub mod environment;
+pub mod local;
 mod location;
 mod parameters;
 mod search_path;
@@ -33,6 +34,25 @@ pub enum Product {
 }
 
 impl Product {
+    pub fn name(self) -> &'static str {
+        match self {
+            Product::Postgres => "PostgreSQL",
+            Product::MySql => "MySQL",
+            Product::MariaDb => "MariaDB",
+            Product::Sqlite => "SQLite",
+        }
+    }
+
+    /// Returns a URL with placeholders, for help texts.
+    pub fn url_form(self) -> &'static str {
+        match self {
+            Product::Postgres => "postgres://USER@HOST:PORT/DATABASE",
+            Product::MySql => "mysql://USER@HOST:PORT/DATABASE",
+            Product::MariaDb => "mariadb://USER@HOST:PORT/DATABASE",
+            Product::Sqlite => "sqlite:/PATH",
+        }
+    }
+
     /// Returns the name in JDBC URLs.
     pub fn scheme(self) -> &'static str {
         match self {

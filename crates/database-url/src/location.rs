@@ -79,12 +79,13 @@ impl Location {
         format!("jdbc:{}", Location { socket: None, ..self.clone() })
     }
 
-    /// Compares only the text. The connection test also recognizes other addresses of one server.
-    pub fn is_same_database(&self, other: &Location) -> bool {
-        let is_shared =
-            |host: &Host| other.hosts.iter().any(|it| it.name.eq_ignore_ascii_case(&host.name) && it.port == host.port);
+    /// Returns a text for each host. Two locations that share one are the same database.
+    pub fn identities(&self) -> Vec<String> {
+        let identity = |host: &Host| {
+            format!("{}:{} {:?} {}", host.name.to_ascii_lowercase(), host.port, self.socket, self.database())
+        };
 
-        self.hosts.iter().any(is_shared) && self.socket == other.socket && self.database() == other.database()
+        self.hosts.iter().map(identity).collect()
     }
 }
 

@@ -41,16 +41,10 @@ impl UrlParts {
             return Ok(UrlParts { product: Product::Postgres, parameters, form: Form::Keywords, ..Self::default() });
         }
 
-        // SQLAlchemy adds the name of its driver, as in `postgresql+psycopg2`.
-        let (scheme, rest) = text.trim_start_matches("jdbc:").split_once(':').unwrap_or_default();
-        let scheme = scheme.split('+').next().unwrap_or_default().to_ascii_lowercase();
-
-        match (scheme.as_str(), rest.strip_prefix("//")) {
-            ("postgres" | "postgresql" | "postgis", Some(rest)) => parse_server(Product::Postgres, rest),
-            ("mysql" | "mysql2", Some(rest)) => parse_server(Product::MySql, rest),
-            ("mariadb", Some(rest)) => parse_server(Product::MariaDb, rest),
-            ("sqlite", path) => parse_file(path.unwrap_or(rest)),
-            _ => Err(format!("is not supported; {FORMS}")),
+        match split_scheme(text) {
+            Some((Product::Sqlite, path)) => parse_file(path),
+            Some((product, rest)) => parse_server(product, rest),
+            None => Err(format!("is not supported; {FORMS}")),
         }
     }
 
@@ -80,6 +74,32 @@ impl UrlParts {
                 format!("?{name}={}", encode(value))
             }
         }
+    }
+}
+
+impl Product {
+    /// Returns the product that a URL is meant for, even if the rest of it is invalid.
+    pub fn of_url(text: &str) -> Option<Product> {
+        let text = text.trim();
+        if starts_with_parameter(text) {
+            return Some(Product::Postgres);
+        }
+
+        split_scheme(text).map(|(product, _)| product)
+    }
+}
+
+fn split_scheme(text: &str) -> Option<(Product, &str)> {
+    // SQLAlchemy adds the name of its driver, as in `postgresql+psycopg2`.
+    let (scheme, rest) = text.trim_start_matches("jdbc:").split_once(':')?;
+    let scheme = scheme.split('+').next()?.to_ascii_lowercase();
+
+    match (scheme.as_str(), rest.strip_prefix("//")) {
+        ("postgres" | "postgresql" | "postgis", Some(rest)) => Some((Product::Postgres, rest)),
+        ("mysql" | "mysql2", Some(rest)) => Some((Product::MySql, rest)),
+        ("mariadb", Some(rest)) => Some((Product::MariaDb, rest)),
+        ("sqlite", path) => Some((Product::Sqlite, path.unwrap_or(rest))),
+        _ => None,
     }
 }
 

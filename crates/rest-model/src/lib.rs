@@ -68,8 +68,12 @@ pub use placement::{
 pub use plugin::{ConfigKeyInfo, ConfigValueInfo, PluginInfo, ValidatedSetting, ValidationResponse, ValidationWarning};
 pub use rebalance::{PlannedMove, PlannedWorker, RebalancePlan};
 pub use record::{HeaderView, RecordData, RecordView};
-pub use replication::{ExternalResources, PlannedConnector, ReplicationDatabase, ReplicationPlan, ReplicationRequest};
+pub use replication::{
+    CopyPlugin, CopyPlugins, ExternalResources, PlannedConnector, ReplicationDatabase, ReplicationPlan,
+    ReplicationRequest,
+};
 pub use status::{ConnectorStatus, RestartView, SkippedView, StallView, TaskStatus, UnitStatus};
+pub use tables::{CopyAge, CopyState};
 pub use tables::{CopyTablesRequest, CopyTablesResponse, LastVerification};
 pub use tables::{DismissMarksRequest, DismissMarksResponse, TableList, TableMark, TableView};
 pub use tap::{

@@ -68,6 +68,33 @@ pub struct PlannedConnector {
     pub needs_password: bool,
 }
 
+/// The response to `GET /replications/plugins`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct CopyPlugins {
+    pub sources: Vec<CopyPlugin>,
+    pub targets: Vec<CopyPlugin>,
+}
+
+/// A connector that can be the source or the sink of a copy. Its JAR may not be installed yet.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct CopyPlugin {
+    pub classes: Vec<String>,
+    /// The names of its database products.
+    pub products: Vec<String>,
+    /// The form of each product's URL.
+    pub url_forms: Vec<String>,
+    /// The recommended settings, whatever is at the other end of the topics.
+    pub settings: BTreeMap<String, String>,
+    /// The further settings of a copy. With them, a source's records may suit only the sink of a copy.
+    pub copy_settings: BTreeMap<String, String>,
+    /// Explains what `copy_settings` do.
+    pub copy_effects: Vec<String>,
+    /// For a source, the field of an event's `source` that qualifies the table's name: `schema` or `db`.
+    pub namespace_field: Option<String>,
+}
+
 /// The response to `GET /connectors/{name}/external-resources`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]

@@ -4,10 +4,12 @@
 //! format. [`records`] converts them to Debezium change events. [`connector`] is the plugin that combines the two.
 
 pub mod connector;
+mod copy;
 pub mod records;
 pub mod stream;
 mod table;
 
+pub use copy::PostgresSource;
 pub use table::{Column, ColumnDetails, Datum, Relation, ReplicaIdentity, Tuple, TypeKind};
 
 /// The plugins that this crate provides.

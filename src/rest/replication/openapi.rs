@@ -1,6 +1,6 @@
-//! Describes the endpoint that sets up a copy of a database.
+//! Describes the endpoints that set up a copy of a database.
 
-use connect_rest_model::{ReplicationPlan, ReplicationRequest};
+use connect_rest_model::{CopyPlugins, ReplicationPlan, ReplicationRequest};
 use serde_json::json;
 
 use crate::rest::openapi::operation::{Operation, typed};
@@ -17,5 +17,8 @@ pub fn replication() -> Vec<Operation> {
             .returns(200, typed::<ReplicationPlan>(), "The plan. If a check has failed, nothing was created.")
             .accepts_dry_run()
             .fails(409, "The name is taken, or the copy exists with other settings."),
+        Operation::new("GET /replications/plugins", "listCopyPlugins", "List the sources and targets of copies")
+            .details("The settings omit the client overrides that the worker does not allow.")
+            .returns(200, typed::<CopyPlugins>(), "Their URLs and recommended settings."),
     ]
 }

@@ -14,19 +14,16 @@ use connect_storage::records::non_null_settings;
 use connect_storage::status_records::UnitState;
 use connect_storage::table_notes;
 
-use super::facts::setting;
 use crate::plugins::PluginFactory;
 use crate::runtime::plugin_runtime::{default_converters, select};
 use crate::runtime::wall_clock::wall_clock_ms;
 use crate::runtime::{connector_plugin, panics};
 use crate::service::errors::{connector_not_found, offset_read_error, offset_write_error};
+use crate::service::replication::connectors::titles;
 use crate::service::{HerderError, HerderResult, RequestContext, RestartRequest};
 
 /// The maximum number of unfinished requests of a connector.
 const REQUESTS_MAX: usize = 10_000;
-
-/// With this setting, a source tells its sinks where a repeated copy begins and ends.
-const DEFINITIONS_SETTING: &str = "provide.table.definitions";
 
 impl RequestContext {
     pub(in crate::service) async fn copy_tables(
@@ -89,7 +86,12 @@ impl RequestContext {
         self.store_copy_requests(source, &[stored], &subject).await
     }
 
-    async fn store_copy_requests(&self, name: &str, requests: &[StoredRequest], subject: &str) -> HerderResult<()> {
+    pub(in crate::service) async fn store_copy_requests(
+        &self,
+        name: &str,
+        requests: &[StoredRequest],
+        subject: &str,
+    ) -> HerderResult<()> {
         let unfinished = copy_requests::all(&*self.stores.offsets, name).await;
         if unfinished.map_err(|error| offset_read_error(&error))?.len() + requests.len() > REQUESTS_MAX {
             return Err(HerderError::Conflict(format!(
@@ -110,9 +112,10 @@ impl RequestContext {
             return Ok(());
         }
 
+        let able = titles(&self.deps.registry().copy_sources, |source| source.jar().is_none());
         Err(HerderError::BadRequest(format!(
-            "connector {name} cannot copy tables again; the built-in PostgreSQL CDC source can. For a sink, send the \
-             request to its source. For another source, use its own signals or reset its offsets"
+            "connector {name} cannot copy tables again; {able} can. For a sink, send the request to its source. For \
+             another source, use its own signals or reset its offsets"
         )))
     }
 
@@ -169,8 +172,8 @@ impl RequestContext {
             return Vec::new();
         }
 
-        let removes_extra_rows =
-            setting(entry, DEFINITIONS_SETTING).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
+        let config = non_null_settings(&entry.config);
+        let removes_extra_rows = self.copy_source(name).is_some_and(|source| source.states_definitions(&config));
 
         let mut tables = to_copy(marks, &self.copy_request_times(name), removes_extra_rows);
 

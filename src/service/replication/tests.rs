@@ -1,9 +1,11 @@
 use connect_api::testing::props;
 use connect_config::WorkerConfig;
+use connect_copy::table_list::include_list;
+use connect_jdbc::JdbcTarget;
 use connect_rest_model::{ReplicationPlan, ReplicationRequest};
 
 use super::plan::{Planner, is_same_connector};
-use super::table_list::include_list;
+use crate::plugins::Registry;
 
 const SHOP: &str = "postgres://app@db/shop";
 const FILE: &str = "sqlite:/copy.db";
@@ -25,7 +27,7 @@ fn plan(source: &str, target: &str, worker_settings: &[(&str, &str)]) -> Result<
     request.source.url = source.to_owned();
     request.target.url = target.to_owned();
 
-    let planner = Planner::new(&request, &worker)?;
+    let planner = Planner::new(&request, &Registry::built_in(), &worker)?;
     Ok(planner.plan(&planner.names()[0]))
 }
 
@@ -78,10 +80,10 @@ fn each_target_has_its_own_slot() {
         [FILE, "sqlite:///copy.db?synchronous=off", "sqlite:/other.db"].map(|url| plan(SHOP, url, &[]).unwrap());
 
     assert_eq!(first.source.config, tuned.source.config);
-    assert!(is_same_connector(&first.sink.config, &tuned.sink.config));
+    assert!(is_same_connector(&JdbcTarget, &first.sink.config, &tuned.sink.config));
 
     assert_ne!(first.source.config["slot.name"], other.source.config["slot.name"]);
-    assert!(!is_same_connector(&first.sink.config, &other.sink.config));
+    assert!(!is_same_connector(&JdbcTarget, &first.sink.config, &other.sink.config));
 }
 
 #[test]

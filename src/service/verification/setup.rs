@@ -1,12 +1,11 @@
 //! Finds the source of a sink, and builds a verification from the configurations of both.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use connect_api::{ConnectError, Props, Result};
 use connect_backoff::RateLimit;
 use connect_config::providers::{SecretScope, hide};
-use connect_copy::{Chain, ChainStep, Job, Source, Target, Verifier};
+use connect_copy::{Chain, ChainStep, Job, OpenSource, OpenTarget, Verifier};
 use connect_pipeline::{StepSettings, TopicSubscription};
 use connect_rest_model::{ConnectorType, TableView, Verification};
 use connect_storage::table_notes;
@@ -20,33 +19,17 @@ use crate::runtime::{connector_plugin, rate_limit, task_runner};
 use crate::service::connection_test::routing::routed_names;
 use crate::service::errors::{connector_not_found, redact_secrets};
 use crate::service::reads::connector_type;
+use crate::service::replication::connectors::titles;
 use crate::service::{HerderError, HerderResult, RequestContext};
 
-/// Creates the reader of a built-in connector from its resolved settings.
-type OpenTarget = fn(&Props) -> Result<Box<dyn Target>>;
-/// A source also gets its memos.
-type OpenSource = fn(&Props, &BTreeMap<String, String>) -> Result<Box<dyn Source>>;
-
-const SOURCES: &[(&str, OpenSource)] = &[
-    #[cfg(feature = "changes")]
-    (connect_postgres_cdc::connector::PLUGIN.class, connect_postgres_cdc::connector::verification_source),
-];
-
-const TARGETS: &[(&str, OpenTarget)] = &[
-    #[cfg(feature = "sql")]
-    ("io.confluent.connect.jdbc.JdbcSinkConnector", connect_jdbc::verification_target),
-    #[cfg(feature = "sql")]
-    ("io.aiven.connect.jdbc.JdbcSinkConnector", connect_jdbc::verification_target),
-];
-
 /// The topics that a sink subscribes to and may read.
-pub(super) struct SinkTopics {
+pub(in crate::service) struct SinkTopics {
     subscription: TopicSubscription,
     limits: TopicLimits,
 }
 
 impl SinkTopics {
-    pub(super) fn includes(&self, topic: &str) -> bool {
+    pub(in crate::service) fn includes(&self, topic: &str) -> bool {
         self.subscription.includes(topic) && self.limits.allows(topic, TopicUse::Read)
     }
 }
@@ -55,8 +38,9 @@ impl RequestContext {
     /// Returns the only source that writes to the sink's topics. Fails unless both can be verified.
     pub(super) async fn find_verified_source(&self, sink: &str) -> HerderResult<String> {
         let reject = |reason: &str| Err(HerderError::BadRequest(format!("{sink} cannot be verified: {reason}")));
-        if self.reader_of(TARGETS, sink).is_none() {
-            return reject("it is not a built-in JDBC sink");
+        if self.target_reader(sink).is_none() {
+            let able = titles(&self.deps.registry().copy_targets, |target| target.reader().is_some());
+            return reject(&format!("it is not {able}"));
         }
 
         let topics = self.sink_topics(sink).await?;
@@ -71,8 +55,11 @@ impl RequestContext {
 
         match &sources[..] {
             [] => reject("no source connector of this cluster writes to its topics"),
-            [source] if self.reader_of(SOURCES, source).is_some() => Ok(source.clone()),
-            [_] => reject("its source is not the built-in PostgreSQL CDC connector"),
+            [source] if self.source_reader(source).is_some() => Ok(source.clone()),
+            [_] => {
+                let able = titles(&self.deps.registry().copy_sources, |source| source.reader().is_some());
+                reject(&format!("its source is not {able}"))
+            }
             _ => reject("several source connectors write to its topics; use one sink for each"),
         }
     }
@@ -83,7 +70,7 @@ impl RequestContext {
             let config = self.stored_settings(connector).unwrap_or_default();
             return connector_type(&self.deps.registry(), &config) == ConnectorType::Source;
         }
-        if !used.is_empty() || self.reader_of(SOURCES, connector).is_none() {
+        if !used.is_empty() || self.source_reader(connector).is_none() {
             return false;
         }
 
@@ -101,7 +88,7 @@ impl RequestContext {
         routed.unwrap_or(names).iter().any(|topic| topics.includes(topic))
     }
 
-    pub(super) async fn sink_topics(&self, sink: &str) -> HerderResult<SinkTopics> {
+    pub(in crate::service) async fn sink_topics(&self, sink: &str) -> HerderResult<SinkTopics> {
         let config = self.resolve_part(sink, self.sink_config(sink)?, |setting| setting.starts_with("topics")).await?;
         let invalid = |error: ConnectError| redact_secrets(HerderError::BadRequest(error.to_string()));
 
@@ -109,11 +96,12 @@ impl RequestContext {
         Ok(SinkTopics { subscription, limits: TopicLimits::of(&self.deps.config, sink) })
     }
 
-    fn reader_of<T: Copy>(&self, readers: &[(&str, T)], connector: &str) -> Option<T> {
-        let registry = self.deps.registry();
-        let plugin = connector_plugin::find(&registry, &self.stored_settings(connector)?).ok()?;
+    fn source_reader(&self, connector: &str) -> Option<OpenSource> {
+        self.copy_source(connector)?.reader()
+    }
 
-        readers.iter().find(|(class, _)| plugin.java.is_none() && *plugin.class == **class).map(|(_, open)| *open)
+    fn target_reader(&self, connector: &str) -> Option<OpenTarget> {
+        self.copy_target(connector)?.reader()
     }
 
     /// Starts a job on this worker, or returns why it has to wait.
@@ -139,7 +127,7 @@ impl RequestContext {
         let source_config = self.resolved_settings(&source).await.map_err(to_connect_error)?;
         let sink_config = self.resolved_settings(&sink).await.map_err(to_connect_error)?;
 
-        let readers = self.reader_of(SOURCES, &source).zip(self.reader_of(TARGETS, &sink));
+        let readers = self.source_reader(&source).zip(self.target_reader(&sink));
         let (open_source, open_target) =
             readers.ok_or_else(|| ConnectError::config("a connector class has changed"))?;
 

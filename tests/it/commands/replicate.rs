@@ -36,7 +36,16 @@ async fn postgres_is_copied_to_sqlite_and_the_slot_is_dropped() {
     let length = copy.query_row("SELECT length(note) FROM orders WHERE paid IS NULL", [], |row| row.get::<_, i64>(0));
     assert_eq!(length.unwrap(), 1_100_000);
 
-    replicate(&target, "--print").await.expect(0, &["shop-source exists already", "[hidden]"]);
+    let printed = replicate(&target, "--print").await.expect(0, &["shop-source exists already", "[hidden]"]).json();
+    assert_eq!(printed[0]["config"]["provide.positions"], "true");
+    assert_eq!(printed[1]["config"]["positions.enable"], "true");
+
+    // A copy from a release without positions is found, and does not get them.
+    let patch = r#"{"positions.enable": null}"#.to_owned();
+    assert_eq!(node.call("PATCH", "/connectors/shop-sink/config", Some(patch)).await.status, 200);
+    replicate(&target, "--wait=0").await.expect(0, &["shop-sink exists already"]);
+    assert_eq!(node.get("/connectors/shop-sink/config").await.body.json().get("positions.enable"), None);
+
     run(&node.url, &["replicate", &source, &target, "--print"]).await.expect(0, &["already have rows"]);
 
     run(&node.url, &["delete", "shop-*", "--yes", "--drop-resources"])

@@ -134,15 +134,17 @@ async fn copy_of_mariadb_verifies_its_source_with_a_pem_file() {
     let [untrusted, source, target] = ["shop?ssl-ca=other.pem", "shop?ssl-ca=own.pem", "reports?ssl-ca=own.pem"]
         .map(|rest| format!("mariadb://cdc:secret@127.0.0.1:{}/{rest}", database.port));
     let replicate = async |source: &str| {
-        run(dir, &["replicate", source, &target, "--yes", "--wait=0", "--name", &name, "--url", worker.url()]).await
+        run(dir, &["replicate", source, &target, "--yes", "--wait=2m", "--name", &name, "--url", worker.url()]).await
     };
 
     let error = replicate(&untrusted).await.unwrap_err();
     assert!(error.to_lowercase().contains("certifica"), "{error}");
-    replicate(&source).await.unwrap();
+
+    let output = replicate(&source).await.unwrap();
+    assert!(output.contains("has caught up"), "{output}");
 
     let has_rows = |count: &str| database.try_run("SELECT count(*) FROM reports.orders").is_ok_and(|it| it == count);
-    worker.eventually("the snapshot arrives", async || has_rows("1")).await;
+    assert!(has_rows("1"));
 
     database.run("INSERT INTO shop.orders VALUES (2)");
     worker.eventually("the insert arrives", async || has_rows("2")).await;

@@ -301,6 +301,10 @@ impl ManagementApi for FakeService {
         })
     }
 
+    fn copy_age(&self, _: String) -> Pending<'_, connect_rest_model::CopyAge> {
+        Box::pin(async move { Ok(connect_rest_model::CopyAge::default()) })
+    }
+
     fn dismiss_marks(&self, _: String, request: DismissMarksRequest) -> Pending<'_, DismissMarksResponse> {
         Box::pin(async move {
             self.record_call(format!("dismiss {request:?}"));
@@ -456,6 +460,10 @@ impl ManagementApi for FakeService {
             self.record_call(format!("{}replicate", if is_dry_run { "dry run " } else { "" }));
             Ok(Default::default())
         })
+    }
+
+    fn copy_plugins(&self) -> Pending<'_, connect_rest_model::CopyPlugins> {
+        Box::pin(async { Ok(Default::default()) })
     }
 
     fn dry_run(&self, name: String, change: ConnectorChange) -> Pending<'_, DryRun> {

@@ -25,6 +25,21 @@ export interface PlannedConnector {
   needs_password: boolean;
 }
 
+export interface CopyPlugins {
+  sources: CopyPlugin[];
+  targets: CopyPlugin[];
+}
+
+export interface CopyPlugin {
+  classes: string[];
+  products: string[];
+  url_forms: string[];
+  settings: Config;
+  copy_settings: Config;
+  copy_effects: string[];
+  namespace_field: string | null;
+}
+
 export interface ExternalResources {
   resources: string[];
 }

@@ -2,7 +2,7 @@ import { useEffect, useState } from 'preact/hooks';
 import type { ConnectorSummary } from '../api/types';
 import { Banner, Button, classes, HEALTH, PageHeader, SearchInput, Segmented } from '../components';
 import { formatCause, pluginLabel, sentence } from '../format';
-import { isCdcSource } from '../plugins/jobs';
+import { writesChangeEvents } from '../plugins/copies';
 import { href, useLeaveGuard, useQuery } from '../router';
 import { visible, visibleLines } from '../visible';
 import { focusSetting } from './Field';
@@ -66,7 +66,7 @@ export function EditorView({ source }: { source: FormSource }) {
     ? { label: connector.name, href: href.connector(connector.name) }
     : { label: 'Choose a plugin', href: href.create() };
   const className = draft.get('connector.class') ?? '';
-  const kind = isCdcSource(className) ? 'CDC source' : editor.type;
+  const kind = writesChangeEvents(editor.copies.sources, className) ? 'CDC source' : editor.type;
   const plugin = `${pluginLabel(className)} ${kind === 'unknown' ? '' : kind}`;
   return (
     <>

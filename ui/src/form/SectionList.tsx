@@ -66,9 +66,10 @@ export function SectionList({ sections: all, filter, editor, onShowAll }: Props)
             ) : (
               <SettingsCard {...{ section, filter, editor }} isComplete={opened.includes(section.key)} />
             )}
-            {section.key === GENERAL_SECTION && <SuggestionCard editor={editor} />}
+            {section.key === GENERAL_SECTION && editor.type === 'sink' && <SuggestionCard editor={editor} />}
           </div>
         ))}
+        {editor.type === 'source' && <SuggestionCard editor={editor} />}
         {folded.length > 0 && <FoldedSections sections={folded} onOpen={open} />}
         {sections.length === 0 && (
           <Card>

@@ -19,7 +19,7 @@ export function TopicChoices({ editor }: { editor: Editor }) {
   const { data: others = [] } = useLoad(loadAllTopics, [], { enabled: can('admin') });
 
   const choices = topicChoices(editor.draft.get('topics') ?? '', [...writtenTopics(connectors), ...more], others);
-  const sources = editor.draft.get('topics') ? [] : cdcSources(connectors).slice(0, SHOWN_MAX);
+  const sources = editor.draft.get('topics') ? [] : cdcSources(connectors, editor.copies).slice(0, SHOWN_MAX);
   const chooseSource = useAction(async (name: string) => {
     editor.change('topics.regex', allTablesPattern(await loadSettings(name)));
     editor.reveal('topics.regex');

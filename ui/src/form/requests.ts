@@ -10,6 +10,7 @@ import type {
   ConnectorInfo,
   ConnectorSummary,
   ConnectorType,
+  CopyPlugins,
   HistoryEntry,
   HistoryPage,
   PluginInfo,
@@ -42,11 +43,20 @@ export interface FormSource {
   config: Draft;
   definitions: ConfigKeyInfo[];
   plugins: PluginInfo[];
+  copies: CopyPlugins;
   existingNames: ReadonlySet<string>;
 }
 
 export function loadPlugins(signal: AbortSignal): Promise<PluginInfo[]> {
   return api.get('connector-plugins', { query: { connectorsOnly: false }, signal });
+}
+
+/** During an upgrade, the request may reach a worker that does not have this endpoint. */
+export function loadCopyPlugins(signal: AbortSignal): Promise<CopyPlugins> {
+  return api.get<CopyPlugins>('replications/plugins', { signal }).catch((error) => {
+    if (error instanceof ApiError && error.status === 404) return { sources: [], targets: [] };
+    throw error;
+  });
 }
 
 export async function loadConnector(name: string, signal?: AbortSignal): Promise<StoredConnector> {
@@ -78,10 +88,14 @@ function loadDefinitionsIfInstalled(config: Draft, signal: AbortSignal): Promise
 }
 
 export async function loadForEdit(name: string, signal: AbortSignal): Promise<FormSource> {
-  const [connector, plugins] = await Promise.all([loadConnector(name, signal), loadPlugins(signal)]);
+  const [connector, plugins, copies] = await Promise.all([
+    loadConnector(name, signal),
+    loadPlugins(signal),
+    loadCopyPlugins(signal),
+  ]);
   const { type, config } = connector;
   const definitions = await loadDefinitionsIfInstalled(config, signal);
-  return { connector, type, config, definitions, plugins, existingNames: new Set() };
+  return { connector, type, config, definitions, plugins, copies, existingNames: new Set() };
 }
 
 export async function loadForCopy(name: string, signal: AbortSignal): Promise<FormSource> {
@@ -91,25 +105,27 @@ export async function loadForCopy(name: string, signal: AbortSignal): Promise<Fo
 }
 
 /** Only a validation tells the worker's converters. */
-async function loadInitialSettings(plugin: string, signal: AbortSignal): Promise<Draft> {
+async function loadInitialSettings(plugin: string, copies: CopyPlugins, signal: AbortSignal): Promise<Draft> {
   const bare = new Map([['connector.class', plugin]]);
-  if (convertersWithSchemas(plugin).length === 0) return bare;
+  if (convertersWithSchemas(plugin, copies).length === 0) return bare;
 
   const validation = await validate(undefined, bare, signal).catch(() => undefined);
   const definitions = validation?.configs.flatMap(({ definition }) => definition ?? []) ?? [];
-  return initialSettings(plugin, (name) => definitions.find((each) => each.name === name)?.default_value ?? undefined);
+  const defaultOf = (name: string) => definitions.find((each) => each.name === name)?.default_value ?? undefined;
+  return initialSettings(plugin, defaultOf, copies);
 }
 
 export async function loadForCreate(plugin: string, signal: AbortSignal): Promise<FormSource> {
+  const copies = await loadCopyPlugins(signal);
   const [config, definitions, plugins, names] = await Promise.all([
-    loadInitialSettings(plugin, signal),
+    loadInitialSettings(plugin, copies, signal),
     loadDefinitions(plugin, signal),
     loadPlugins(signal),
     api.get<string[]>('connectors', { signal }),
   ]);
   // `plugin` may be an alias, which the list does not have. Only a source has the setting `transaction.boundary`.
   const type = definitions.some(({ name }) => name === 'transaction.boundary') ? 'source' : 'sink';
-  return { connector: undefined, type, config, definitions, plugins, existingNames: new Set(names) };
+  return { connector: undefined, type, config, definitions, plugins, copies, existingNames: new Set(names) };
 }
 
 /** For a stored connector, only the changes are sent, and the worker adds the rest, including the secrets. */

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Config, ConnectorSummary } from '../api/types';
+import type { Config, ConnectorSummary, CopyPlugin } from '../api/types';
 import { UNWRAP } from '../plugins/step-descriptions';
 import { toDraft, toPatch } from './draft';
-import { initialSettings, suggestFor, withUnwrap } from './suggestions';
+import { initialSettings, suggestFor, suggestForSource, withUnwrap } from './suggestions';
 import { allTablesPattern, isSubscribed, possibleWriters, readsTablesOf, topicChoices } from './topics';
 
 const JSON_CONVERTER = 'org.apache.kafka.connect.json.JsonConverter';
@@ -15,16 +15,35 @@ const SINK = { 'connector.class': 'JdbcSink', topics: 'shop.public.staff', 'valu
 
 const KEEP_NULL = { 'value.converter.replace.null.with.default': 'false' };
 
+function served(className: string, fields: Partial<CopyPlugin>): CopyPlugin {
+  const empty = { products: [], url_forms: [], settings: {}, copy_settings: {}, copy_effects: [] };
+  return { classes: [className], namespace_field: null, ...empty, ...fields };
+}
+
+const copies = {
+  sources: [
+    served(POSTGRES, { settings: { 'post.processors': 'reselect' }, namespace_field: 'schema' }),
+    served('example.LogSource', {
+      copy_settings: { markers: 'true', 'value.converter': JSON_CONVERTER, 'value.converter.schemas.compress': 'true' },
+      copy_effects: ['Send markers.'],
+    }),
+  ],
+  targets: [
+    served('io.confluent.connect.jdbc.JdbcSinkConnector', { copy_settings: { 'positions.enable': 'true' } }),
+    served('example.LakeSink', { copy_settings: { merge: 'true' } }),
+  ],
+};
+
 function suggested(sink: Config, source: Config, isNew = true) {
-  const suggestion = suggestFor(toDraft(sink), { name: 'shop', config: toDraft(source) }, strings, { isNew });
+  const suggestion = suggestFor(toDraft(sink), { name: 'shop', config: toDraft(source) }, strings, { isNew, copies });
   return suggestion && toPatch(toDraft(sink), suggestion.draft);
 }
 
 test('a database connector starts with converters that keep schemas, unless the worker has a registry', () => {
-  const settings = Object.fromEntries(initialSettings(POSTGRES, strings));
+  const settings = Object.fromEntries(initialSettings(POSTGRES, strings, copies));
   assert.deepEqual(settings, { ...settings, ...CDC, ...KEEP_NULL, 'post.processors': 'reselect' });
-  assert.ok(!initialSettings(POSTGRES, () => 'io.confluent.connect.avro.AvroConverter').has('value.converter'));
-  assert.equal(initialSettings('FileStreamSink', strings).size, 1);
+  assert.ok(!initialSettings(POSTGRES, () => 'io.confluent.connect.avro.AvroConverter', copies).has('value.converter'));
+  assert.equal(initialSettings('FileStreamSink', strings, copies).size, 1);
 });
 
 test('a JDBC sink of change events is offered all that it needs to copy the table, and only once', () => {
@@ -32,10 +51,27 @@ test('a JDBC sink of change events is offered all that it needs to copy the tabl
     'key.converter': JSON_CONVERTER,
     ...KEEP_NULL,
     'insert.mode': 'replicate',
+    'positions.enable': 'true',
     'table.name.format': `copy_\${source.schema}_\${source.table}`,
   };
   assert.deepEqual(suggested(SINK, CDC), changes);
   assert.equal(suggested({ ...SINK, ...changes }, CDC), undefined);
+});
+
+test('a source is offered the settings of a copy separately, and keeps its converter', () => {
+  const json = initialSettings('LogSource', strings, copies);
+  const offer = suggestForSource(json, copies);
+  assert.ok(offer);
+  assert.ok(offer.reasons.includes('Send markers.'));
+  assert.deepEqual(toPatch(json, offer.draft), { markers: 'true', 'value.converter.schemas.compress': 'true' });
+  assert.equal(suggestForSource(offer.draft, copies), undefined);
+
+  const avro = initialSettings('LogSource', () => 'AvroConverter', copies);
+  assert.deepEqual(toPatch(avro, suggestForSource(avro, copies)?.draft ?? avro), { markers: 'true' });
+});
+
+test('any target that the worker lists is offered its settings', () => {
+  assert.deepEqual(suggested({ 'connector.class': 'LakeSink' }, { 'connector.class': 'LogSource' }), { merge: 'true' });
 });
 
 test('other sinks keep NULL too, and tables for unwrapped rows evolve', () => {
@@ -78,7 +114,7 @@ test('the source of a topic without records is looked for among the CDC sources'
     { name: 'file', type: 'source', class: 'F', topics: ['lines'] },
     { name: 'cdc', type: 'source', class: POSTGRES, topics: [] },
   ] as ConnectorSummary[];
-  const writers = (topic: string) => possibleWriters(rows, { topics: [topic] }).map(({ name }) => name);
+  const writers = (topic: string) => possibleWriters(rows, { topics: [topic] }, copies).map(({ name }) => name);
   assert.deepEqual([writers('lines'), writers('shop.public.empty')], [['file'], ['cdc']]);
 
   const source = toDraft({ 'topic.prefix': 'shop' });

@@ -1,7 +1,7 @@
 // Suggests the topics of a sink, and finds the sources that write to them.
 
-import type { ConnectorSummary } from '../api/types';
-import { isCdcSource } from '../plugins/jobs';
+import type { ConnectorSummary, CopyPlugins } from '../api/types';
+import { writesChangeEvents } from '../plugins/copies';
 import { matcher } from '../search';
 import { type Draft, splitList } from './draft';
 
@@ -23,8 +23,8 @@ export function sourcesWithMoreTopics(rows: readonly ConnectorSummary[]): string
   return full.slice(0, SOURCES_MAX).map((row) => row.name);
 }
 
-export function cdcSources(rows: readonly ConnectorSummary[]): ConnectorSummary[] {
-  const capturing = sourcesOf(rows).filter((row) => isCdcSource(row.class));
+export function cdcSources(rows: readonly ConnectorSummary[], copies: CopyPlugins): ConnectorSummary[] {
+  const capturing = sourcesOf(rows).filter((row) => writesChangeEvents(copies.sources, row.class));
   return capturing.slice(0, SOURCES_MAX);
 }
 
@@ -62,11 +62,15 @@ export function readsTablesOf(source: Draft, { topics, pattern = '' }: Subscript
 }
 
 /** Returns a source that has written to the topics, or else the CDC sources, whose tables may still be empty. */
-export function possibleWriters(rows: readonly ConnectorSummary[], subscription: Subscription): ConnectorSummary[] {
+export function possibleWriters(
+  rows: readonly ConnectorSummary[],
+  subscription: Subscription,
+  copies: CopyPlugins,
+): ConnectorSummary[] {
   if (subscription.topics.length === 0 && !subscription.pattern) return [];
 
   const known = sourcesOf(rows).find((row) => row.topics.some((topic) => isSubscribed(subscription, topic)));
-  return known ? [known] : cdcSources(rows);
+  return known ? [known] : cdcSources(rows, copies);
 }
 
 export interface TopicChoice {

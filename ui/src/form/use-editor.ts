@@ -1,5 +1,5 @@
 import { useMemo, useState } from 'preact/hooks';
-import type { ConnectorType, PluginInfo, SettingChange } from '../api/types';
+import type { ConnectorType, CopyPlugins, PluginInfo, SettingChange } from '../api/types';
 import { useSession } from '../session/session';
 import { changesBetween, type Draft, withSetting, withSettingsFrom } from './draft';
 import { findLocalErrors } from './local-errors';
@@ -21,6 +21,7 @@ export interface Editor {
   connector: StoredConnector | undefined;
   type: ConnectorType;
   plugins: PluginInfo[];
+  copies: CopyPlugins;
   draft: Draft;
   /** The draft without the values that must not be sent, for validations and trials. */
   sendable: Draft;
@@ -46,7 +47,7 @@ export interface Editor {
 }
 
 export function useEditor(source: FormSource): Editor {
-  const { type, plugins, definitions, existingNames } = source;
+  const { type, plugins, copies, definitions, existingNames } = source;
   const { can } = useSession();
   const [connector, setConnector] = useState(source.connector);
   const [draft, setDraft] = useState(source.config);
@@ -72,6 +73,7 @@ export function useEditor(source: FormSource): Editor {
     connector,
     type,
     plugins,
+    copies,
     draft,
     sendable,
     changes: changesBetween(stored, draft),

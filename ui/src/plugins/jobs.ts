@@ -120,7 +120,7 @@ const KNOWN_JOBS: KnownJob[] = [
 
 /** Returns whether a class is one of Debezium's sources, whose records are change events. */
 export function isCdcSource(className: string): boolean {
-  return /^io\.debezium\.connector\.(?!jdbc\.)(?!.*Sink)/.test(className) || /^Postgres(Connector)?$/.test(className);
+  return /^io\.debezium\.connector\.(?!jdbc\.)(?!.*Sink)/.test(className);
 }
 
 /** Returns whether a configuration's `connector.class`, which may be an alias, names one of the classes. */

@@ -2,8 +2,10 @@
 
 import { useId, useState } from 'preact/hooks';
 import { api, errorMessage } from '../api/client';
-import type { PlannedConnector, ReplicationPlan, ReplicationRequest } from '../api/types';
+import { useLoad } from '../api/hooks';
+import type { CopyPlugin, PlannedConnector, ReplicationPlan, ReplicationRequest } from '../api/types';
 import { Button, Card, Effects, ErrorMessage, PageHeader, toast } from '../components';
+import { loadCopyPlugins } from '../form/requests';
 import { Checks } from '../form/TestResults';
 import { href, navigateLater, useTitle } from '../router';
 import { visible, visibleLines } from '../visible';
@@ -27,8 +29,14 @@ function hasFailure({ source, sink }: ReplicationPlan): boolean {
   return [...source.checks, ...sink.checks].some((check) => check.outcome === 'failure');
 }
 
+function alternatives(plugins: CopyPlugin[] | undefined, field: 'products' | 'url_forms'): string {
+  const items = plugins?.flatMap((plugin) => plugin[field]) ?? [];
+  return new Intl.ListFormat('en-GB', { type: 'disjunction' }).format(items);
+}
+
 export function ReplicateView() {
   useTitle('Copy a database');
+  const { data: copies } = useLoad(loadCopyPlugins, []);
   const [values, setValues] = useState(EMPTY);
   const [result, setResult] = useState<{ values: Values; plan?: ReplicationPlan; error?: string }>();
   const [busy, setBusy] = useState<'test' | 'create'>();
@@ -72,11 +80,11 @@ export function ReplicateView() {
       </PageHeader>
       <form class="stack" onSubmit={test}>
         <div class="replication-ends">
-          <Card title="Source" subtitle="PostgreSQL, MySQL or MariaDB">
+          <Card title="Source" subtitle={alternatives(copies?.sources, 'products')}>
             <div class="fields">
               <Input
                 label="Source URL"
-                help="postgres://USER@HOST:PORT/DATABASE, or the same with mysql or mariadb."
+                help={alternatives(copies?.sources, 'url_forms')}
                 kind="url"
                 {...bind('sourceUrl')}
               />
@@ -85,11 +93,11 @@ export function ReplicateView() {
             </div>
             {plan && <Plan connector={plan.source} />}
           </Card>
-          <Card title="Target" subtitle="PostgreSQL, MySQL, MariaDB or SQLite">
+          <Card title="Target" subtitle={alternatives(copies?.targets, 'products')}>
             <div class="fields">
               <Input
                 label="Target URL"
-                help="Like the source, or sqlite:/PATH for a file on the worker."
+                help={`${alternatives(copies?.targets, 'url_forms')}. A path is on the worker.`}
                 kind="url"
                 {...bind('targetUrl')}
               />

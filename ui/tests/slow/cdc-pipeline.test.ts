@@ -32,6 +32,9 @@ async function createSource(page: Page, postgres: Postgres): Promise<void> {
     'topic.prefix': 'hr',
     'table.include.list': 'staff',
   });
+  await shows(region(page, 'Suggested settings'), /provide\.positions/);
+  await button(region(page, 'Suggested settings'), 'Use these settings').click();
+
   await saveButton(page).click();
   await goTo(page, 'database.password').click();
   await waitForFocus(page, 'database.password');
@@ -62,7 +65,7 @@ async function createSink(page: Page, postgres: Postgres): Promise<void> {
 
   await saveButton(page).click();
   await shows(testResults(page), /GRANT CREATE/);
-  await postgres.sql('reports', 'GRANT CREATE ON SCHEMA public TO ann');
+  await postgres.sql('reports', 'GRANT CREATE ON SCHEMA public TO ann', 'GRANT CREATE ON DATABASE reports TO ann');
   await saveButton(page).click();
   await waitForConnectorView(page, 'staff-sink');
 }

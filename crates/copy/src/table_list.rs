@@ -1,7 +1,7 @@
 //! Turns a list of table names into the regular expressions of `table.include.list`.
 
 /// Parses comma-separated `TABLE` and `SCHEMA.TABLE` entries. Outside double quotes, `*` matches any text.
-pub(super) fn include_list(list: &str, default_schema: &str) -> Result<String, String> {
+pub fn include_list(list: &str, default_schema: &str) -> Result<String, String> {
     let mut expressions = Vec::new();
 
     for entry in split_unquoted(list, ',') {
@@ -26,7 +26,7 @@ pub(super) fn include_list(list: &str, default_schema: &str) -> Result<String, S
 }
 
 /// Returns an expression that matches only `name`. It has no commas or spaces, which lists treat specially.
-pub(super) fn literal(name: &str) -> String {
+pub fn literal(name: &str) -> String {
     let escape = |character: char| match character {
         ',' | ' ' => format!(r"\x{:02X}", u32::from(character)),
         _ if r"\.+*?()|[]{}^$".contains(character) => format!(r"\{character}"),

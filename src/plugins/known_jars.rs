@@ -7,7 +7,7 @@ const ICEBERG_SINK: &str = "org.apache.iceberg.connect.IcebergSinkConnector";
 const UPSERT_MODE: &str = "iceberg.tables.upsert-mode-enabled";
 const CDC_FIELD: &str = "iceberg.tables.cdc-field";
 
-pub(super) async fn check(class: &str, settings: &Props, test: &ConnectionTest) {
+pub(crate) async fn check(class: &str, settings: &Props, test: &ConnectionTest) {
     if class == ICEBERG_SINK {
         check_iceberg(settings, test);
     }

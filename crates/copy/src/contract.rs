@@ -1,0 +1,138 @@
+//! Defines what the worker asks the source and the target of a copy. No method does I/O.
+
+use std::collections::BTreeMap;
+
+use connect_api::{CapturedTables, Props};
+use connect_rest_model::{ConnectionCheck, PlannedConnector, ReplicationDatabase};
+
+use crate::settings::Recommended;
+use crate::{Endpoint, Source, Target, Unapplied, UrlForm};
+
+/// Creates a source's reader from its resolved settings and its memos.
+pub type OpenSource = fn(&Props, &BTreeMap<String, String>) -> connect_api::Result<Box<dyn Source>>;
+
+/// Creates a target's reader from its sink's resolved settings.
+pub type OpenTarget = fn(&Props) -> connect_api::Result<Box<dyn Target>>;
+
+/// What sources and targets have in common.
+pub trait CopyConnector: Send + Sync {
+    /// Returns the connector's name within a sentence, with its article.
+    fn title(&self) -> &'static str;
+
+    /// Returns the connector's class, followed by its other names.
+    fn classes(&self) -> &[&'static str];
+
+    /// Returns the name for `plugins install` if the connector comes from a JAR. Otherwise, a JAR that has one of the
+    /// classes counts as another connector.
+    fn jar(&self) -> Option<&'static str> {
+        None
+    }
+
+    fn url_forms(&self) -> Vec<UrlForm>;
+
+    /// Returns the product's name if the URL is meant for this connector. The URL may still be invalid.
+    fn product_of(&self, url: &str) -> Option<&'static str> {
+        let (scheme, _) = url.trim().split_once(':')?;
+        let has_scheme = |form: &UrlForm| form.url.split_once(':').is_some_and(|it| it.0.eq_ignore_ascii_case(scheme));
+
+        self.url_forms().into_iter().find(has_scheme).map(|form| form.product)
+    }
+
+    /// Returns the settings that are the same for every database.
+    fn recommended(&self) -> Recommended;
+
+    /// Returns the settings that identify the database, each up to its first `?`. A repeated request finds its copy by
+    /// them, so a URL must lead to the same values in every release.
+    fn identity_settings(&self) -> &'static [&'static str];
+
+    fn password_setting(&self) -> Option<&'static str> {
+        None
+    }
+
+    /// Returns whether a finding of the connection test means that the database has rejected the login.
+    fn is_rejected_login(&self, check: &ConnectionCheck) -> bool {
+        self.password_setting().is_some_and(|setting| check.setting.as_deref() == Some(setting))
+    }
+
+    /// Compares one of an [`Endpoint`]'s settings with a connector that exists already.
+    fn unapplied(&self, setting: &str, value: &str, stored: &Props) -> Vec<Unapplied> {
+        Unapplied::Setting.unless_stored(setting, value, stored)
+    }
+}
+
+/// A connector that writes Debezium's change events. It takes the settings `topic.prefix` and `table.include.list`.
+pub trait CopySource: CopyConnector {
+    /// Reads a URL. The error is the rest of a sentence whose subject is the URL, and must not quote it.
+    fn endpoint(&self, database: &ReplicationDatabase) -> Result<Endpoint, String>;
+
+    /// Returns the schema of an unqualified table, or `None` if the database's name qualifies its tables.
+    fn default_schema(&self) -> Option<&'static str> {
+        None
+    }
+
+    /// Adds the settings that differ between copies of one database, and lists what the connector will create.
+    fn plan(&self, _copy: &NewCopy<'_>, _source: &mut PlannedConnector) {}
+
+    /// Returns whether it sends each table's definition, and markers around a repeated copy.
+    fn states_definitions(&self, _config: &Props) -> bool {
+        false
+    }
+
+    /// Returns whether its events have stamps.
+    fn states_positions(&self, _config: &Props) -> bool {
+        false
+    }
+
+    /// Returns whether a marked table is copied again without a user's request.
+    fn copies_automatically(&self, _config: &Props) -> bool {
+        false
+    }
+
+    /// Returns the setting in which the connector learns how to stop its converter from replacing null with a default.
+    fn null_remedy_setting(&self) -> Option<&'static str> {
+        None
+    }
+
+    /// Returns `None` if its copies cannot be verified.
+    fn reader(&self) -> Option<OpenSource> {
+        None
+    }
+}
+
+/// A connector that applies change events to tables.
+pub trait CopyTarget: CopyConnector {
+    /// Reads a URL. The error is the rest of a sentence whose subject is the URL, and must not quote it.
+    fn endpoint(&self, database: &ReplicationDatabase, source: &dyn CopySource) -> Result<Endpoint, String>;
+
+    /// Adjusts a new sink once the source's connection test has found the tables. `requested` has the user's settings.
+    fn fit_to_tables(&self, _sink: &mut PlannedConnector, _requested: &Props, _source: &CapturedTables) {}
+
+    /// Returns whether another sink, of any class, writes to the database of this one.
+    fn shares_database(&self, config: &Props, other: &Props) -> bool {
+        self.identity_settings().iter().all(|setting| config.get(*setting) == other.get(*setting))
+    }
+
+    /// Returns `None` if its copies cannot be verified.
+    fn reader(&self) -> Option<OpenTarget> {
+        None
+    }
+}
+
+/// The copy for which a source is planned.
+pub struct NewCopy<'a> {
+    pub name: &'a str,
+    /// Distinguishes the copy from others that read the same server, also from other clusters.
+    pub id: u32,
+    pub source: &'a Endpoint,
+    /// The user's own settings, which will override the planned ones.
+    pub requested: &'a Props,
+    pub topics: TopicStorage<'a>,
+}
+
+/// Where the worker keeps its topics.
+#[derive(Clone, Copy)]
+pub enum TopicStorage<'a> {
+    Kafka { servers: &'a str, is_secured: bool },
+    Directory(&'a str),
+    Memory,
+}

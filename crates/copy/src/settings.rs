@@ -1,0 +1,98 @@
+//! Holds the recommended settings that do not depend on the database.
+
+use connect_api::Props;
+
+/// Names and values.
+pub type Settings<'a> = &'a [(&'a str, &'a str)];
+
+/// The size limit of a change event, 64 MiB. Brokers accept requests of 100 MiB by default.
+const RECORD_BYTES_MAX: &str = "67108864";
+
+const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
+
+const CONVERTERS: Settings = &[
+    ("key.converter", JSON_CONVERTER),
+    ("key.converter.schemas.enable", "true"),
+    ("key.converter.replace.null.with.default", "false"),
+    ("value.converter", JSON_CONVERTER),
+    ("value.converter.schemas.enable", "true"),
+    ("value.converter.replace.null.with.default", "false"),
+];
+
+const SOURCE: Settings = &[
+    ("producer.override.max.request.size", RECORD_BYTES_MAX),
+    ("producer.override.compression.type", "lz4"),
+    // A truncation is ordered only within a partition, and has no key for compaction.
+    ("topic.creation.default.partitions", "1"),
+    ("topic.creation.default.cleanup.policy", "delete"),
+    ("topic.creation.default.replication.factor", "-1"),
+    ("topic.creation.default.max.message.bytes", RECORD_BYTES_MAX),
+];
+
+const DEBEZIUM_EVENTS: Settings =
+    &[("skipped.operations", "none"), ("decimal.handling.mode", "precise"), ("column.propagate.source.type", ".*")];
+
+const SINK: Settings = &[
+    ("key.converter.allow.long.strings", "true"),
+    ("value.converter.allow.long.strings", "true"),
+    // Each table's topic appears with its first event.
+    ("consumer.override.metadata.max.age.ms", "2000"),
+];
+
+/// The fixed settings of a connector. A copy gets both sets, and the connector form offers them separately.
+#[derive(Default)]
+pub struct Recommended {
+    /// The settings that keep all data, whatever is at the other end of the topics.
+    pub general: Props,
+    /// The settings that assume that the other end is a connector of a copy.
+    pub copy_only: Props,
+    /// Sentences that explain `copy_only` to a user.
+    pub copy_effects: Vec<&'static str>,
+}
+
+impl Recommended {
+    /// Returns what every source needs.
+    pub fn source() -> Recommended {
+        Recommended::default().with_general(SOURCE).with_copy_only(CONVERTERS)
+    }
+
+    /// Returns what a source needs that takes Debezium's settings.
+    pub fn debezium_source() -> Recommended {
+        Recommended::source()
+            .with_general(DEBEZIUM_EVENTS)
+            .with_copy_only(&[("tombstones.on.delete", "false")])
+            .explained("Send no tombstone after a delete. Compacted topics and some other sinks need one.")
+    }
+
+    /// Returns what every sink needs.
+    pub fn sink() -> Recommended {
+        Recommended::default().with_copy_only(CONVERTERS).with_copy_only(SINK)
+    }
+
+    #[must_use]
+    pub fn with_general(mut self, settings: Settings<'_>) -> Recommended {
+        set(&mut self.general, settings);
+        self
+    }
+
+    #[must_use]
+    pub fn with_copy_only(mut self, settings: Settings<'_>) -> Recommended {
+        set(&mut self.copy_only, settings);
+        self
+    }
+
+    #[must_use]
+    pub fn explained(mut self, effect: &'static str) -> Recommended {
+        self.copy_effects.push(effect);
+        self
+    }
+}
+
+pub fn set(config: &mut Props, settings: Settings<'_>) {
+    config.extend(settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
+}
+
+/// Reads a boolean setting that is off by default.
+pub fn is_enabled(config: &Props, setting: &str) -> bool {
+    config.get(setting).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+}

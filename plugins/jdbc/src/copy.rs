@@ -1,0 +1,146 @@
+//! Makes the sink the target of a database copy.
+
+use connect_api::{CapturedTables, Props};
+use connect_copy::settings::{Recommended, Settings, is_enabled};
+use connect_copy::{
+    CheckOutcome, CopyConnector, CopySource, CopyTarget, Endpoint, OpenTarget, PlannedConnector, ReplicationDatabase,
+    URL_CHECK, Unapplied, UrlForm, check, server,
+};
+use connect_database_url::{Client, DatabaseUrl, DriverOptions, Parameters, Product, TlsMode};
+
+use crate::sink::{AIVEN, CONFLUENT, verification_target};
+
+const DEFAULT_SCHEMA: &str = "public";
+
+const URL: &str = "connection.url";
+const SOCKET: &str = "connection.unix.socket";
+const TABLE_NAME_FORMAT: &str = "table.name.format";
+
+const REPLICATION: Settings = &[
+    ("insert.mode", "replicate"),
+    ("positions.enable", "true"),
+    // Each batch is one transaction in the target.
+    ("consumer.override.max.poll.records", "2000"),
+    // A change waits for two batches and all prefetched records, which may be the backlog of another table.
+    ("consumer.override.queued.min.messages", "2000"),
+    ("consumer.override.max.partition.fetch.bytes", "200000"),
+];
+
+/// A SQL database as the target of a copy.
+pub struct JdbcTarget;
+
+impl CopyConnector for JdbcTarget {
+    fn title(&self) -> &'static str {
+        "a built-in JDBC sink"
+    }
+
+    fn classes(&self) -> &[&'static str] {
+        &[CONFLUENT.class, AIVEN.class]
+    }
+
+    fn url_forms(&self) -> Vec<UrlForm> {
+        [Product::Postgres, Product::MySql, Product::MariaDb, Product::Sqlite].map(UrlForm::from).into()
+    }
+
+    fn product_of(&self, url: &str) -> Option<&'static str> {
+        Product::of_url(url).map(Product::name)
+    }
+
+    fn recommended(&self) -> Recommended {
+        Recommended::sink()
+            .with_copy_only(REPLICATION)
+            .explained("Store the sink's position in a table of the target, in the same transaction as the rows.")
+    }
+
+    fn identity_settings(&self) -> &'static [&'static str] {
+        &[URL, SOCKET]
+    }
+
+    fn password_setting(&self) -> Option<&'static str> {
+        Some("connection.password")
+    }
+
+    fn unapplied(&self, setting: &str, value: &str, stored: &Props) -> Vec<Unapplied> {
+        match (setting, stored.get(setting)) {
+            (URL, Some(url)) => missing_parameters(value, url).into_iter().map(Unapplied::Parameter).collect(),
+            (TABLE_NAME_FORMAT, _) => Unapplied::Schema.unless_stored(setting, value, stored),
+            _ => Unapplied::Setting.unless_stored(setting, value, stored),
+        }
+    }
+}
+
+impl CopyTarget for JdbcTarget {
+    fn endpoint(&self, database: &ReplicationDatabase, source: &dyn CopySource) -> Result<Endpoint, String> {
+        server::endpoint(database, |url, endpoint| configure(url, source, endpoint))
+    }
+
+    /// Withdraws the schema of the URL if it would merge several schemas, or become a part of each name.
+    fn fit_to_tables(&self, sink: &mut PlannedConnector, requested: &Props, source: &CapturedTables) {
+        if requested.contains_key(TABLE_NAME_FORMAT) {
+            return;
+        }
+
+        let reason = if source.tables.windows(2).any(|pair| pair[0].0 != pair[1].0) {
+            "the source's tables are in several schemas"
+        } else if is_enabled(requested, "table.name.normalize") {
+            "table.name.normalize is set"
+        } else {
+            return;
+        };
+
+        if sink.config.remove(TABLE_NAME_FORMAT).is_some() {
+            let message = format!("the schema in the URL is not applied, because {reason}");
+            let remedy = "Choose the names with the sink setting table.name.format.";
+            sink.checks.push(check(CheckOutcome::Warning, URL_CHECK, &message, remedy));
+        }
+    }
+
+    fn shares_database(&self, config: &Props, other: &Props) -> bool {
+        let address = |config: &Props| Some(config.get(URL)?.split('?').next()?.replace("localhost", "127.0.0.1"));
+
+        address(config) == address(other)
+    }
+
+    fn reader(&self) -> Option<OpenTarget> {
+        Some(verification_target)
+    }
+}
+
+fn configure(url: &DatabaseUrl, source: &dyn CopySource, endpoint: &mut Endpoint) {
+    let options = DriverOptions::new(url, Client::BuiltIn);
+    endpoint.problems = options.problems;
+    endpoint.is_local_file = url.product() == Product::Sqlite;
+
+    endpoint.settings.insert(URL.to_owned(), url.location.to_jdbc() + &options.parameters.to_query());
+    endpoint.settings.extend(url.location.socket.clone().map(|socket| (SOCKET.to_owned(), socket)));
+    if !endpoint.is_local_file {
+        endpoint.settings.extend(server::login("connection", url));
+    }
+
+    // Tables without a schema follow the search path by themselves.
+    let schema = options.schema.or(options.current_schema.filter(|_| source.default_schema().is_some()));
+    if let Some(schema) = schema.filter(|schema| schema != DEFAULT_SCHEMA) {
+        let format = format!("\"{}\".${{source.table}}", schema.replace('"', "\"\""));
+        endpoint.settings.insert(TABLE_NAME_FORMAT.to_owned(), format);
+    }
+}
+
+fn missing_parameters(planned_url: &str, stored_url: &str) -> Vec<String> {
+    let parse = |url: &str| Parameters::parse(url.split_once('?').unwrap_or_default().1);
+    let planned = parse(planned_url);
+    let stored = parse(stored_url);
+
+    let find = |name: &str| stored.iter().filter(|it| it.0.eq_ignore_ascii_case(name)).last().map(|it| it.1);
+    let is_applied = |name: &str, value: &str| {
+        // The sink has a second name for the mode of PostgreSQL, and one for that of MySQL.
+        let alias = match name {
+            "sslmode" => "ssl",
+            "sslMode" => "ssl-mode",
+            _ => return find(name).as_deref() == Some(value),
+        };
+
+        find(name).or_else(|| find(alias)).is_some_and(|stored| TlsMode::is_same(value, &stored))
+    };
+
+    planned.iter().filter(|(name, value)| !is_applied(name, value)).map(|(name, _)| name.to_owned()).collect()
+}

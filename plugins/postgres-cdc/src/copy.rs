@@ -1,0 +1,158 @@
+//! Makes the connector the source of a database copy.
+
+use connect_api::Props;
+use connect_copy::settings::{Recommended, Settings, is_enabled, set};
+use connect_copy::{
+    CopyConnector, CopySource, Endpoint, NewCopy, OpenSource, PlannedConnector, ReplicationDatabase, Unapplied,
+    UrlForm, server,
+};
+use connect_database_url::{Client, DatabaseUrl, DriverOptions, Product, TlsMode, UrlProblem};
+
+use crate::connector::{NULL_REMEDY, PLUGIN, verification_source};
+
+const DEFAULT_SCHEMA: &str = "public";
+
+const SOCKET: &str = "database.unix.socket";
+const DEFINITIONS: &str = "provide.table.definitions";
+const POSITIONS: &str = "provide.positions";
+const AUTOMATIC_COPIES: &str = "snapshot.automatic";
+
+const GENERAL: Settings = &[
+    ("plugin.name", "pgoutput"),
+    ("publication.autocreate.mode", "filtered"),
+    ("publication.skip.keyless.tables", "true"),
+    ("message.key.skip.nullable.indexes", "true"),
+    ("publish.via.partition.root", "true"),
+    ("include.unknown.datatypes", "true"),
+    // The default converts months to an average number of days.
+    ("interval.handling.mode", "string"),
+    ("status.update.interval.ms", "2000"),
+    ("post.processors", "reselect"),
+    ("post.processors.reselect.type", "io.debezium.processors.reselect.ReselectColumnsPostProcessor"),
+    ("post.processors.reselect.reselect.null.values", "false"),
+    ("snapshot.max.threads", "4"),
+    ("slot.failover.automatic", "true"),
+];
+
+const SELF_REPAIR: Settings = &[
+    (DEFINITIONS, "true"),
+    (POSITIONS, "true"),
+    (AUTOMATIC_COPIES, "true"),
+    // An unconvertible value marks its table. By default, it would stop all tables.
+    ("event.converting.failure.handling.mode", "warn"),
+];
+
+/// Schemas and metadata would otherwise be most of each record.
+const SMALL_RECORDS: Settings = &[
+    ("key.converter.schemas.compress", "true"),
+    ("value.converter.schemas.compress", "true"),
+    ("compact.envelope", "true"),
+    ("extended.headers.enabled", "false"),
+];
+
+/// PostgreSQL as the source of a copy.
+pub struct PostgresSource;
+
+impl CopyConnector for PostgresSource {
+    fn title(&self) -> &'static str {
+        "the built-in PostgreSQL CDC connector"
+    }
+
+    fn classes(&self) -> &[&'static str] {
+        &[PLUGIN.class]
+    }
+
+    fn url_forms(&self) -> Vec<UrlForm> {
+        vec![Product::Postgres.into()]
+    }
+
+    fn product_of(&self, url: &str) -> Option<&'static str> {
+        Product::of_url(url).filter(|product| *product == Product::Postgres).map(Product::name)
+    }
+
+    fn recommended(&self) -> Recommended {
+        Recommended::debezium_source()
+            .with_general(GENERAL)
+            .with_copy_only(SELF_REPAIR)
+            .explained("Send table definitions and positions, so that the sink applies each change once and removes stale rows.")
+            .explained("Copy a new or marked table without a request. A value that cannot be converted marks its table.")
+            .with_copy_only(SMALL_RECORDS)
+            .explained("Compress JSON schemas and omit some metadata. Kafka's Java converter cannot read such records.")
+    }
+
+    fn identity_settings(&self) -> &'static [&'static str] {
+        &["database.hostname", "database.port", "database.dbname", SOCKET]
+    }
+
+    fn password_setting(&self) -> Option<&'static str> {
+        Some("database.password")
+    }
+
+    fn unapplied(&self, setting: &str, value: &str, stored: &Props) -> Vec<Unapplied> {
+        let lacks_mode = setting == "database.sslmode" && !stored.contains_key(setting);
+        if lacks_mode && stored.get("database.ssl").is_some_and(|flag| TlsMode::is_same(value, flag)) {
+            return Vec::new();
+        }
+
+        Unapplied::Setting.unless_stored(setting, value, stored)
+    }
+}
+
+impl CopySource for PostgresSource {
+    fn endpoint(&self, database: &ReplicationDatabase) -> Result<Endpoint, String> {
+        server::endpoint(database, configure)
+    }
+
+    fn default_schema(&self) -> Option<&'static str> {
+        Some(DEFAULT_SCHEMA)
+    }
+
+    fn plan(&self, copy: &NewCopy<'_>, source: &mut PlannedConnector) {
+        let default_slot = format!("copy_{}_{:08x}", copy.name.to_ascii_lowercase().replace('-', "_"), copy.id);
+        let slot = copy.requested.get("slot.name").unwrap_or(&default_slot);
+        let publication = copy.requested.get("publication.name").unwrap_or(slot);
+
+        set(&mut source.config, &[("database.dbname", &copy.source.database)]);
+        set(&mut source.config, &[("slot.name", slot), ("publication.name", publication)]);
+
+        source.creates.push(format!("the replication slot {slot}, which retains WAL until it is read or dropped"));
+        source.creates.push(format!("the publication {publication}"));
+    }
+
+    fn states_definitions(&self, config: &Props) -> bool {
+        is_enabled(config, DEFINITIONS)
+    }
+
+    fn states_positions(&self, config: &Props) -> bool {
+        let reads_log =
+            config.get("snapshot.mode").is_none_or(|mode| !mode.trim().eq_ignore_ascii_case("initial_only"));
+
+        reads_log && is_enabled(config, POSITIONS)
+    }
+
+    fn copies_automatically(&self, config: &Props) -> bool {
+        is_enabled(config, AUTOMATIC_COPIES)
+    }
+
+    fn null_remedy_setting(&self) -> Option<&'static str> {
+        Some(NULL_REMEDY)
+    }
+
+    fn reader(&self) -> Option<OpenSource> {
+        Some(verification_source)
+    }
+}
+
+fn configure(url: &DatabaseUrl, endpoint: &mut Endpoint) {
+    let DriverOptions { parameters, schema, problems, .. } = DriverOptions::new(url, Client::BuiltIn);
+
+    endpoint.settings.extend(parameters.iter().map(|(name, value)| (format!("database.{name}"), value)));
+    endpoint.settings.extend(server::source_connection(url));
+    endpoint.settings.extend(url.location.socket.clone().map(|socket| (SOCKET.to_owned(), socket)));
+
+    endpoint.problems = problems;
+    if schema.is_some_and(|schema| schema != DEFAULT_SCHEMA) {
+        let message = "the parameter schema does not select the source's tables".to_owned();
+        endpoint.problems.push(UrlProblem { is_fatal: false, message, remedy: "List the tables as SCHEMA.* instead." });
+    }
+}
