@@ -241,6 +241,7 @@ impl Node {
         rest.spawn(service.clone().follow_cluster_log_levels().instrument(worker_span(&identity)).boxed());
         rest.spawn(service.clone().sample_rates().boxed());
         rest.spawn(service.clone().run_monitors().boxed());
+        rest.spawn(service.clone().follow_copies().instrument(worker_span(&identity)).boxed());
         rest.spawn(service.clone().follow_replacements().instrument(worker_span(&identity)).boxed());
         rest.spawn(service.clone().keep_history().instrument(worker_span(&identity)).boxed());
         let (actors, alive) = start_actors(deps, shared, stopped.clone())?;

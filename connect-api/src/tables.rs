@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Instant, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use async_trait::async_trait;
 
@@ -53,6 +53,18 @@ impl TableState {
             TableState::Waiting => "waiting",
             TableState::NotCaptured => "not_captured",
         }
+    }
+
+    /// Reverses [`TableState::name`].
+    pub fn from_name(name: &str) -> Option<TableState> {
+        use TableState::{Copying, NotCaptured, Pending, Streaming, Waiting};
+
+        [Pending, Copying, Streaming, Waiting, NotCaptured].into_iter().find(|state| state.name() == name)
+    }
+
+    /// Returns whether existing rows of the table are yet to be copied.
+    pub fn awaits_rows(self) -> bool {
+        matches!(self, TableState::Pending | TableState::Copying)
     }
 }
 
@@ -234,6 +246,7 @@ struct State {
     /// The tables that affect the health, and since when.
     troubled: BTreeMap<String, (Severity, Instant)>,
     store: Option<Arc<dyn TableStore>>,
+    read_through: Option<(SystemTime, Duration)>,
     /// Used only without a store.
     marks: BTreeMap<(String, Difference), String>,
     /// Used only without a store.
@@ -356,6 +369,25 @@ impl TableReporter {
         let key = format!("{WANTED_COPY_PREFIX}{topic}:{}", table.unwrap_or_default());
 
         self.set_memo(&key, Some(format!("{id:016x}")));
+    }
+
+    /// Confirms that a source has read all that its database had committed before `time`, by the worker's clock. The
+    /// worker derives the age of the copy from this. `interval` is the usual time between two confirmations.
+    ///
+    /// Call it from `poll` every few seconds, also while idle. The records of that poll count as read. Do not call it
+    /// while rows of a first or repeated copy are left to read. Each table needs a status with its topic by then.
+    pub fn confirm_read_through(&self, time: SystemTime, interval: Duration) {
+        self.lock().read_through = Some((time, interval));
+    }
+
+    /// Removes and returns the latest [confirmation](Self::confirm_read_through). Used by the runtime and by tests.
+    pub fn take_read_through(&self) -> Option<(SystemTime, Duration)> {
+        self.lock().read_through.take()
+    }
+
+    /// Returns whether the state of any table matches.
+    pub fn has_state(&self, matches: fn(TableState) -> bool) -> bool {
+        self.lock().tables.values().any(|table| matches(table.status.state))
     }
 
     /// For tests. Adds a copy request to a reporter without a worker.

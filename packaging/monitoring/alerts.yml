@@ -49,6 +49,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.connector }} is {{ $value | humanizeDuration }} behind."
+      - alert: ConnectCopyBehind
+        expr: max by (job, namespace, connector) (kafka_connect_copy_age_seconds) > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The copy that {{ $labels.connector }} writes is {{ $value | humanizeDuration }} behind its source."
       - alert: ConnectTaskStalled
         expr: kafka_connect_connector_task_stall_ms > 300000
         labels: {severity: warning}

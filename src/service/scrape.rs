@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::health::names_with_queue;
 use super::{HerderResult, RequestContext};
 use connect_metrics::ReportedConnector;
+use connect_rest_model::CopyState;
 use connect_storage::status_records::UnitId;
 
 /// How long a scrape waits for the number of dead letters. After that, it shows the previous count.
@@ -18,10 +19,18 @@ impl RequestContext {
         let dead_letters = self.unreplayed_dead_letters(names_with_queue(&reported), DEAD_LETTER_WAIT);
         // The health depends on the lag.
         let (dead_letters, ()) = tokio::join!(dead_letters, self.deps.metrics.refresh());
-        let with_values = self.local_health(&reported).await?.into_iter().map(|(name, health)| ReportedConnector {
-            unreplayed_dead_letters: dead_letters.get(&name).copied(),
-            health: health.as_str(),
-            name,
+
+        let progress = self.copy_progress();
+        let with_values = self.local_health(&reported).await?.into_iter().map(|(name, health)| {
+            let copy = self.age_of_sink(&progress, &name);
+
+            ReportedConnector {
+                unreplayed_dead_letters: dead_letters.get(&name).copied(),
+                has_copy_caught_up: (copy.state != CopyState::Unknown).then_some(copy.state == CopyState::CaughtUp),
+                copy_age_seconds: copy.age_ms.map(|age_ms| age_ms / 1000),
+                health: health.as_str(),
+                name,
+            }
         });
         Ok(with_values.collect())
     }

@@ -144,6 +144,7 @@ async fn check_rules(prometheus: &Prometheus) {
     // These need a warning, PostgreSQL and a restart policy. The tests of those features check their names.
     let expected = [
         "kafka_connect_connector_warning_conditions",
+        "kafka_connect_copy_age_seconds",
         "kafka_connect_postgres_slot_bytes",
         "kafka_connect_worker_connector_restart_breaker_open_count",
     ];

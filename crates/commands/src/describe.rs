@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
+use connect_client::Client;
 use connect_rest_model::{
-    ConditionSeverity, ConnectorHealth, ConnectorSummary, ConnectorType, PipelineStep, TableView, UnitHealth,
+    ConditionSeverity, ConnectorHealth, ConnectorSummary, ConnectorType, CopyAge, CopyState, PipelineStep, TableView,
+    UnitHealth,
 };
 use serde::Serialize;
 
@@ -37,6 +39,8 @@ struct Description {
     config: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     tables: Vec<TableView>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    copy: Option<CopyAge>,
 }
 
 pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
@@ -46,7 +50,8 @@ pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
         progress.set(format!("Reading {name}"));
         let (health, config) = cluster::connector(&client, name)?;
         missing.report(console, "rates or lag", &health.missing);
-        let description = Description { health, config, tables: tables::fetch_if_supported(&client, name)? };
+        let tables = tables::fetch_if_supported(&client, name)?;
+        let description = Description { health, config, tables, copy: fetch_copy_age(&client, name)? };
         if arguments.json {
             console.json(&description)?;
         } else {
@@ -59,9 +64,33 @@ pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
     Ok(())
 }
 
+fn fetch_copy_age(client: &Client, name: &str) -> Result<Option<CopyAge>> {
+    match client.get::<CopyAge>(&["connectors", name, "age"]) {
+        Err(error) if error.status() == Some(404) => Ok(None),
+        copy => Ok(Some(copy?).filter(|copy| copy.state != CopyState::Unknown)),
+    }
+}
+
+fn copy_line(copy: &CopyAge) -> Line {
+    let reason = match copy.state {
+        CopyState::CaughtUp => return "The copy has caught up.".into(),
+        CopyState::Behind | CopyState::Unknown => "",
+        CopyState::Copying => ": existing rows are being copied",
+        CopyState::NeedsCopy => ": a table must be copied again",
+        CopyState::Waiting => ": the sink cannot write a table",
+        CopyState::NotRunning => ": its source or sink is not running",
+    };
+
+    match copy.age_ms {
+        Some(age_ms) => format!("The copy is {} behind{reason}.", age(age_ms.cast_signed())).into(),
+        None => format!("The copy is not complete yet{reason}.").into(),
+    }
+}
+
 /// Returns the sections, each of which starts with an empty line.
-fn lines(Description { health, config, tables }: &Description, with_traces: bool) -> Vec<Line> {
+fn lines(Description { health, config, tables, copy }: &Description, with_traces: bool) -> Vec<Line> {
     let mut head = vec![title(health), facts(&health.summary).into()];
+    head.extend(copy.as_ref().map(copy_line));
     head.extend((!health.pipeline.is_empty()).then(|| pipeline(&health.pipeline)));
     head.extend(health.problem.as_ref().and_then(advice::next_step).map(|step| format!("Next: {step}").into()));
     let mut settings = Table::new(&["SETTING", "VALUE"]);
@@ -213,6 +242,7 @@ mod tests {
             "errors": [{"step": "connector", "cause": "too long", "records": 1, "first_ms": 0, "last_ms": 0}],
         });
         let mut description = Description {
+            copy: None,
             health: serde_json::from_value(health).unwrap(),
             config: BTreeMap::new(),
             tables: Vec::new(),
@@ -238,7 +268,8 @@ mod tests {
             "errors": [{"step": "cast", "cause": "not a number", "records": 1200, "first_ms": -9000, "last_ms": -2000}],
         });
         let config = BTreeMap::from([("topics".to_owned(), "orders".to_owned())]);
-        let description = Description { health: serde_json::from_value(health).unwrap(), config, tables: Vec::new() };
+        let description =
+            Description { health: serde_json::from_value(health).unwrap(), config, tables: Vec::new(), copy: None };
         let expected = "
 shop-orders-sink: dead letters: cast rejects 2% of the records, since version 14 by ci
 Jdbc sink, version 14, 3 of 3 tasks running, 1,215 records/s, lag 0.4s (482 records), 27,304 dead letters

@@ -1,7 +1,8 @@
 //! `connect-node replicate`: has a worker plan and create the copy of a database, and waits until it has caught up.
 
-mod catch_up;
 mod environment;
+mod report;
+mod timers;
 mod watch;
 
 use std::path::Path;
@@ -13,7 +14,6 @@ use connect_client::{Client, Error, Request};
 use connect_rest_model::{NOTE_HEADER, PlannedConnector, ReplicationDatabase, ReplicationPlan, ReplicationRequest};
 use serde_json::json;
 
-use crate::connection::variable;
 use crate::format::parse_duration;
 use crate::{Connection, Console, Line, ProblemsFound, Style, UsageError, cluster, connection_test, secret_input};
 
@@ -102,17 +102,7 @@ pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
 }
 
 fn database(url: &str, password_variable: &str, settings: &[String], console: &Console) -> Result<ReplicationDatabase> {
-    let url = url.trim_start_matches("jdbc:");
-    let mut database = ReplicationDatabase { url: url.to_owned(), ..ReplicationDatabase::default() };
-
-    if let Some(path) = url.strip_prefix("sqlite:") {
-        // The worker has another working directory.
-        let path = std::path::absolute(path.strip_prefix("//").unwrap_or(path)).unwrap_or_default();
-        database.url = format!("sqlite:{}", path.display());
-    } else {
-        database.password = variable(password_variable);
-        environment::apply(&mut database, console);
-    }
+    let mut database = environment::database(url, password_variable, console);
 
     for setting in settings {
         let Some((name, value)) = setting.split_once('=') else {

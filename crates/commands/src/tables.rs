@@ -38,6 +38,8 @@ pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
 
     if arguments.json {
         console.json(&list)?;
+    } else if list.tables.is_empty() && !list.missing.is_empty() {
+        console.note(format!("The tables of {name} are unknown. Listing them needs connections between the workers."));
     } else if list.tables.is_empty() {
         console.note(format!("{name} reports no tables."));
     } else {

@@ -7,6 +7,8 @@
 mod assess;
 mod cause;
 pub mod checks;
+pub mod copy_age;
+pub mod copy_wishes;
 mod details;
 mod evidence;
 mod facts;
@@ -34,7 +36,7 @@ pub use facts::{
 };
 pub use overview::{RowTracker, summarize};
 pub use problems::offer_rollback;
-pub use remedy::Settings;
+pub use remedy::{Settings, is_rejected_login};
 pub use reports::{CONDITIONS_MAX, PluginReport};
 pub use statuses::{TOPICS_MAX, health_from_status, overview_from_statuses, subscribed_topics};
 

@@ -23,6 +23,7 @@ use prometheus::{Registry, TextEncoder};
 
 mod active;
 mod connectors;
+mod copy_progress;
 mod cpu;
 mod durations;
 mod errors;
@@ -43,6 +44,7 @@ mod strimzi;
 mod transactions;
 
 pub use connectors::ConnectorLabels;
+pub use copy_progress::{CopyProgress, DurableOffsets, SentThrough};
 pub use cpu::{CpuRegistration, JvmLocator, JvmThread, ProgramLocator, UnitCpu, WorkerCpu};
 pub use flushes::IncompleteFlush;
 pub use lags::TaskLag;
@@ -189,6 +191,7 @@ pub struct TaskMetrics {
     transactions: TransactionSizes,
     plugin_metrics: PluginMetricSources,
     health: HealthReporter,
+    pub copy: CopyProgress,
     /// The reason and start time of the current stall, if the task is making no progress.
     stall: Mutex<Option<(&'static str, Instant)>>,
 }
@@ -220,6 +223,7 @@ impl TaskMetrics {
             transactions: TransactionSizes::default(),
             plugin_metrics: PluginMetricSources::default(),
             health: HealthReporter::default(),
+            copy: CopyProgress::default(),
             stall: Mutex::default(),
         }
     }

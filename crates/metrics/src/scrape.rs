@@ -26,13 +26,16 @@ pub struct Scrape {
 }
 
 /// The values of a connector that only one worker of the cluster exposes.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ReportedConnector {
     pub name: String,
     /// The connector's health, as a label value.
     pub health: &'static str,
     /// The records in its dead letter queue that have not been replayed. `None` if it has no queue, or if unknown.
     pub unreplayed_dead_letters: Option<u64>,
+    /// These two are set for the sink of a database copy, as far as they are known.
+    pub has_copy_caught_up: Option<bool>,
+    pub copy_age_seconds: Option<u64>,
 }
 
 /// The broker connections of all Kafka clients of one kind.
@@ -49,9 +52,12 @@ impl Scrape {
         let health = self.connectors.iter().map(|connector| {
             integer_sample(GAUGE, vec![label("connector", &connector.name), label("health", connector.health)], 1)
         });
-        let dead_letters = self.connectors.iter().filter_map(|connector| {
-            Some(integer_sample(GAUGE, vec![label("connector", &connector.name)], connector.unreplayed_dead_letters?))
-        });
+        let samples = |value: fn(&ReportedConnector) -> Option<u64>| {
+            let known = self.connectors.iter().filter_map(|connector| Some((&connector.name, value(connector)?)));
+
+            known.map(|(name, value)| integer_sample(GAUGE, vec![label("connector", name)], value)).collect()
+        };
+
         let mut families = vec![
             family("kafka_connect_build_info", "Always 1; the labels identify the build.", GAUGE, vec![build]),
             family(
@@ -64,7 +70,19 @@ impl Scrape {
                 "kafka_connect_connector_unreplayed_dead_letters",
                 "Records in the dead letter queue that have not been replayed. One worker reports each connector.",
                 GAUGE,
-                dead_letters.collect(),
+                samples(|connector| connector.unreplayed_dead_letters),
+            ),
+            family(
+                "kafka_connect_copy_age_seconds",
+                "How far the target of a database copy is behind its source. One worker reports each sink.",
+                GAUGE,
+                samples(|connector| connector.copy_age_seconds),
+            ),
+            family(
+                "kafka_connect_copy_caught_up",
+                "1 if a database copy has caught up with its source. One worker reports each sink.",
+                GAUGE,
+                samples(|connector| connector.has_copy_caught_up.map(u64::from)),
             ),
         ];
         for (kind, counts) in
@@ -132,6 +150,7 @@ mod tests {
             name: name.into(),
             health,
             unreplayed_dead_letters,
+            ..ReportedConnector::default()
         };
         let scrape = Scrape {
             version: "1.2.3",
@@ -162,7 +181,7 @@ mod tests {
     #[test]
     fn series_per_connector_are_as_documented() {
         let metrics = Metrics::new();
-        let connectors = vec![ReportedConnector { name: "c".into(), health: "healthy", unreplayed_dead_letters: None }];
+        let connectors = vec![ReportedConnector { name: "c".into(), health: "healthy", ..Default::default() }];
         let scrape = Scrape { connectors, ..Scrape::default() };
         let count = || metrics.render_scrape(&scrape).unwrap().matches("connector=\"c\"").count();
         metrics.set_connector("c", ConnectorLabels::default());

@@ -18,6 +18,7 @@ mod known_topics;
 mod suspensions;
 mod topic_limits;
 mod transactions;
+mod visibility;
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;

@@ -142,6 +142,9 @@ impl SourceTaskRunner {
         let mut poll_ahead = Box::<PollAhead>::default();
         while self.wait_until_running().await? {
             self.control.report(Report::Running);
+            if polled.is_empty() {
+                self.pass_on_confirmation();
+            }
             if !self.delivery.is_transactional() && self.task.take_flush_request() {
                 Box::pin(self.flush_on_request()).await;
             }
@@ -195,6 +198,13 @@ impl SourceTaskRunner {
         // A batch held back by a pause or stop has its last chance to be sent here.
         Box::pin(self.send_remaining(*polled)).await?;
         Ok(())
+    }
+
+    /// Tracks the task's confirmation of how far it has read. All polled records must have been submitted.
+    fn pass_on_confirmation(&self) {
+        if let Some((time, interval)) = self.metrics.health().tables().take_read_through() {
+            self.metrics.copy.confirm(time, interval, self.delivery.visibility_check());
+        }
     }
 
     /// Waits while the task is paused or suspended. Returns `false` if the task must stop.

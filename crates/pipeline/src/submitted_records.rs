@@ -170,6 +170,16 @@ impl SubmittedRecords {
         result
     }
 
+    /// Returns whether the records that these offsets cover are acknowledged.
+    pub fn has_acknowledged(&self, offsets: &Committable) -> bool {
+        offsets.covered.iter().all(|(slot, count)| self.partitions[*slot as usize].first_ordinal >= *count)
+    }
+
+    /// Returns whether these offsets, or later ones, are durable.
+    pub fn has_written(&self, offsets: &Committable) -> bool {
+        offsets.covered.iter().all(|(slot, count)| self.partitions[*slot as usize].durable_count >= *count)
+    }
+
     /// Returns whether the offsets of all submitted records are durable.
     pub fn is_all_durable(&self) -> bool {
         self.by_content.is_empty()

@@ -109,12 +109,12 @@ impl PartitionSelector {
     }
 
     /// Returns whether this partition is assigned to this task, whether or not it exists yet.
-    pub(super) fn owns(&self, partition: &TopicPartition) -> bool {
+    pub fn owns(&self, partition: &TopicPartition) -> bool {
         self.selects(&partition.topic) && task_of(&partition.topic, partition.partition, self.task_count) == self.task
     }
 
     /// Returns this task's partitions among the discovered topics.
-    pub(super) fn partitions(&self, found: &BTreeMap<String, FoundTopic>) -> BTreeSet<TopicPartition> {
+    pub fn partitions(&self, found: &BTreeMap<String, FoundTopic>) -> BTreeSet<TopicPartition> {
         let partitions = found.iter().flat_map(|(topic, found)| {
             (0..found.partitions).map(move |partition| TopicPartition::new(topic.as_str(), partition))
         });

@@ -123,3 +123,41 @@ pub struct CopyTablesResponse {
     /// What must happen before the copy can start.
     pub waiting: Option<String>,
 }
+
+/// The response to `GET /connectors/{name}/age`. For a source, it describes the sink that is furthest behind.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct CopyAge {
+    /// Whether the connector is a source that states positions, or is known to read from one.
+    pub has_positions: bool,
+    pub state: CopyState,
+    /// How far the target is behind the source. Null until the first copy is complete.
+    pub age_ms: Option<u64>,
+    /// The target had all that the source committed before this time.
+    pub complete_through_ms: Option<i64>,
+    /// The responding worker's clock.
+    pub time_ms: i64,
+}
+
+/// Whether a copy has caught up, or else why not. Of several states that apply, the last in this list is shown.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum CopyState {
+    /// Changes reach the target within five seconds.
+    CaughtUp,
+    /// Changes take longer, or a database does not respond.
+    Behind,
+    /// Existing rows are being copied, or are about to be.
+    Copying,
+    /// A table must be copied again, and the worker will not request that now.
+    NeedsCopy,
+    /// The sink cannot write a table.
+    Waiting,
+    /// A task of the source or the sink is not running.
+    NotRunning,
+    /// The connector is not part of a copy with positions, or its tasks have not reported yet.
+    #[default]
+    #[serde(other)]
+    Unknown,
+}

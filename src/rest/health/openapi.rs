@@ -20,6 +20,10 @@ pub fn health() -> Vec<Operation> {
         Operation::new("GET /connectors/{connector}/health", "getConnectorHealth", "Get the health of a connector")
             .returns(200, typed::<ConnectorHealth>(), "The health, tasks, pipeline and errors.")
             .needs_connector(),
+        Operation::new("GET /connectors/{connector}/age", "getCopyAge", "Get the age of a database copy")
+            .details("Returns the latest measurement, and makes the next one come sooner.")
+            .returns(200, typed::<CopyAge>(), "Whether the copy has caught up, and how far it is behind its source.")
+            .needs_connector(),
         Operation::new("GET /connectors/{connector}/tables", "listTables", "List a connector's tables")
             .returns(200, typed::<TableList>(), "The state, progress, problem and marks of each table.")
             .needs_connector(),

@@ -6,8 +6,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use connect_api::tables::Difference;
 use connect_api::{ConnectError, Props, Result, TableState, async_trait};
-use connect_backend::{Backend, BackendError, RecordReader};
+use connect_backend::Backend;
 use connect_copy::{Pipeline, Source};
 use connect_rest_model::{LastVerification, TableView, VerifiedTable};
 use connect_storage::copy_requests;
@@ -19,11 +20,13 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
+use super::marks;
 use super::setup::SinkTopics;
 use crate::runtime::sink_groups::consumer_group;
 use crate::runtime::wall_clock::wall_clock_ms;
 use crate::service::observe::Observation;
-use crate::service::reading::{self, OffsetRange};
+use crate::service::reading;
+use crate::service::unwritten::RecordFinder;
 use crate::service::{HerderResult, RequestContext};
 
 /// The time between two commits grows with the wait, within these bounds.
@@ -72,7 +75,7 @@ pub(super) struct RunningPipeline {
     group: String,
     group_clients: GroupClients,
     backend: Arc<dyn Backend>,
-    reader: Mutex<Box<dyn RecordReader>>,
+    finder: Mutex<RecordFinder>,
     /// The tables of other sinks with the same URL.
     shared_tables: BTreeSet<String>,
     /// The marks that the current table had in the source and in the sink before it was read.
@@ -95,7 +98,7 @@ impl RunningPipeline {
             source_offsets: context.open_store(source_config)?,
             group_clients: context.group_clients(&sink, sink_config, &group)?,
             backend: context.consumer_backend(sink_config)?,
-            reader: Mutex::new(context.sink_reader(&sink, sink_config)?),
+            finder: Mutex::new(RecordFinder::new(context.sink_reader(&sink, sink_config)?)),
             earlier_marks: Default::default(),
             group,
             source,
@@ -121,7 +124,7 @@ impl RunningPipeline {
             let is_requested = requests.iter().any(|it| it.request.table.as_deref().is_none_or(|name| name == table));
 
             let offsets = self.source_offsets.all(&self.source).await.map_err(to_connect_error)?;
-            if !is_requested && offsets.iter().any(|(_, offset)| source.has_sent(offset, table, position)) {
+            if !is_requested && offsets.iter().any(|(_, offset)| source.has_sent(offset, table, &position)) {
                 return Ok(());
             }
 
@@ -131,8 +134,10 @@ impl RunningPipeline {
     }
 
     async fn await_sink(&self, table: &str, topic: &str) -> Result<()> {
-        let mut reader = self.reader.lock().await;
-        let ranges = reading::topic_ranges(&*self.backend.admin(), &mut **reader, topic).await;
+        let mut finder = self.finder.lock().await;
+        finder.forget();
+
+        let ranges = reading::topic_ranges(&*self.backend.admin(), finder.reader(), topic).await;
         let mut unwritten = ranges.map_err(to_connect_error)?.unwrap_or_default();
         let mut wait = Wait::new(&self.context, &self.sink, table);
 
@@ -146,9 +151,10 @@ impl RunningPipeline {
             }
             unwritten.retain(|range| range.from < range.to);
 
-            // A sink does not commit past the transaction markers at the end of a partition.
             let has_moved = unwritten != previous;
-            if unwritten.is_empty() || (!has_moved && !has_records(&mut **reader, &unwritten).await?) {
+            if unwritten.is_empty()
+                || (!has_moved && !finder.has_records(&unwritten).await.map_err(to_connect_error)?)
+            {
                 return Ok(());
             }
 
@@ -165,7 +171,7 @@ impl Pipeline for RunningPipeline {
 
     fn uncaptured_tables(&self) -> Vec<(String, String)> {
         let tables = self.source_tables.iter().filter(|table| {
-            table.state == TableState::NotCaptured.name()
+            TableState::from_name(&table.state) == Some(TableState::NotCaptured)
                 && self.context.has_routed_table(&self.source, std::slice::from_ref(table), &self.topics)
         });
 
@@ -184,7 +190,10 @@ impl Pipeline for RunningPipeline {
         });
 
         let listed = self.source_tables.iter().find(|listed| listed.name == table.name);
-        listed.is_some_and(|listed| listed.copy_requested_ms.is_some() || is_copying(&listed.state))
+        listed.is_some_and(|listed| {
+            listed.copy_requested_ms.is_some()
+                || TableState::from_name(&listed.state).is_some_and(TableState::awaits_rows)
+        })
     }
 
     async fn catch_up(&self, source: &dyn Source, table: &VerifiedTable, topic: &str) -> Result<()> {
@@ -193,23 +202,21 @@ impl Pipeline for RunningPipeline {
         self.await_sink(table.target.as_deref().unwrap_or_default(), topic).await
     }
 
-    async fn finish(&mut self, table: &VerifiedTable) -> Result<()> {
-        let store = &*self.context.stores.offsets;
+    async fn finish(&mut self, table: &VerifiedTable, faults: &[Difference]) -> Result<()> {
+        let store = &self.context.stores.offsets;
+        marks::add(store, &self.sink, table, faults).await.map_err(to_connect_error)?;
+
         let &VerifiedTable { rows, missing, extra, changed, busy, .. } = table;
         let outcome = table.outcome.clone();
         let result =
             LastVerification { outcome, time_ms: wall_clock_ms(), rows, missing, extra, changed, undecided: busy };
 
         let earlier_marks = std::mem::take(&mut self.earlier_marks);
-        for ((connector, name), mut marks) in self.sides(table).into_iter().zip(earlier_marks) {
+        for ((connector, name), earlier) in self.sides(table).into_iter().zip(earlier_marks) {
             let Some(name) = name else { continue };
             self.context.store_verification(connector, name, &result).await.map_err(to_connect_error)?;
 
-            if table.outcome == VerifiedTable::EQUAL && !marks.is_empty() {
-                let current = table_notes::marks(store, connector).await.map_err(to_connect_error)?;
-                marks.retain(|key, mark| current.get(key) == Some(&*mark));
-                table_notes::remove_marks(store, connector, &marks).await.map_err(to_connect_error)?;
-            }
+            marks::remove_disproved(&**store, connector, earlier, table, faults).await.map_err(to_connect_error)?;
         }
 
         Ok(())
@@ -222,13 +229,15 @@ struct Wait<'a> {
     query: CommitQuery,
     started_at: Instant,
     moved_at: Instant,
+    /// When all of the connector's workers last responded.
+    reached_at: Instant,
 }
 
 impl<'a> Wait<'a> {
     fn new(context: &'a RequestContext, connector: &str, table: &str) -> Self {
         let query = CommitQuery { connector: connector.to_owned(), table: table.to_owned() };
 
-        Wait { context, query, started_at: Instant::now(), moved_at: Instant::now() }
+        Wait { context, query, started_at: Instant::now(), moved_at: Instant::now(), reached_at: Instant::now() }
     }
 
     /// Asks for a commit and gives it some time. Fails if the connector makes no progress.
@@ -240,16 +249,28 @@ impl<'a> Wait<'a> {
 
         let query = |worker: &str| tasks.iter().any(|task| task.worker_id == worker).then(|| self.query.clone());
         let gathered = context.gather_from(query).await;
-        let states: Vec<&String> = gathered.answers.iter().flat_map(|(_, states)| states.iter()).collect();
+        let names = gathered.answers.iter().flat_map(|(_, states)| states.iter());
+        let states: Vec<TableState> = names.filter_map(|name| TableState::from_name(name)).collect();
 
         let is_running = !tasks.is_empty() && tasks.iter().all(|task| task.state == UnitState::Running);
-        if has_moved || (is_running && states.iter().any(|state| is_copying(state))) {
+        if has_moved || (is_running && states.iter().any(|state| state.awaits_rows())) {
             self.moved_at = Instant::now();
+        }
+
+        match gathered.missing.first() {
+            None => self.reached_at = Instant::now(),
+            Some(missing) if self.reached_at.max(self.moved_at).elapsed() >= OBSTACLE_TIMEOUT => {
+                return Err(ConnectError::fatal(format!(
+                    "cannot reach the worker {}, which runs {connector}: {}",
+                    missing.worker_id, missing.reason
+                )));
+            }
+            Some(_) => {}
         }
 
         let (timeout, problem) = if !is_running {
             (OBSTACLE_TIMEOUT, "is not running")
-        } else if states.iter().any(|state| *state == TableState::Waiting.name()) {
+        } else if states.contains(&TableState::Waiting) {
             (OBSTACLE_TIMEOUT, "cannot write the table")
         } else {
             (STALL_TIMEOUT, "makes no progress")
@@ -265,30 +286,13 @@ impl<'a> Wait<'a> {
     }
 }
 
-fn is_copying(state: &str) -> bool {
-    state == TableState::Pending.name() || state == TableState::Copying.name()
-}
-
-async fn has_records(reader: &mut dyn RecordReader, ranges: &[OffsetRange]) -> Result<bool> {
-    let mut is_found = false;
-    let read = reading::read::<BackendError>(reader, ranges, |_, _| {
-        is_found = true;
-        Ok(false)
-    });
-
-    read.await.and_then(|()| reader.assign(&[])).map_err(to_connect_error)?;
-    Ok(is_found)
-}
-
 async fn shared_tables(context: &RequestContext, sink: &str) -> HerderResult<BTreeSet<String>> {
-    let url = |name: &str| {
-        let url = context.sink_config(name).ok()?.remove("connection.url")?;
+    let config = context.sink_config(sink)?;
+    let target = context.copy_target(sink);
+    let shares_database = |other: Props| target.is_some_and(|target| target.shares_database(&config, &other));
 
-        url.split('?').next().map(|address| address.replace("localhost", "127.0.0.1"))
-    };
-    let own_url = url(sink);
     let mut others: Vec<&str> = context.state.connectors().map(|(name, _)| name).collect();
-    others.retain(|name| *name != sink && url(name) == own_url);
+    others.retain(|name| *name != sink && context.sink_config(name).is_ok_and(shares_database));
 
     let mut tables = BTreeSet::new();
     for other in others {

@@ -68,6 +68,10 @@ pub(super) struct TransactionSignals {
 }
 
 impl Transactions {
+    pub(super) fn is_open(&self) -> bool {
+        self.current.is_open()
+    }
+
     fn new(boundary: TransactionBoundary, max_bytes: usize) -> Self {
         Transactions {
             current: Transaction::new(boundary),

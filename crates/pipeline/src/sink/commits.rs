@@ -37,7 +37,7 @@ use crate::stall::StallCause;
 use crate::yielding::yield_stealable;
 use connect_backend::BackendError;
 use connect_failpoints::Failpoint;
-use connect_metrics::TaskMetrics;
+use connect_metrics::{CopyProgress, DurableOffsets, TaskMetrics};
 
 /// The minimum interval at which an idle task checks its group for external offset changes. Otherwise it checks every
 /// `offset.flush.interval.ms`, as docs/guides/offsets.md states. Checking less often would save little: with the
@@ -213,7 +213,8 @@ impl SinkCommitter {
         let is_conclusive = !self.task_commits_offsets && !self.unconfirmed.is_awaiting_redelivery(progress);
         let count_before = count_unconfirmed(progress);
 
-        let flushed = flush(task, progress, control).await;
+        let observer = Some(&self.metrics.copy).filter(|copy| copy.take_flush_request());
+        let flushed = flush_observed(task, progress, control, observer).await;
 
         if is_conclusive {
             let error = flushed.as_ref().err().map(|failure| failure.message.clone());
@@ -560,12 +561,30 @@ pub(super) async fn flush(
     progress: &mut SinkProgress,
     control: &Control,
 ) -> Result<Offsets, Failure> {
+    flush_observed(task, progress, control, None).await
+}
+
+/// Like [`flush`]. With an observer, it always calls `pre_commit`, and passes the result on.
+async fn flush_observed(
+    task: &mut SinkCallbacks,
+    progress: &mut SinkProgress,
+    control: &Control,
+    observer: Option<&CopyProgress>,
+) -> Result<Offsets, Failure> {
+    let flushed_at = std::time::Instant::now();
+
     // Flush even if the only thing to commit is a position that was reset, because the task may still buffer earlier
     // records that cannot be read again.
-    if progress.take_flush_request() || progress.has_offsets_to_commit() {
+    if progress.take_flush_request() || progress.has_offsets_to_commit() || observer.is_some() {
         Failpoint::SinkFlush.hit();
         let durable = task.pre_commit(progress.current()).await?;
         Failpoint::SinkFlushed.hit();
+
+        if let Some(observer) = observer {
+            let topic_ids = progress.topics().iter().map(|(name, topic)| (name.clone(), topic.id)).collect();
+            observer.set_durable(DurableOffsets { offsets: durable.clone(), topic_ids, flushed_at });
+        }
+
         // Offsets that the task allowed earlier may still be uncommitted, for example after a broker error.
         let mut allowed = progress.allowed().clone();
         allowed.extend(durable);

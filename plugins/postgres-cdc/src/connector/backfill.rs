@@ -78,6 +78,10 @@ impl Backfill {
             && !connect_failpoints::is_set("backfill.reselect")
     }
 
+    pub fn has_work(&self, settings: &ConnectorSettings, processor: &ChangeProcessor) -> bool {
+        self.queue.has_work(settings, processor)
+    }
+
     pub fn needs_survey(&self) -> bool {
         self.queue.needs_survey()
     }

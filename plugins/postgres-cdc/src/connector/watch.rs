@@ -156,6 +156,10 @@ impl PublicationWatcher {
         self.next_check_at.is_none_or(|due| Instant::now() + advance >= due)
     }
 
+    pub fn time_to_next_check(&self) -> Duration {
+        self.next_check_at.map_or(Duration::ZERO, |due| due.saturating_duration_since(Instant::now()))
+    }
+
     /// Schedules the check after the one that began at `start`.
     pub fn schedule_next_check(&mut self, start: Instant) {
         self.next_check_at = Some(Instant::now() + self.interval.max(start.elapsed() * INTERVAL_PER_CHECK_DURATION));

@@ -113,6 +113,19 @@ impl CopyQueue {
         self.requests.extend(new.map(|request| (request, Instant::now())));
     }
 
+    /// Returns whether a copy is requested, unfinished, or due once its table has rested.
+    pub fn has_work(&self, settings: &ConnectorSettings, processor: &ChangeProcessor) -> bool {
+        let copies = &processor.offset().copies;
+        let is_requested = !self.requests.is_empty() || !self.repairs.is_empty();
+        let is_unfinished = copies.queued().next().is_some() || !copies.finished.is_empty();
+
+        let mut resting = self.rests_until.keys().filter_map(|oid| self.shape(*oid));
+        let is_due =
+            settings.snapshot.is_automatic && resting.any(|it| processor.ledger().needs_copy(&it.table_name()));
+
+        is_requested || is_unfinished || is_due
+    }
+
     pub fn needs_survey(&self) -> bool {
         self.requests.last().is_some_and(|(_, seen_at)| self.surveyed_at < Some(*seen_at))
     }

@@ -1,0 +1,32 @@
+//! Tells the worker through which time the task has read the database, for the age of a copy.
+//!
+//! A survey has the tables and the end of the WAL at one time. Once the stream has reached it, and no rows are left to
+//! copy, the records cover all earlier commits, including new tables and schema changes.
+
+use std::time::{Duration, SystemTime};
+
+use connect_api::tables::TableState;
+
+use super::startup::SourceOpener;
+use super::streaming::StreamReader;
+
+/// A survey that the stream has yet to reach.
+pub(super) struct PendingSurvey {
+    /// A time before the check of the publication that led to the survey.
+    pub started_at: SystemTime,
+    /// The time from then to the next check.
+    pub interval: Duration,
+}
+
+impl PendingSurvey {
+    /// Must be called once the stream has applied the survey.
+    pub fn confirm(self, opener: &SourceOpener, streaming: &StreamReader) {
+        let reporter = opener.ledger.reporter();
+        let has_failed = streaming.catalog().is_none();
+
+        if !has_failed && !streaming.has_rows_to_copy(&opener.settings) && !reporter.has_state(TableState::awaits_rows)
+        {
+            reporter.confirm_read_through(self.started_at, self.interval);
+        }
+    }
+}

@@ -1,0 +1,193 @@
+//! Measures the age of database copies, and turns the wishes of their sinks into copy requests.
+//!
+//! Each task of a copy has a *follower* on its worker. Followers exchange small records through the offset store, so
+//! workers need no connections to each other. `docs/internals/copies.md` describes the steps.
+
+mod age;
+mod checkpoints;
+mod forwarding;
+mod sink;
+mod source;
+mod store;
+mod wishes;
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use connect_metrics::TaskMetrics;
+use connect_storage::status_records::{UnitId, UnitState};
+use futures_util::FutureExt;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+use tracing::Instrument;
+
+use self::sink::SinkFollower;
+use self::source::SourceFollower;
+use self::store::TaskKey;
+use super::{ConnectService, RequestContext};
+
+/// How often the connectors are scanned for tasks to follow.
+const SCAN_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The time between two steps of a follower grows with the number of its tables, as their cost does.
+const STEP_INTERVAL: Duration = Duration::from_millis(250);
+const STEP_INTERVAL_PER_TABLE: Duration = Duration::from_micros(250);
+
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CopyRole {
+    Source { states_positions: bool, copies_automatically: bool },
+    Sink,
+}
+
+/// The connectors that can be the sink of a copy, with the offsets of their configurations.
+type Targets = BTreeMap<String, i64>;
+
+/// One run of a task on this worker.
+#[derive(Clone)]
+struct LocalTask {
+    key: TaskKey,
+    metrics: Arc<TaskMetrics>,
+    config_offset: i64,
+}
+
+trait Follower: Send + 'static {
+    fn step(&mut self, context: &RequestContext) -> impl Future<Output = anyhow::Result<()>> + Send;
+
+    fn table_count(&self) -> usize;
+}
+
+/// The followers of a worker.
+#[derive(Default)]
+struct Followers {
+    /// By the offset of a connector's configuration.
+    roles: HashMap<i64, Option<CopyRole>>,
+    targets: watch::Sender<Targets>,
+    /// Dropping a set stops its follower.
+    running: BTreeMap<TaskKey, (LocalTask, JoinSet<()>)>,
+}
+
+impl ConnectService {
+    /// Starts and stops followers until the worker stops.
+    pub async fn follow_copies(self) {
+        let mut followers = Followers::default();
+
+        loop {
+            sleep(SCAN_INTERVAL).await;
+            let Ok(context) = self.context() else { continue };
+
+            followers.update(&self, &context);
+
+            if let Err(error) = store::prune(&context).await {
+                tracing::debug!(%error, "failed to remove the progress of deleted connectors; retrying");
+            }
+        }
+    }
+
+    async fn keep_following(self, key: TaskKey, mut follower: impl Follower) {
+        let mut has_failed = false;
+
+        loop {
+            let result = match self.context() {
+                Ok(context) if context.runs_here(&key) => follower.step(&context).await,
+                _ => Ok(()),
+            };
+
+            if let Err(error) = &result {
+                if !has_failed {
+                    tracing::warn!(%error, "cannot follow the progress of the copy; retrying");
+                }
+                sleep(RETRY_INTERVAL).await;
+            }
+
+            has_failed = result.is_err();
+            sleep(STEP_INTERVAL + STEP_INTERVAL_PER_TABLE * follower.table_count() as u32).await;
+        }
+    }
+}
+
+impl Followers {
+    fn update(&mut self, service: &ConnectService, context: &RequestContext) {
+        let connectors = self.find_connectors(context);
+
+        let sinks = connectors.iter().filter(|(.., role)| *role == CopyRole::Sink);
+        self.targets.send_replace(sinks.map(|(name, offset, _)| ((*name).to_owned(), *offset)).collect());
+
+        let progress = context.copy_progress();
+        let mut earlier = std::mem::take(&mut self.running);
+
+        for (name, config_offset, role) in connectors {
+            if role == CopyRole::Sink && progress.sources_of(name).is_empty() {
+                continue;
+            }
+
+            for (number, metrics) in context.deps.metrics.tasks_of(name) {
+                let task = LocalTask { key: (name.to_owned(), number), metrics, config_offset };
+                let current = earlier.remove(&task.key).filter(|(known, _)| {
+                    Arc::ptr_eq(&known.metrics, &task.metrics) && known.config_offset == config_offset
+                });
+
+                let follower = current.unwrap_or_else(|| (task.clone(), self.start(service.clone(), &task, role)));
+                self.running.insert(task.key, follower);
+            }
+        }
+    }
+
+    fn find_connectors<'a>(&mut self, context: &'a RequestContext) -> Vec<(&'a str, i64, CopyRole)> {
+        let known = std::mem::take(&mut self.roles);
+        let mut connectors = Vec::new();
+
+        for (name, entry) in context.state.connectors() {
+            let role = known.get(&entry.offset).copied().unwrap_or_else(|| context.copy_role(name));
+
+            self.roles.insert(entry.offset, role);
+            connectors.extend(role.map(|role| (name, entry.offset, role)));
+        }
+        connectors
+    }
+
+    fn start(&self, service: ConnectService, task: &LocalTask, role: CopyRole) -> JoinSet<()> {
+        let span = tracing::error_span!("connector", connector = task.key.0);
+        let key = task.key.clone();
+
+        let following = match role {
+            CopyRole::Sink => service.keep_following(key, SinkFollower::new(task.clone())).boxed(),
+            CopyRole::Source { states_positions, copies_automatically } => {
+                let forwarder =
+                    forwarding::Forwarder::new(task.clone(), copies_automatically, self.targets.subscribe());
+
+                service.keep_following(key, SourceFollower::new(task.clone(), states_positions, forwarder)).boxed()
+            }
+        };
+
+        JoinSet::from_iter([following.instrument(span)])
+    }
+}
+
+impl RequestContext {
+    fn copy_role(&self, name: &str) -> Option<CopyRole> {
+        let Some(source) = self.copy_source(name) else { return self.copy_target(name).map(|_| CopyRole::Sink) };
+
+        let config = self.stored_settings(name)?;
+        let states_positions = source.states_positions(&config);
+        let copies_automatically = source.copies_automatically(&config);
+
+        (states_positions || copies_automatically)
+            .then_some(CopyRole::Source { states_positions, copies_automatically })
+    }
+
+    fn runs_here(&self, (connector, task): &TaskKey) -> bool {
+        let status = self.statuses.unit(&UnitId::Task(connector.clone(), *task));
+
+        status
+            .is_some_and(|it| it.reported.state == UnitState::Running && it.reported.worker_id == self.stores.worker_id)
+    }
+
+    /// A stopped connector has no tasks, but the progress of its first one still gives it an age.
+    fn followed_task_count(&self, connector: &str) -> u32 {
+        self.state.task_set(connector).map_or(0, |set| set.configs.len() as u32).max(1)
+    }
+}

@@ -1,0 +1,131 @@
+//! Notes the ends of a sink task's partitions, and finds out when the task has written everything before them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use connect_api::TopicPartition;
+use connect_backend::{FoundTopic, TopicAdmin};
+use connect_metrics::DurableOffsets;
+use connect_pipeline::{PartitionSelector, TopicSubscription};
+use tokio::sync::Mutex;
+
+use super::store::TaskKey;
+use crate::runtime::limits::{TopicLimits, TopicUse};
+use crate::runtime::wall_clock::wall_clock_ms;
+use crate::service::RequestContext;
+use crate::service::reading::{self, OffsetRange};
+use crate::service::unwritten::RecordFinder;
+
+/// With more checkpoints, every second one is dropped.
+const CHECKPOINTS_MAX: usize = 16;
+
+/// The partitions as they were after the sources had sent all changes from before `through_ms`.
+pub(super) struct Checkpoint {
+    pub through_ms: i64,
+    pub noted_ms: i64,
+    pub noted_at: Instant,
+    topics: BTreeMap<String, FoundTopic>,
+    ranges: Vec<OffsetRange>,
+}
+
+impl Checkpoint {
+    fn unwritten(&self, durable: &DurableOffsets) -> Vec<OffsetRange> {
+        let rest = self.ranges.iter().map(|range| {
+            let topic = &*range.partition.topic;
+            let is_same_topic = durable.topic_ids.get(topic) == self.topics.get(topic).map(|found| &found.id);
+            let written = durable.offsets.get(&range.partition).filter(|_| is_same_topic);
+
+            range.clone().starting_at(written.copied().unwrap_or(0))
+        });
+
+        rest.filter(|range| range.from < range.to).collect()
+    }
+}
+
+pub(super) struct Checkpoints {
+    admin: Arc<dyn TopicAdmin>,
+    finder: Mutex<RecordFinder>,
+    selector: PartitionSelector,
+    /// The topics of the latest checkpoint.
+    topics: BTreeMap<String, FoundTopic>,
+    /// Oldest first.
+    pub pending: Vec<Checkpoint>,
+}
+
+impl Checkpoints {
+    /// Connects with the sink's own login.
+    pub(super) async fn open(context: &RequestContext, (sink, task): &TaskKey) -> Result<Checkpoints> {
+        let is_needed = |setting: &str| setting.starts_with("topics") || setting.starts_with("consumer.override.");
+        let config = context.resolve_part(sink, context.sink_config(sink)?, is_needed).await?;
+
+        let subscription = TopicSubscription::from_props(&config)?;
+        let readable = TopicLimits::of(&context.deps.config, sink).into_filter(TopicUse::Read);
+
+        Ok(Checkpoints {
+            admin: context.consumer_backend(&config)?.admin(),
+            finder: Mutex::new(RecordFinder::new(context.sink_reader(sink, &config)?)),
+            selector: PartitionSelector::new(subscription, *task, context.followed_task_count(sink))
+                .matching_only(readable),
+            topics: BTreeMap::new(),
+            pending: Vec::new(),
+        })
+    }
+
+    pub(super) fn owns(&self, partition: &TopicPartition) -> bool {
+        self.selector.owns(partition)
+    }
+
+    pub(super) async fn missing_topics(&self, mut topics: Vec<String>) -> Result<Vec<String>> {
+        if !topics.is_empty() {
+            let found = self.admin.find_topics(&topics).await?;
+            topics.retain(|topic| !found.contains_key(topic));
+        }
+        Ok(topics)
+    }
+
+    /// Adds a checkpoint, and returns its topics. The task may not have discovered all of them yet.
+    pub(super) async fn note(&mut self, through_ms: i64) -> Result<BTreeSet<String>> {
+        let names = self.admin.list_topics().await?.into_keys();
+        let names: Vec<String> = names.filter(|topic| self.selector.selects(topic)).collect();
+        let topics = self.admin.find_topics(&names).await?;
+
+        let partitions = Vec::from_iter(self.selector.partitions(&topics));
+        let ranges = reading::partition_ranges(self.finder.get_mut().reader(), partitions).await?;
+
+        // The task will never reach the end of a deleted topic.
+        self.pending.retain(|earlier| earlier.topics.iter().all(|(name, found)| topics.get(name) == Some(found)));
+        if self.pending.len() >= CHECKPOINTS_MAX {
+            self.pending = self.pending.drain(..).step_by(2).collect();
+        }
+
+        if self.topics != topics {
+            self.finder.get_mut().forget();
+            self.topics.clone_from(&topics);
+        }
+
+        let existing = topics.keys().cloned().collect();
+        self.pending.push(Checkpoint {
+            through_ms,
+            noted_ms: wall_clock_ms(),
+            noted_at: Instant::now(),
+            topics,
+            ranges,
+        });
+        Ok(existing)
+    }
+
+    /// Removes the checkpoints that the task has passed. Returns the time of the last one, and how long that took.
+    pub(super) async fn pass(&mut self, durable: &DurableOffsets) -> Result<Option<(i64, Duration)>> {
+        let mut passed = None;
+
+        while let Some(oldest) = self.pending.first().filter(|it| it.noted_at <= durable.flushed_at)
+            && !self.finder.get_mut().has_records(&oldest.unwritten(durable)).await?
+        {
+            passed = Some((oldest.through_ms, durable.flushed_at - oldest.noted_at));
+            self.pending.remove(0);
+        }
+        Ok(passed)
+    }
+}

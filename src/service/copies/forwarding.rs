@@ -1,0 +1,263 @@
+//! Finds the sinks of a source task, and turns their wishes into copy requests.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use anyhow::Result;
+use connect_api::TableState;
+use connect_health::checks::list;
+use connect_health::copy_wishes::{Availability, Outcome, Wish, decide};
+use connect_storage::copy_requests::{self, StoredRequest};
+use tokio::sync::watch;
+
+use super::store::{self, Receipts};
+use super::{LocalTask, Targets};
+use crate::runtime::wall_clock::wall_clock_ms;
+use crate::service::RequestContext;
+use crate::service::connection_test::routing::routed_names;
+use crate::service::verification::SinkTopics;
+
+/// The tables and the sinks are listed again after this many steps, and for a new wish.
+const STEPS_PER_LISTING: u32 = 4;
+
+/// The maximum number of receipts that one step writes for a sink.
+const RECEIPTS_MAX: usize = 1000;
+
+/// The tables of a source task.
+#[derive(Default)]
+struct SourceTables {
+    /// By topic. That is `None` if the transformations choose it for each record.
+    by_topic: BTreeMap<Option<String>, BTreeMap<String, TableState>>,
+    /// The topics that the source has written to.
+    used_topics: BTreeSet<String>,
+    /// Whether the task has listed all its tables.
+    is_complete: bool,
+    count: usize,
+}
+
+impl SourceTables {
+    fn topics(&self) -> impl Iterator<Item = &String> {
+        self.by_topic.keys().flatten().chain(&self.used_topics)
+    }
+
+    /// Returns the tables to copy for a wish. `requested` has the tables of unfinished requests, and `None` for all.
+    fn find(&self, wish: &Wish, requested: &BTreeSet<Option<String>>) -> (Availability, Vec<String>) {
+        let is_used = self.used_topics.contains(wish.topic());
+        let routed = self.by_topic.get(&Some(wish.topic().to_owned()));
+        let unrouted = self.by_topic.get(&None).filter(|_| is_used);
+
+        let candidates = routed.into_iter().chain(unrouted).flatten();
+        let listed: Vec<_> = candidates.filter(|(name, _)| wish.table().is_none_or(|table| table == *name)).collect();
+        let captured = listed.iter().filter(|(_, state)| **state != TableState::NotCaptured);
+        let captured: Vec<String> = captured.map(|(name, _)| (*name).clone()).collect();
+
+        let is_requested = |name: &String| requested.contains(&None) || requested.contains(&Some(name.clone()));
+        let availability = match &listed[..] {
+            [] if !self.is_complete => Availability::Busy,
+            [] if is_used => Availability::Gone,
+            [] => Availability::Unrelated,
+            _ if captured.is_empty() => Availability::Unavailable,
+            _ if listed.iter().any(|(name, state)| state.awaits_rows() || is_requested(name)) => Availability::Busy,
+            _ => Availability::Ready,
+        };
+
+        (availability, captured)
+    }
+}
+
+/// A sink that reads the source's tables.
+struct LinkedSink {
+    wishes: Vec<Wish>,
+    /// Newer than what this worker has read back from the store.
+    receipts: Receipts,
+    unstored: Receipts,
+}
+
+pub(super) struct Forwarder {
+    task: LocalTask,
+    copies_automatically: bool,
+    targets: watch::Receiver<Targets>,
+    /// By the offset of a sink's configuration.
+    subscriptions: HashMap<i64, SinkTopics>,
+    /// The topics after the source's transformations, by the plugin's names for them.
+    routes: HashMap<String, String>,
+    tables: SourceTables,
+    sinks: BTreeMap<String, LinkedSink>,
+    steps_until_listing: u32,
+}
+
+impl Forwarder {
+    pub(super) fn new(task: LocalTask, copies_automatically: bool, targets: watch::Receiver<Targets>) -> Self {
+        Forwarder {
+            task,
+            copies_automatically,
+            targets,
+            subscriptions: HashMap::new(),
+            routes: HashMap::new(),
+            tables: SourceTables::default(),
+            sinks: BTreeMap::new(),
+            steps_until_listing: 0,
+        }
+    }
+
+    pub(super) fn sink_names(&self) -> Vec<String> {
+        self.sinks.keys().cloned().collect()
+    }
+
+    pub(super) fn table_count(&self) -> usize {
+        self.tables.count
+    }
+
+    /// Returns whether it has requested a copy.
+    pub(super) async fn step(&mut self, context: &RequestContext) -> Result<bool> {
+        for (name, sink) in &mut self.sinks {
+            if std::mem::replace(&mut sink.wishes, store::wishes(context, name)) != sink.wishes {
+                self.steps_until_listing = 0;
+            }
+        }
+
+        self.steps_until_listing = self.steps_until_listing.saturating_sub(1);
+        if self.steps_until_listing > 0 {
+            return Ok(false);
+        }
+
+        // A request ends only after its table has become pending, so the requests are read first.
+        let requests = copy_requests::cached(&*context.stores.offsets, &self.task.key.0);
+        let mut requested: BTreeSet<_> = requests.into_iter().map(|stored| stored.request.table).collect();
+        let earlier_count = requested.len();
+
+        self.list_tables(context).await?;
+        self.link_sinks(context).await?;
+
+        for sink in self.sink_names() {
+            self.forward(context, &sink, &mut requested).await?;
+        }
+
+        self.steps_until_listing = STEPS_PER_LISTING;
+        Ok(requested.len() > earlier_count)
+    }
+
+    async fn list_tables(&mut self, context: &RequestContext) -> Result<()> {
+        let is_complete = self.task.metrics.copy.sent_through().is_some();
+        let reports = self.task.metrics.health().tables().report();
+
+        let topics: Vec<&String> = reports.values().filter_map(|table| table.status.topic.as_ref()).collect();
+        if topics.iter().any(|topic| !self.routes.contains_key(*topic)) {
+            self.routes = routes(context, &self.task.key.0, topics.into_iter().cloned().collect()).await?;
+        }
+
+        let used_topics = context.active_topics(&self.task.key.0).unwrap_or_default().into_iter().collect();
+        self.tables = SourceTables { by_topic: BTreeMap::new(), used_topics, is_complete, count: reports.len() };
+
+        for (name, table) in reports {
+            let topic = table.status.topic.and_then(|topic| self.routes.get(&topic).cloned());
+            self.tables.by_topic.entry(topic).or_default().insert(name, table.status.state);
+        }
+        Ok(())
+    }
+
+    async fn link_sinks(&mut self, context: &RequestContext) -> Result<()> {
+        let targets = self.targets.borrow().clone();
+        let mut known = std::mem::take(&mut self.subscriptions);
+        self.sinks.retain(|name, _| targets.contains_key(name));
+
+        for (name, offset) in targets {
+            let topics = match known.remove(&offset) {
+                Some(topics) => Ok(topics),
+                None => context.sink_topics(&name).await,
+            };
+
+            // The sink's own tasks report an invalid subscription.
+            let Ok(topics) = topics else { continue };
+            let is_linked = self.tables.topics().any(|topic| topics.includes(topic));
+            self.subscriptions.insert(offset, topics);
+
+            if !is_linked {
+                self.sinks.remove(&name);
+            } else if !self.sinks.contains_key(&name) {
+                store::catch_up(context).await?;
+
+                let wishes = store::wishes(context, &name);
+                let receipts = store::receipts(context, &name);
+                self.sinks.insert(name.clone(), LinkedSink { wishes, receipts, unstored: Receipts::new() });
+            }
+        }
+        Ok(())
+    }
+
+    async fn forward(
+        &mut self,
+        context: &RequestContext,
+        name: &str,
+        requested: &mut BTreeSet<Option<String>>,
+    ) -> Result<()> {
+        let source = &self.task.key.0;
+        let Some(sink) = self.sinks.get_mut(name) else { return Ok(()) };
+
+        // A team that may only read a topic must not put load on another team's database.
+        let team_of = |connector: &str| context.deps.config.teams.of(connector).map(|team| &team.name);
+        let is_allowed = self.copies_automatically && team_of(name).is_none_or(|team| team_of(source) == Some(team));
+
+        let now_ms = wall_clock_ms();
+        let mut receipts = Receipts::new();
+        let mut tables = BTreeSet::new();
+
+        for wish in &sink.wishes {
+            let key = (self.task.key.clone(), wish.key.clone());
+            let last = sink.receipts.get(&key).cloned().unwrap_or_default();
+
+            let (availability, wanted) = match self.tables.find(wish, requested) {
+                (Availability::Ready, _) if !is_allowed => (Availability::Unavailable, Vec::new()),
+                found => found,
+            };
+            let Some(receipt) = decide(wish, &last, availability, now_ms) else { continue };
+
+            if receipt.outcome == Outcome::Requested {
+                tables.extend(wanted);
+            }
+
+            receipts.insert(key, receipt);
+            if receipts.len() == RECEIPTS_MAX {
+                break;
+            }
+        }
+
+        // The requests precede the receipts, so a crash can repeat a copy but cannot lose a wish.
+        if !tables.is_empty() {
+            let tables = Vec::from_iter(tables);
+            let requests: Vec<_> = tables.iter().map(|it| StoredRequest::new(Some(it.clone()), None, now_ms)).collect();
+
+            context.store_copy_requests(source, &requests, &format!("{} for a sink", list(&tables))).await?;
+            requested.extend(tables.into_iter().map(Some));
+        }
+
+        sink.receipts.extend(receipts.clone());
+        sink.unstored.extend(receipts);
+
+        if !sink.unstored.is_empty() {
+            store::put_receipts(context, name, &sink.unstored).await?;
+            store::catch_up(context).await?;
+            sink.unstored.clear();
+        }
+        Ok(())
+    }
+}
+
+/// Omits the topics whose route depends on their records. A topic that is filtered out keeps its name.
+async fn routes(context: &RequestContext, source: &str, topics: Vec<String>) -> Result<HashMap<String, String>> {
+    let registry = context.deps.registry();
+    let config = context.stored_settings(source).unwrap_or_default();
+
+    let routing = tokio::task::spawn_blocking(move || {
+        let route = |topics: &[String]| routed_names(&registry, &config, topics).ok().flatten();
+        let route_one = |topic: &String| route(std::slice::from_ref(topic)).and_then(|mut names| names.pop());
+
+        let routed = match route(&topics) {
+            Some(routed) if routed.len() == topics.len() => routed,
+            Some(_) => topics.iter().map(|topic| route_one(topic).unwrap_or_else(|| topic.clone())).collect(),
+            None => Vec::new(),
+        };
+        topics.into_iter().zip(routed).collect()
+    });
+
+    Ok(routing.await?)
+}

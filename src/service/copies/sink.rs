@@ -1,0 +1,188 @@
+//! Stores through which time of its sources a sink task has written all changes.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::Result;
+use connect_api::TableState;
+use connect_health::copy_age::{DELAY_MAX_MS, TaskProgress};
+use connect_rest_model::CopyState;
+use tokio::time::Instant;
+
+use super::checkpoints::Checkpoints;
+use super::store::{self, TaskKey};
+use super::wishes::{self, DeletedTopics};
+use super::{Follower, LocalTask};
+use crate::runtime::wall_clock::wall_clock_ms;
+use crate::service::RequestContext;
+
+/// A sink checks its target in `pre_commit` unless it has done so within this time. A checkpoint waits as long, so
+/// that the check follows the time for which the checkpoint vouches.
+const TARGET_CHECK_REUSE: Duration = Duration::from_secs(1);
+
+/// The time between two flushes grows with the wait for a checkpoint, up to this.
+const FLUSH_INTERVAL_MAX: Duration = Duration::from_secs(10);
+
+/// An idle follower looks at the wishes and the topics after this many steps.
+const STEPS_PER_REVIEW: u32 = 4;
+
+pub(super) struct SinkFollower {
+    task: LocalTask,
+    /// Opened again after an error.
+    checkpoints: Option<Checkpoints>,
+    deleted_topics: DeletedTopics,
+    /// The latest record.
+    stored: Option<TaskProgress>,
+    /// The sources' progress that is yet to get a checkpoint, and when it was first seen.
+    announced: Option<(i64, Instant)>,
+    next_flush_at: Instant,
+    steps_until_review: u32,
+    topic_count: usize,
+}
+
+impl SinkFollower {
+    pub(super) fn new(task: LocalTask) -> Self {
+        SinkFollower {
+            task,
+            checkpoints: None,
+            deleted_topics: DeletedTopics::default(),
+            stored: None,
+            announced: None,
+            next_flush_at: Instant::now(),
+            steps_until_review: 0,
+            topic_count: 0,
+        }
+    }
+
+    async fn advance(&mut self, context: &RequestContext, checkpoints: &mut Checkpoints) -> Result<()> {
+        let all = context.copy_progress();
+        let (sources, sent): (Vec<_>, Vec<_>) = all.sources_of(&self.task.key.0).into_iter().unzip();
+
+        // What an earlier run has stored says nothing about the time since.
+        let earlier =
+            || all.0.get(&self.task.key).map(|it| TaskProgress { obstacle: Some(CopyState::Behind), ..it.clone() });
+        let mut progress = self.stored.clone().or_else(earlier).unwrap_or_default();
+
+        let passed = match self.task.metrics.copy.take_durable() {
+            Some(durable) => checkpoints.pass(&durable).await?,
+            None => None,
+        };
+
+        self.steps_until_review = self.steps_until_review.saturating_sub(1);
+        if passed.is_some() || self.steps_until_review == 0 {
+            self.review(context, checkpoints, &sources, passed, &mut progress).await?;
+            self.steps_until_review = STEPS_PER_REVIEW;
+        }
+
+        let sent_ms = sent.iter().map(|source| source.through_ms).min().flatten();
+        if matches!(progress.obstacle, None | Some(CopyState::Behind)) {
+            self.add_checkpoint(context, checkpoints, sent_ms, progress.through_ms).await?;
+            self.request_flush(context, checkpoints);
+        } else {
+            checkpoints.pending.clear();
+        }
+
+        let oldest_ms = checkpoints.pending.first().map(|oldest| oldest.noted_ms);
+        progress.late_since_ms = oldest_ms.filter(|noted_ms| wall_clock_ms() - noted_ms > DELAY_MAX_MS);
+
+        if self.stored.as_ref() != Some(&progress) {
+            progress.time_ms = wall_clock_ms();
+            store::put_progress(context, &self.task.key, &progress).await?;
+            self.stored = Some(progress);
+        }
+        Ok(())
+    }
+
+    /// Looks for obstacles, and accepts a passed checkpoint if there is none.
+    async fn review(
+        &mut self,
+        context: &RequestContext,
+        checkpoints: &Checkpoints,
+        sources: &[&TaskKey],
+        passed: Option<(i64, Duration)>,
+        progress: &mut TaskProgress,
+    ) -> Result<()> {
+        let tables = self.task.metrics.health().tables();
+
+        let consumed = self.task.metrics.consumed_partitions().unwrap_or_default();
+        let consumed: BTreeSet<String> = consumed.iter().map(|partition| partition.topic.to_string()).collect();
+        self.topic_count = consumed.len();
+        self.deleted_topics.check(context, &self.task, checkpoints, &consumed).await?;
+
+        // The flush may have found a reason for doubt.
+        if passed.is_some() {
+            tables.flush().await?;
+            store::catch_up(context).await?;
+        }
+
+        let wishes = wishes::review(context, &self.task, sources).await?;
+        let all = context.copy_progress();
+        let sent_ms = sources.iter().map(|source| all.0.get(*source)?.through_ms).min().flatten();
+
+        let is_copying = wishes.requested_ms.is_some() && sent_ms <= wishes.requested_ms;
+        let waiting = tables.has_state(|state| state == TableState::Waiting).then_some(CopyState::Waiting);
+        let obstacle = waiting.or(wishes.obstacle).or(is_copying.then_some(CopyState::Copying));
+
+        match passed {
+            Some((through_ms, delay)) if obstacle.is_none() && Some(through_ms) > wishes.requested_ms => {
+                progress.through_ms = Some(through_ms);
+                progress.delay_ms = delay.as_millis() as i64;
+                progress.obstacle = None;
+            }
+            // After an obstacle, only the next checkpoint shows that the task has caught up.
+            _ => progress.obstacle = obstacle.or(progress.obstacle.map(|_| CopyState::Behind)),
+        }
+        Ok(())
+    }
+
+    async fn add_checkpoint(
+        &mut self,
+        context: &RequestContext,
+        checkpoints: &mut Checkpoints,
+        sent_ms: Option<i64>,
+        written_ms: Option<i64>,
+    ) -> Result<()> {
+        if let Some((through_ms, _)) = self.announced.take_if(|(_, seen_at)| seen_at.elapsed() >= TARGET_CHECK_REUSE) {
+            if checkpoints.pending.is_empty() {
+                self.next_flush_at = Instant::now();
+            }
+
+            let existing = checkpoints.note(through_ms).await?;
+            self.deleted_topics.forget(&existing);
+            self.deleted_topics.check(context, &self.task, checkpoints, &existing).await?;
+        }
+
+        let known_ms = checkpoints.pending.last().map(|newest| newest.through_ms).or(written_ms);
+        if self.announced.is_none() && sent_ms != known_ms {
+            self.announced = sent_ms.map(|sent_ms| (sent_ms, Instant::now()));
+        }
+        Ok(())
+    }
+
+    fn request_flush(&mut self, context: &RequestContext, checkpoints: &Checkpoints) {
+        let Some(oldest) = checkpoints.pending.first().filter(|_| Instant::now() >= self.next_flush_at) else { return };
+        self.next_flush_at = Instant::now() + (oldest.noted_at.elapsed() / 4).min(FLUSH_INTERVAL_MAX);
+
+        self.task.metrics.copy.request_flush();
+
+        // This only fails while the worker stops.
+        _ = context.deps.commit_requests.send(self.task.key.0.clone());
+    }
+}
+
+impl Follower for SinkFollower {
+    async fn step(&mut self, context: &RequestContext) -> Result<()> {
+        let mut checkpoints = match self.checkpoints.take() {
+            Some(checkpoints) => checkpoints,
+            None => Checkpoints::open(context, &self.task.key).await?,
+        };
+
+        self.advance(context, &mut checkpoints).await?;
+        self.checkpoints = Some(checkpoints);
+        Ok(())
+    }
+
+    fn table_count(&self) -> usize {
+        self.topic_count
+    }
+}

@@ -1,0 +1,136 @@
+//! Keeps the records of followers as the offsets of pseudo-connectors. See `docs/internals/formats.md`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use connect_api::FieldMap;
+use connect_health::copy_age::TaskProgress;
+use connect_health::copy_wishes::{Receipt, Wish};
+use connect_storage::offset_store::{OffsetEntry, OffsetError};
+use connect_storage::records::FORMAT_VERSION;
+use connect_storage::table_notes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::runtime::wall_clock::wall_clock_ms;
+use crate::service::RequestContext;
+use crate::service::context::WRITE_TIMEOUT;
+
+const PROGRESS: &str = "\ncopy-progress";
+const PROBES: &str = "\ncopy-probes";
+
+const KEY: &str = "key";
+const TEXT: &str = "text";
+
+/// A younger record may belong to a connector whose creation this worker has yet to read.
+const REMOVAL_AGE_MS: i64 = 15_000;
+
+/// A connector's name and a task's number.
+pub(super) type TaskKey = (String, u32);
+
+/// A sink's receipts, by the source's task and the key of the wish.
+pub(super) type Receipts = BTreeMap<(TaskKey, String), Receipt>;
+
+/// The progress of all current tasks, as far as this worker has read it.
+pub(in crate::service) struct StoredProgress(pub(super) BTreeMap<TaskKey, TaskProgress>);
+
+impl StoredProgress {
+    pub(super) fn sources_of(&self, sink: &str) -> Vec<(&TaskKey, &TaskProgress)> {
+        self.0.iter().filter(|(_, progress)| progress.sinks.iter().any(|name| name == sink)).collect()
+    }
+}
+
+impl RequestContext {
+    pub(in crate::service) fn copy_progress(&self) -> StoredProgress {
+        let mut stored: BTreeMap<TaskKey, TaskProgress> = read(self, PROGRESS);
+        stored.retain(|(name, task), _| self.state.connector(name).is_some() && *task < self.followed_task_count(name));
+
+        StoredProgress(stored)
+    }
+}
+
+/// Makes the following reads reflect all earlier writes.
+pub(super) async fn catch_up(context: &RequestContext) -> Result<(), OffsetError> {
+    context.stores.offsets.await_open_transactions(WRITE_TIMEOUT).await?;
+
+    context.stores.offsets.all(PROGRESS).await.map(drop)
+}
+
+pub(super) async fn put_progress(
+    context: &RequestContext,
+    task: &TaskKey,
+    progress: &TaskProgress,
+) -> Result<(), OffsetError> {
+    context.stores.offsets.write(PROGRESS, &[entry(task, Some(progress))], WRITE_TIMEOUT).await
+}
+
+/// Returns whether a client wants a newer record than this one.
+pub(super) fn is_probed(context: &RequestContext, task: &TaskKey, progress: &TaskProgress) -> bool {
+    read::<TaskKey, i64>(context, PROBES).get(task) == Some(&progress.time_ms)
+}
+
+/// Asks a source for a newer record than this one.
+pub(super) async fn probe(
+    context: &RequestContext,
+    task: &TaskKey,
+    progress: &TaskProgress,
+) -> Result<(), OffsetError> {
+    if is_probed(context, task, progress) {
+        return Ok(());
+    }
+
+    context.stores.offsets.write(PROBES, &[entry(task, Some(progress.time_ms))], WRITE_TIMEOUT).await
+}
+
+/// Removes the progress of deleted connectors, and of sources that no longer state positions.
+pub(super) async fn prune(context: &RequestContext) -> Result<(), OffsetError> {
+    for (task, progress) in read::<TaskKey, TaskProgress>(context, PROGRESS) {
+        let is_obsolete = context.state.connector(&task.0).is_none_or(|entry| {
+            entry.change.time > progress.time_ms && !progress.sinks.is_empty() && !context.states_positions(&task.0)
+        });
+
+        if is_obsolete && progress.time_ms < wall_clock_ms() - REMOVAL_AGE_MS {
+            for name in [PROBES, PROGRESS] {
+                context.stores.offsets.write(name, &[entry(&task, None::<()>)], WRITE_TIMEOUT).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn wishes(context: &RequestContext, sink: &str) -> Vec<Wish> {
+    let memos = table_notes::cached_memos(&*context.stores.offsets, sink);
+
+    memos.iter().filter_map(|(key, memo)| Wish::from_memo(&key.table, &memo.text)).collect()
+}
+
+pub(super) fn receipts(context: &RequestContext, sink: &str) -> Receipts {
+    read(context, &receipts_name(sink))
+}
+
+pub(super) async fn put_receipts(context: &RequestContext, sink: &str, receipts: &Receipts) -> Result<(), OffsetError> {
+    let entries: Vec<_> = receipts.iter().map(|(key, receipt)| entry(key, Some(receipt))).collect();
+
+    context.stores.offsets.write(&receipts_name(sink), &entries, WRITE_TIMEOUT).await
+}
+
+fn receipts_name(sink: &str) -> String {
+    format!("{sink}\ncopy-receipts")
+}
+
+fn entry(key: &impl Serialize, value: Option<impl Serialize>) -> OffsetEntry {
+    let key = FieldMap::new().with(KEY, serde_json::json!(key).to_string());
+    let value = value.map(|it| FieldMap::new().with("v", FORMAT_VERSION).with(TEXT, serde_json::json!(it).to_string()));
+
+    (Arc::new(key), value.map(Arc::new))
+}
+
+fn read<K: DeserializeOwned + Ord, V: DeserializeOwned>(context: &RequestContext, name: &str) -> BTreeMap<K, V> {
+    let stored = context.stores.offsets.cached(name);
+
+    stored.iter().filter_map(|(key, value)| parse(key, KEY).zip(parse(value, TEXT))).collect()
+}
+
+fn parse<T: DeserializeOwned>(fields: &FieldMap, name: &str) -> Option<T> {
+    serde_json::from_str(fields.get(name)?.as_str()?).ok()
+}

@@ -1,0 +1,133 @@
+//! Handles wishes on the side of the sink: adds those for deleted topics, and applies the receipts of its sources.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+use connect_api::TopicPartition;
+use connect_health::copy_wishes::{Outcome, Receipt, Wish};
+use connect_rest_model::CopyState;
+use connect_storage::table_notes::{self, Notes};
+
+use super::LocalTask;
+use super::checkpoints::Checkpoints;
+use super::store::{self, TaskKey};
+use crate::service::RequestContext;
+
+/// Precedes `TOPIC:PARTITION` in the key of the memo that a sink keeps for each partition with a position.
+const POSITION_PREFIX: &str = "__position:";
+/// The text of such a memo while the sink runs without positions.
+const POSITION_OFF: &str = "off";
+
+const CLOCK_SKEW_MS: i64 = 2000;
+
+/// What a sink's wishes mean for its age.
+#[derive(Default)]
+pub(super) struct OpenWishes {
+    /// Set while a wish has not led to a request.
+    pub obstacle: Option<CopyState>,
+    /// The time of the latest request. The source's progress from before it does not include that copy.
+    pub requested_ms: Option<i64>,
+}
+
+/// Compares the wishes with their receipts, and removes the marks of tables that no source has any more.
+pub(super) async fn review(context: &RequestContext, task: &LocalTask, sources: &[&TaskKey]) -> Result<OpenWishes> {
+    let sink = &task.key.0;
+    let stored = store::receipts(context, sink);
+    let marks = table_notes::cached_marks(&*context.stores.offsets, sink);
+
+    let mut open = OpenWishes::default();
+    let mut obsolete = Notes::new();
+
+    for wish in store::wishes(context, sink) {
+        let receipt_of =
+            |source: &&TaskKey| stored.get(&((*source).clone(), wish.key.clone())).filter(|it| it.id == wish.id);
+        let Some(receipts) = sources.iter().map(receipt_of).collect::<Option<Vec<&Receipt>>>() else {
+            open.obstacle = open.obstacle.max(Some(CopyState::Copying));
+            continue;
+        };
+
+        let time_of = |outcome| receipts.iter().filter(|it| it.outcome == outcome).map(|it| it.time_ms).max();
+        open.requested_ms = open.requested_ms.max(time_of(Outcome::Requested));
+
+        match (time_of(Outcome::Deferred), time_of(Outcome::Requested), time_of(Outcome::Gone)) {
+            (None, Some(_), _) => {}
+            (None, None, Some(gone_ms)) => obsolete.extend(marks_of(task, &wish, &marks, gone_ms)),
+            // Without a mark from before the receipt, a user has had the table copied or accepts the difference.
+            _ if marks.values().any(|mark| receipts.iter().any(|it| is_before(mark.time_ms, it.time_ms))) => {
+                open.obstacle = Some(CopyState::NeedsCopy);
+            }
+            _ => {}
+        }
+    }
+
+    table_notes::remove_marks(&*context.stores.offsets, sink, &obsolete).await?;
+    Ok(open)
+}
+
+/// Allows for the difference between the clocks of two workers.
+fn is_before(mark_ms: i64, receipt_ms: i64) -> bool {
+    mark_ms <= receipt_ms.saturating_add(CLOCK_SKEW_MS)
+}
+
+/// Returns the marks from before `time_ms` of the table that a wish is for. They have the target's name for it.
+fn marks_of(task: &LocalTask, wish: &Wish, marks: &Notes, time_ms: i64) -> Notes {
+    let tables = task.metrics.health().tables();
+    let is_wished = |name: &str| {
+        // A sink marks the topic itself if it does not know its table.
+        if name == wish.topic() {
+            return true;
+        }
+
+        let has_topic = tables.status(name).is_some_and(|status| status.topic.as_deref() == Some(wish.topic()));
+
+        // Other tables may share a topic that is not named after this one.
+        has_topic
+            && wish.table().is_none_or(|table| wish.topic().ends_with(table) || unqualified(table) == unqualified(name))
+    };
+
+    let matching = marks.iter().filter(|(key, mark)| is_before(mark.time_ms, time_ms) && is_wished(&key.table));
+    matching.map(|(key, mark)| (key.clone(), mark.clone())).collect()
+}
+
+fn unqualified(table: &str) -> &str {
+    table.rsplit('.').next().unwrap_or(table)
+}
+
+/// The topics for whose deletion the task already has a wish. The sink cannot see that it has missed their records.
+#[derive(Default)]
+pub(super) struct DeletedTopics(BTreeSet<String>);
+
+impl DeletedTopics {
+    pub(super) fn forget(&mut self, recreated: &BTreeSet<String>) {
+        self.0.retain(|topic| !recreated.contains(topic));
+    }
+
+    /// Adds a wish for each newly deleted topic. Only those that are not known to exist are looked up.
+    pub(super) async fn check(
+        &mut self,
+        context: &RequestContext,
+        task: &LocalTask,
+        checkpoints: &Checkpoints,
+        existing: &BTreeSet<String>,
+    ) -> Result<()> {
+        let memos = table_notes::cached_memos(&*context.stores.offsets, &task.key.0);
+        let current = memos.iter().filter(|(_, memo)| memo.text != POSITION_OFF);
+        let positioned = current.filter_map(|(key, _)| positioned_partition(&key.table));
+        let absent = positioned.filter(|it| !existing.contains(&*it.topic) && !self.0.contains(&*it.topic));
+        let suspects: Vec<String> = absent.filter(|it| checkpoints.owns(it)).map(|it| it.topic.to_string()).collect();
+
+        for topic in checkpoints.missing_topics(suspects).await? {
+            tracing::warn!(topic, "a topic of the copy was deleted; its tables must be copied again");
+
+            task.metrics.health().tables().want_copy(&topic, None, fastrand::u64(..));
+            self.0.insert(topic);
+        }
+        Ok(())
+    }
+}
+
+fn positioned_partition(memo: &str) -> Option<TopicPartition> {
+    let (topic, partition) = memo.strip_prefix(POSITION_PREFIX)?.split_once(':')?;
+
+    Some(TopicPartition::new(topic, partition.parse().ok()?))
+}
