@@ -5,6 +5,7 @@
 //! it returns.
 
 mod plugins;
+mod provided_values;
 mod stop_timer;
 
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{Instrument, Span};
 
+use self::provided_values::is_about_login;
 use self::stop_timer::{MAX_POSTPONEMENT, StopDecision, StopTimer, StoppingUnit};
 use super::messages::{RunId, StartCommitter, StartUnit, UnitCommand, UnitEvent, UnitReport};
 use super::worker::Worker;
@@ -30,7 +32,7 @@ use crate::runtime::executor::{self, RunnerHandle, RunnerResult};
 use crate::runtime::lease::Lease;
 use crate::runtime::limits::UnitLimits;
 use crate::runtime::prepared::{PreparedRunner, UnitChannels};
-use crate::runtime::references::{self, ExpiringValues};
+use crate::runtime::references;
 use crate::runtime::replay;
 use crate::runtime::sink_groups::may_be_sink;
 use crate::runtime::task_runner::TaskInputs;
@@ -84,6 +86,8 @@ pub struct UnitActor {
     stopping: bool,
     /// The connector's settings, if they name a plugin that was missing at the start and the unit has not run yet.
     lacks_plugins_for: Option<Props>,
+    /// Whether the unit has failed or is stalled because of a rejected login.
+    is_blocked_by_login: bool,
     /// The secrets of this run.
     secrets: SecretScope,
     span: Span,
@@ -172,6 +176,7 @@ impl UnitActor {
             reported_state: TaskState::Unassigned,
             stopping: false,
             lacks_plugins_for: None,
+            is_blocked_by_login: false,
             span,
         }
     }
@@ -208,25 +213,13 @@ impl UnitActor {
         };
         context.spawn(self.secrets.clone().wrap(resolved).into_actor(self).map(move |resolved, unit, context| {
             let _entered = unit.span.clone().entered();
-            let spec = resolved.map(|(spec, expiring)| {
-                if let Some(values) = expiring {
+            let spec = resolved.map(|(spec, provided)| {
+                if let Some(values) = provided {
                     unit.restart_on_change(values, context);
                 }
                 spec
             });
             unit.start_resolved(spec, &resources, context);
-        }));
-    }
-
-    /// Asks the herder for a restart once the values have changed. Each unit watches the values that it was started
-    /// with, so a connector and its tasks need no coordination across workers.
-    fn restart_on_change(&self, values: ExpiringValues, context: &mut Context<Self>) {
-        let changed = values.wait_for_change(self.deps.config.providers.clone()).instrument(self.span.clone());
-        context.spawn(self.secrets.clone().wrap(changed).into_actor(self).map(|(), unit, _| {
-            if !unit.stopping {
-                unit.span.in_scope(|| tracing::info!("restarting, because a config provider value has changed"));
-                unit.report(UnitEvent::ValuesChanged);
-            }
         }));
     }
 
@@ -369,6 +362,7 @@ impl UnitActor {
             self.registration = Some(self.deps.metrics.register_task(connector, *task, TaskKind::Uninstantiated));
         }
         self.reported_state = TaskState::Failed;
+        self.is_blocked_by_login = is_about_login(&failure.status().diagnosis, Some(&failure.message));
         self.update_state_metric();
         self.report(UnitEvent::Failed(failure));
         self.restart_once_installed(context);
@@ -381,10 +375,11 @@ impl UnitActor {
     }
 
     /// Logs and reports a stall that has started, changed its cause or ended.
-    fn on_stall_changed(&self, before: Option<StallCause>, stall: Option<Stall>) {
+    fn on_stall_changed(&mut self, before: Option<StallCause>, stall: Option<Stall>) {
         if self.runner.is_none() || self.stopping {
             return;
         }
+        self.is_blocked_by_login = stall.as_ref().is_some_and(|it| is_about_login(&it.diagnosis, it.detail.as_deref()));
         self.update_stall_metric(stall.as_ref());
         self.span.in_scope(|| match &stall {
             // A lost lease affects all units at once, and the worker logs it.

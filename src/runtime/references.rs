@@ -31,11 +31,11 @@ const RELOAD_ACTION: &str = "config.action.reload";
 /// The connector configuration and the task configuration of a unit. The second is empty for a connector.
 type UnitConfigs = [Props; 2];
 
-/// The settings that a unit was started with, if some of their values expire.
-pub struct ExpiringValues {
+/// The settings that a unit was started with, if some of their values come from config providers.
+pub struct ProvidedValues {
     unresolved: UnitConfigs,
     resolved: UnitConfigs,
-    ttl: Duration,
+    ttl: Option<Duration>,
 }
 
 /// Returns whether the unit's settings contain config provider references.
@@ -50,14 +50,14 @@ pub async fn resolve_unit(
     mut spec: UnitSpec,
     providers: Providers,
     report_stall: impl Fn(Option<Stall>),
-) -> std::result::Result<(UnitSpec, Option<ExpiringValues>), Failure> {
+) -> std::result::Result<(UnitSpec, Option<ProvidedValues>), Failure> {
     let unresolved = match &spec {
         UnitSpec::Connector { config, .. } => [config.settings().clone(), Props::new()],
         UnitSpec::Task { connector_props, props, .. } => [connector_props.clone(), props.clone()],
     };
     let resolved = resolve_with_retries(&unresolved, &providers, &report_stall).await;
     let resolved = resolved.map_err(|error| Failure::new(Phase::Configure, &error))?;
-    let expiring = ExpiringValues::new(unresolved, &resolved);
+    let provided = ProvidedValues::new(unresolved, &resolved);
     let [connector, task] = resolved;
     match &mut spec {
         UnitSpec::Connector { config, .. } => *config = connector,
@@ -65,7 +65,7 @@ pub async fn resolve_unit(
             (*connector_props, *props) = (connector.into_settings(), task.into_settings());
         }
     }
-    Ok((spec, expiring))
+    Ok((spec, provided))
 }
 
 async fn resolve_with_retries(
@@ -101,25 +101,43 @@ fn retry_delay(failures: u32) -> Duration {
     connect_backoff::exponential(RETRY_DELAY_INITIAL, failures, RETRY_DELAY_MAX).mul_f64(1.0 - fastrand::f64() / 2.0)
 }
 
-impl ExpiringValues {
-    /// Returns `None` if no value expires, or if the connector has opted out of restarts.
+impl ProvidedValues {
+    /// Returns `None` if no value is provided, or if the connector has opted out of restarts.
     fn new(unresolved: UnitConfigs, resolved: &[ResolvedConfig; 2]) -> Option<Self> {
         let action = resolved[0].settings().get(RELOAD_ACTION);
         if action.is_some_and(|action| action.trim().eq_ignore_ascii_case("none")) {
             return None;
         }
-        let ttl = shortest_ttl(resolved)?;
-        Some(ExpiringValues { unresolved, resolved: resolved.each_ref().map(|config| config.settings().clone()), ttl })
+        if resolved.each_ref().map(ResolvedConfig::settings) == unresolved.each_ref() {
+            return None;
+        }
+
+        let ttl = shortest_ttl(resolved);
+        Some(ProvidedValues { unresolved, resolved: resolved.each_ref().map(|config| config.settings().clone()), ttl })
+    }
+
+    /// Resolves the settings again. A failure counts as no change, because a secret's file may be half written.
+    pub async fn have_changed(&self, providers: &Providers) -> bool {
+        let current = resolve_both(&self.unresolved, providers).await;
+        let current = current.inspect_err(|error| tracing::debug!(%error, "cannot reload config provider values"));
+
+        current.is_ok_and(|current| self.differ_from(&current))
+    }
+
+    fn differ_from(&self, current: &[ResolvedConfig; 2]) -> bool {
+        current.each_ref().map(ResolvedConfig::settings) != self.resolved.each_ref()
     }
 
     /// Resolves the settings again whenever they expire, and returns once they have changed. Any failure is retried,
     /// because the unit is better off with its old values than with a restart that cannot succeed.
-    pub async fn wait_for_change(self, providers: Providers) {
-        let (mut delay, mut failures) = (self.ttl, 0);
+    pub async fn wait_for_change(&self, providers: Providers) {
+        let Some(mut delay) = self.ttl else { return std::future::pending().await };
+        let mut failures = 0;
+
         loop {
             sleep(delay).await;
             match resolve_both(&self.unresolved, &providers).await {
-                Ok(current) if current.each_ref().map(ResolvedConfig::settings) != self.resolved.each_ref() => return,
+                Ok(current) if self.differ_from(&current) => return,
                 Ok(current) => {
                     if failures > 0 {
                         tracing::info!("the expired config provider values are available again");
@@ -260,9 +278,9 @@ mod tests {
 
     /// Returns the time until a restart is requested, or `None` if there is none within a day.
     async fn time_until_restart(action: &str, providers: Providers) -> Option<Duration> {
-        let (_, expiring) = resolve_unit(connector(action), providers.clone(), drop).await.unwrap();
+        let (_, provided) = resolve_unit(connector(action), providers.clone(), drop).await.unwrap();
         let started_at = Instant::now();
-        timeout(24 * HOUR, expiring?.wait_for_change(providers)).await.ok().map(|()| started_at.elapsed())
+        timeout(24 * HOUR, provided?.wait_for_change(providers)).await.ok().map(|()| started_at.elapsed())
     }
 
     #[tokio::test(start_paused = true)]
@@ -278,6 +296,17 @@ mod tests {
             ("none", vec![old(Some(HOUR)), new()], None),
         ] {
             assert_eq!(time_until_restart(action, scripted(responses)).await, expected, "{action}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_another_value_counts_as_a_change() {
+        let old = || password("old-hunter2", None);
+        let providers = scripted([old(), old(), Err(ConnectError::config("no file")), password("new-hunter2", None)]);
+        let provided = resolve_unit(connector("restart"), providers.clone(), drop).await.unwrap().1.unwrap();
+
+        for expected in [false, false, true] {
+            assert_eq!(provided.have_changed(&providers).await, expected);
         }
     }
 

@@ -42,12 +42,15 @@ pub struct Chain {
     pub(crate) depends_on_rows: bool,
     /// Whether it may drop some rows of a table, and keep others.
     pub(crate) selects_rows: bool,
+    /// Whether it drops deletes, or the update with which a row stops passing a filter.
+    pub(crate) keeps_old_rows: bool,
 }
 
 impl Chain {
     /// Fails if the chain's result for a row cannot be reproduced, or is spread over several tables.
     pub fn new(connector: &str, steps: &[ChainStep<'_>], apply: Box<Apply>) -> Result<Chain> {
-        let mut chain = Chain { apply, depends_on_rows: false, selects_rows: false };
+        let mut chain =
+            Chain { apply, depends_on_rows: false, selects_rows: false, keeps_old_rows: keeps_old_rows(steps) };
 
         for step in steps {
             if let Some(obstacle) = step.obstacle() {
@@ -64,6 +67,16 @@ impl Chain {
 
         Ok(chain)
     }
+}
+
+fn keeps_old_rows(steps: &[ChainStep<'_>]) -> bool {
+    let has = |name: &str| steps.iter().any(|step| step.name() == name);
+    let drops_tombstones = has("Filter") && has("RecordIsTombstone");
+
+    steps.iter().any(|step| match step.name() {
+        "ExtractNewRecordState" => drops_tombstones || step.settings.values().any(|value| value.trim() == "drop"),
+        name => name.starts_with("Expression") && (step.settings.contains_key("filter") || has("Filter")),
+    })
 }
 
 impl ChainStep<'_> {
@@ -97,6 +110,20 @@ mod tests {
 
         let chain = Chain::new("c", &steps, Box::new(|record| Ok(Some(record)))).ok()?;
         Some((chain.depends_on_rows, chain.selects_rows))
+    }
+
+    #[test]
+    fn only_steps_that_drop_events_keep_old_rows() {
+        for (class, setting, value, expected) in [
+            ("ExtractNewRecordState", "delete.tombstone.handling.mode", "drop", true),
+            ("ExtractNewRecordState", "delete.tombstone.handling.mode", "tombstone", false),
+            ("Expression", "filter", "value.op != 'd'", true),
+            ("Expression", "key", "value.id", false),
+        ] {
+            let settings = Props::from([(setting.to_owned(), value.to_owned())]);
+
+            assert_eq!(keeps_old_rows(&[ChainStep { alias: "a", class, settings: &settings }]), expected, "{value}");
+        }
     }
 
     #[test]

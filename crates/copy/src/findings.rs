@@ -1,5 +1,6 @@
 //! Collects the differences of a table: their counts, some examples, and the keys to repair.
 
+use connect_api::tables::Difference;
 use connect_rest_model::{DifferingRow, VerifiedTable};
 use serde::{Deserialize, Serialize};
 
@@ -29,6 +30,7 @@ pub(crate) struct Findings {
     pub table: VerifiedTable,
     /// False if the sink would duplicate the rows that are sent again.
     pub is_repairable: bool,
+    pub intended: Vec<Difference>,
     /// Not every sink removes extra rows in a new copy, so they are repaired by key even if there is one.
     extra_keys: Vec<Key>,
     other_keys: Vec<Key>,
@@ -36,7 +38,7 @@ pub(crate) struct Findings {
 
 impl Findings {
     pub fn new(table: VerifiedTable) -> Findings {
-        Findings { table, is_repairable: false, extra_keys: vec![], other_keys: vec![] }
+        Findings { table, is_repairable: false, intended: vec![], extra_keys: vec![], other_keys: vec![] }
     }
 
     pub fn add(&mut self, reader: &TableReader, key: &[u8], verdict: &Verdict) {
@@ -68,9 +70,21 @@ impl Findings {
         }
     }
 
+    /// Returns the kinds of difference that were found and are not intended.
+    pub fn faults(&self) -> Vec<Difference> {
+        let counts = [
+            (Difference::MissingRows, self.table.missing),
+            (Difference::ExtraRows, self.table.extra),
+            (Difference::WrongValues, self.table.changed),
+        ];
+
+        let found = counts.into_iter().filter_map(|(kind, count)| (count > 0).then_some(kind));
+        found.filter(|kind| !self.intended.contains(kind)).collect()
+    }
+
     /// Sets the outcome, and returns the repair if the table needs one.
     pub fn conclude(self) -> (VerifiedTable, Option<Repair>) {
-        let Findings { mut table, is_repairable, extra_keys: mut keys, other_keys } = self;
+        let Findings { mut table, is_repairable, extra_keys: mut keys, other_keys, .. } = self;
 
         if table.differences() == 0 {
             table.outcome = if table.reason.is_some() { VerifiedTable::SKIPPED } else { VerifiedTable::EQUAL }.into();

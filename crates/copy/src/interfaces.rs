@@ -1,12 +1,19 @@
 //! Defines what a verification needs from the two plugins and from the worker.
 
+use connect_api::tables::Difference;
 use connect_api::{FieldMap, Record, Result, SchemaRef, SinkRecord, Value, async_trait};
 use connect_rest_model::VerifiedTable;
 
+use crate::column_rule::{ColumnRule, ColumnType};
+use crate::normal_form::Form;
 use crate::rows::{Row, RowBatch};
 
 /// The values of a row's key columns, in normal form.
 pub type Key = Vec<String>;
+
+/// A position in a source's log, such as an LSN or a GTID set. Only that source interprets the text.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LogPosition(pub String);
 
 /// The result of a query. Dropping it ends the query.
 #[async_trait]
@@ -24,10 +31,10 @@ pub trait Source: Send + Sync {
     async fn open(&self, table: &str) -> Result<Box<dyn SourceTable>>;
 
     /// Returns a position in the log that follows every change that a query has seen so far.
-    async fn position(&self) -> Result<u64>;
+    async fn position(&self) -> Result<LogPosition>;
 
     /// Returns whether a committed offset covers the existing rows of a table, and all changes before `position`.
-    fn has_sent(&self, offset: &FieldMap, table: &str, position: u64) -> bool;
+    fn has_sent(&self, offset: &FieldMap, table: &str, position: &LogPosition) -> bool;
 }
 
 /// The definition of a source table. Its numbers are positions in `columns`.
@@ -45,13 +52,14 @@ pub struct SourceShape {
     pub estimated_rows: Option<u64>,
     /// Whether a repeated copy tells the sink where it begins and ends.
     pub has_copy_markers: bool,
+    /// The differences that the source's settings ask for, as by skipping deletes.
+    pub intended_differences: Vec<Difference>,
 }
 
 #[derive(Debug)]
 pub struct SourceColumn {
     pub name: String,
-    /// PostgreSQL's name of the base type, or of the element type of an array.
-    pub type_name: String,
+    pub column_type: ColumnType,
 }
 
 /// Two events for the same row that differ in everything else: their operation, time and position.
@@ -68,8 +76,14 @@ pub trait SourceTable: Send + Sync {
     /// Builds the change event for a row.
     fn event(&self, row: Row<'_>, kind: EventKind) -> Result<Record>;
 
-    /// Reads all rows, or at least those with these keys, in PostgreSQL's text format. After its columns, a row has a
-    /// version that changes with every update.
+    /// Appends the normal form of a value from [`SourceTable::read`].
+    fn normalize(&self, _column: usize, form: &Form, text: &[u8], out: &mut Vec<u8>) {
+        form.write(text, out);
+    }
+
+    /// Reads all rows, or at least those with these keys, in a format of the source's choice. After its columns, a row
+    /// has a version that changes with every update. That cell is null if the source has no versions, and confirming a
+    /// difference then takes more reads.
     async fn read(&self, keys: Option<&[Key]>) -> Result<Box<dyn RowStream>>;
 }
 
@@ -78,6 +92,11 @@ pub trait SourceTable: Send + Sync {
 pub trait Target: Send {
     /// Returns whether the sink replaces a table's rows with those between the markers of a repeated copy.
     fn applies_copy_markers(&self) -> bool;
+
+    /// Returns the differences that the sink's settings ask for, as by ignoring deletes.
+    fn intended_differences(&self) -> Vec<Difference> {
+        Vec::new()
+    }
 
     /// Returns where the sink writes a record.
     fn layout(&mut self, record: &SinkRecord) -> Result<TargetLayout>;
@@ -101,8 +120,8 @@ pub struct TargetLayout {
 pub struct ComparedField {
     /// The position in [`TargetLayout::fields`].
     pub position: usize,
-    /// The [type](SourceColumn::type_name) in the source, unless a transformation has produced the field.
-    pub source_type: Option<String>,
+    /// The type in the source, unless a transformation has produced the field.
+    pub source_type: Option<ColumnType>,
 }
 
 #[async_trait]
@@ -110,23 +129,19 @@ pub trait TargetTable: Send + Sync {
     /// Returns whether the table and all columns exist. A missing table has no rows, and a missing column is null.
     fn is_complete(&self) -> bool;
 
-    /// Returns whether a column can be compared with the source's text. Otherwise it needs the record's value.
-    fn accepts_source_text(&self, column: usize) -> bool;
-
-    /// Returns whether the source finds a row by the normal form of its key.
-    fn has_reversible_key(&self) -> bool;
+    /// Returns the result of [`ColumnRule::new`] for a column.
+    fn rule(&self, column: usize) -> &ColumnRule;
 
     /// Returns whether [`TargetTable::read`] accepts keys.
     fn can_look_up(&self) -> bool;
 
-    /// Formats a record's value for [`TargetTable::normalize_source`].
+    /// Formats a record's value as the sink would write it, for [`Form::write`].
     fn format(&self, column: usize, value: &Value) -> Result<String>;
 
-    /// Appends the normal form of a value of the source.
-    fn normalize_source(&self, column: usize, text: &[u8], out: &mut Vec<u8>);
-
     /// Appends the normal form of a value from [`TargetTable::read`].
-    fn normalize_stored(&self, column: usize, text: &[u8], out: &mut Vec<u8>);
+    fn normalize(&self, column: usize, text: &[u8], out: &mut Vec<u8>) {
+        self.rule(column).form.write(text, out);
+    }
 
     /// Reads all rows, or at least those with these keys.
     async fn read(&self, keys: Option<&[Key]>) -> Result<Box<dyn RowStream>>;
@@ -150,6 +165,6 @@ pub trait Pipeline: Send + Sync {
     /// Waits until the sink has written what the source table had at the time of the call.
     async fn catch_up(&self, source: &dyn Source, table: &VerifiedTable, topic: &str) -> Result<()>;
 
-    /// Stores the result of a table.
-    async fn finish(&mut self, table: &VerifiedTable) -> Result<()>;
+    /// Stores the result of a table. `faults` are the kinds of its differences that no setting asks for.
+    async fn finish(&mut self, table: &VerifiedTable, faults: &[Difference]) -> Result<()>;
 }

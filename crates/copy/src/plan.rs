@@ -135,7 +135,7 @@ impl TablePlan {
         let columns = &self.source.shape().columns;
         let compared = |column: &PlannedColumn| ComparedField {
             position: column.field,
-            source_type: column.origin.filter(|_| column.keeps_type).map(|origin| columns[origin].type_name.clone()),
+            source_type: column.origin.filter(|_| column.keeps_type).map(|origin| columns[origin].column_type.clone()),
         };
 
         self.columns.iter().map(compared).collect()

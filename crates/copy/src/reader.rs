@@ -4,6 +4,7 @@ use connect_api::{ConnectError, Result, Value};
 use twox_hash::XxHash3_64;
 
 use crate::interfaces::{EventKind, Key, RowStream, TargetTable};
+use crate::normal_form::Form;
 use crate::plan::{Destination, TablePlan, parts};
 use crate::rows::{Row, RowBatch, decode};
 use crate::run::Verifier;
@@ -12,6 +13,7 @@ use crate::sieve::Side;
 pub(crate) struct TableReader {
     pub plan: TablePlan,
     target: Box<dyn TargetTable>,
+    forms: Vec<Form>,
     /// The source column with whose text each column can be compared.
     text_origins: Vec<Option<usize>>,
     /// See [`TablePlan::key_order`]. Empty if the source cannot find a row by its key in the target.
@@ -20,17 +22,21 @@ pub(crate) struct TableReader {
 
 impl TableReader {
     pub fn new(plan: TablePlan, target: Box<dyn TargetTable>) -> Result<TableReader> {
+        let mut forms = Vec::new();
         let mut text_origins = Vec::new();
         for (index, column) in plan.columns.iter().enumerate() {
-            text_origins.push(column.origin.filter(|_| column.keeps_type && target.accepts_source_text(index)));
+            let rule = target.rule(index);
+            forms.push(rule.form.clone());
+            text_origins.push(column.origin.filter(|_| column.keeps_type && rule.uses_source_value));
         }
 
         let mut key_order = plan.key_order()?;
-        if !target.has_reversible_key() || key_order.iter().any(|column| text_origins[*column].is_none()) {
+        let is_reversible = forms[..plan.layout.key_count].iter().all(Form::is_reversible);
+        if !is_reversible || key_order.iter().any(|column| text_origins[*column].is_none()) {
             key_order.clear();
         }
 
-        Ok(TableReader { plan, target, text_origins, key_order })
+        Ok(TableReader { plan, target, forms, text_origins, key_order })
     }
 
     pub fn width(&self) -> usize {
@@ -87,7 +93,7 @@ impl TableReader {
     fn push_stored(&self, row: Row<'_>, out: &mut RowBatch) {
         for column in 0..self.width() {
             match row.cell(column) {
-                Some(text) => out.push_with(|out| self.target.normalize_stored(column, text, out)),
+                Some(text) => out.push_with(|out| self.target.normalize(column, text, out)),
                 None => out.push(None),
             }
         }
@@ -95,7 +101,10 @@ impl TableReader {
 
     fn push_original(&self, row: Row<'_>, out: &mut RowBatch) {
         for (column, origin) in self.text_origins.iter().enumerate() {
-            self.push_text(column, origin.and_then(|origin| row.cell(origin)), out);
+            match origin {
+                Some(origin) => self.push_source_value(column, row, *origin, out),
+                None => out.push(None),
+            }
         }
 
         out.push(row.cell(self.plan.source.shape().columns.len()));
@@ -127,9 +136,12 @@ impl TableReader {
                 original => self.text_origins[index].is_some() && original == value,
             });
             match text_origin {
-                Some(origin) => self.push_text(index, row.cell(origin), out),
+                Some(origin) => self.push_source_value(index, row, origin, out),
                 None if value.is_null() => out.push(None),
-                None => self.push_text(index, Some(self.target.format(index, value)?.as_bytes()), out),
+                None => {
+                    let text = self.target.format(index, value)?;
+                    out.push_with(|out| self.forms[index].write(text.as_bytes(), out));
+                }
             }
 
             if text_origin.is_none() && self.key_order.contains(&index) {
@@ -141,9 +153,9 @@ impl TableReader {
         Ok(())
     }
 
-    fn push_text(&self, column: usize, text: Option<&[u8]>, out: &mut RowBatch) {
-        match text {
-            Some(text) => out.push_with(|out| self.target.normalize_source(column, text, out)),
+    fn push_source_value(&self, column: usize, row: Row<'_>, origin: usize, out: &mut RowBatch) {
+        match row.cell(origin) {
+            Some(text) => out.push_with(|out| self.plan.source.normalize(origin, &self.forms[column], text, out)),
             None => out.push(None),
         }
     }

@@ -61,8 +61,9 @@ impl Verifier {
                 findings.table.partial = findings.table.differences() > 0;
             }
 
+            let faults = findings.faults();
             let (table, repair) = findings.conclude();
-            self.pipeline.finish(&table).await?;
+            self.pipeline.finish(&table, &faults).await?;
             self.job.set_result(index, table, repair);
         }
 

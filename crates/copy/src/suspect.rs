@@ -3,6 +3,9 @@
 //! A *round* reads the row in the source, waits until the sink has caught up with that moment, reads it in the target,
 //! and reads it in the source again. If its version is still the same, the target must have had the same values.
 //!
+//! Without versions, equal values do not show that a row is unchanged, because a change may have been undone. Such a
+//! row differs only once both sides have kept their values for [`UNVERSIONED_ROUNDS`].
+//!
 //! A row that changes in every round cannot be compared as a whole. It is *busy* once each of its columns has either
 //! been equal or has changed on both sides.
 
@@ -13,6 +16,9 @@ use crate::rows::Row;
 /// A row that the source lacks has no version, and may have been inserted and deleted within a round.
 const EXTRA_ROUNDS: u8 = 3;
 
+/// A flag that keeps flipping at random passes for a difference in about one of a million cases.
+const UNVERSIONED_ROUNDS: u8 = 10;
+
 /// The rounds after which a column that has not followed its source differs.
 const ROUNDS_MAX: u8 = 12;
 
@@ -21,22 +27,26 @@ const ROUNDS_MAX: u8 = 12;
 pub(crate) struct Sighting {
     /// The number of rows, followed by the sum of their hashes for each column.
     sums: Vec<u64>,
-    version: u64,
+    version: Option<u64>,
 }
 
 impl Sighting {
-    pub fn add(&mut self, row: Row<'_>, columns: usize, version: &[u8]) {
+    pub fn add(&mut self, row: Row<'_>, columns: usize, version: Option<&[u8]>) {
         self.sums.resize(1 + columns, 0);
         self.sums[0] += 1;
 
         for (column, sum) in self.sums[1..].iter_mut().enumerate() {
             *sum = sum.wrapping_add(XxHash3_64::oneshot(row.encoded(column..column + 1)));
         }
-        self.version = self.version.wrapping_add(XxHash3_64::oneshot(version));
+        self.version = version.map(|version| XxHash3_64::oneshot(version).wrapping_add(self.version.unwrap_or(0)));
     }
 
     fn sum(&self, index: usize) -> u64 {
         self.sums.get(index).copied().unwrap_or(0)
+    }
+
+    fn lacks_version(&self) -> bool {
+        self.count() > 0 && self.version.is_none()
     }
 
     fn count(&self) -> u64 {
@@ -119,15 +129,25 @@ impl Suspect {
         }
         self.quiet_rounds = if before == self.source { self.quiet_rounds + 1 } else { 0 };
 
-        let needed = if self.target.count() > self.source.count() { EXTRA_ROUNDS } else { 1 };
-        if self.quiet_rounds >= needed {
+        if self.quiet_rounds >= self.quiet_rounds_needed() {
             return Some(self.difference(|index| self.source.sum(index) != self.target.sum(index)));
         }
-        if self.quiet_rounds == 0 && self.histories.iter().all(History::follows) {
+
+        let is_last = self.rounds >= ROUNDS_MAX;
+        let is_changing = self.quiet_rounds == 0 || (is_last && self.source.lacks_version());
+        if is_changing && self.histories.iter().all(History::follows) {
             return Some(Verdict::Busy);
         }
 
-        (self.rounds >= ROUNDS_MAX).then(|| self.difference(|index| !self.histories[index].follows()))
+        is_last.then(|| self.difference(|index| !self.histories[index].follows()))
+    }
+
+    fn quiet_rounds_needed(&self) -> u8 {
+        if self.source.lacks_version() {
+            return UNVERSIONED_ROUNDS;
+        }
+
+        if self.target.count() > self.source.count() { EXTRA_ROUNDS } else { 1 }
     }
 
     fn difference(&self, differs: impl Fn(usize) -> bool) -> Verdict {
@@ -144,7 +164,7 @@ mod tests {
     use super::*;
 
     fn row(version: u64, first: u64, second: u64) -> Sighting {
-        Sighting { sums: vec![1, first, second], version }
+        Sighting { sums: vec![1, first, second], version: Some(version) }
     }
 
     fn absent(_round: u64) -> Sighting {
@@ -178,6 +198,18 @@ mod tests {
         assert_eq!(decide(undone, |round| row(0, 5, if round == 0 { 7 } else { 6 })), Verdict::Equal);
 
         assert_eq!(decide(absent, |round| if round < 2 { row(0, 5, 6) } else { absent(round) }), Verdict::Equal);
+    }
+
+    #[test]
+    fn row_without_a_version_differs_only_if_both_sides_keep_their_values() {
+        let plain = |value| Sighting { version: None, ..row(0, 5, value) };
+
+        assert_eq!(decide(|_| plain(6), |_| plain(7)), Verdict::Changed(vec![1]));
+        assert_eq!(decide(|_| plain(6), absent), Verdict::Missing(1));
+        assert_eq!(decide(|_| plain(6), |round| plain(if round < 9 { 7 } else { 6 })), Verdict::Equal);
+
+        let source = |round| plain(if round < 4 { 1 } else { 2 });
+        assert_eq!(decide(source, |round| plain(if round < 8 { 3 } else { 4 })), Verdict::Busy);
     }
 
     #[test]

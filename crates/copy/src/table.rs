@@ -1,6 +1,7 @@
 //! Compares one table.
 
 use connect_api::Result;
+use connect_api::tables::Difference;
 use connect_rest_model::VerifiedTable;
 
 use crate::findings::Findings;
@@ -37,6 +38,7 @@ impl Verifier {
     pub(crate) async fn compare(&mut self, plan: TablePlan, findings: &mut Findings) -> Result<()> {
         let replaces_rows = plan.source.shape().has_copy_markers && self.target.applies_copy_markers();
         findings.is_repairable = plan.layout.key_count > 0 || replaces_rows;
+        findings.intended = self.intended_differences(&plan);
 
         let table = &mut findings.table;
         let is_copying = self.pipeline.begin(table);
@@ -53,6 +55,22 @@ impl Verifier {
         }
 
         Comparison { verifier: self, reader: TableReader::new(plan, target)?, findings }.run().await
+    }
+
+    fn intended_differences(&self, plan: &TablePlan) -> Vec<Difference> {
+        let mut intended = self.target.intended_differences();
+        intended.extend(&plan.source.shape().intended_differences);
+
+        if self.source_chain.keeps_old_rows || self.sink_chain.keeps_old_rows {
+            intended.push(Difference::ExtraRows);
+        }
+
+        // Without a key, a changed row counts as a missing and an extra one.
+        if plan.layout.key_count == 0 && intended.contains(&Difference::WrongValues) {
+            intended.extend([Difference::MissingRows, Difference::ExtraRows]);
+        }
+
+        intended
     }
 
     async fn catch_up(&mut self, table: &VerifiedTable, plan: &TablePlan) -> Result<()> {
@@ -207,7 +225,7 @@ impl Comparison<'_> {
                     && ids.is_none_or(|ids| ids.binary_search(&id).is_ok())
                 {
                     let version = if side == Side::Source { row.cell(width) } else { None };
-                    suspect.reading.add(row, width, version.unwrap_or_default());
+                    suspect.reading.add(row, width, version);
                 }
             }
         }

@@ -72,6 +72,10 @@ const WRONG_NAMES: [&str; 5] = ["does not exist", "no such", "no topic is named"
 const CONVERTER_SETTINGS: [&str; 4] =
     ["schemas.enable", "schema.registry.url", "auto.register.schemas", "basic.auth.user.info"];
 
+pub(crate) fn mentions_credentials(cause: &str) -> bool {
+    contains_any(cause, &CREDENTIALS)
+}
+
 /// Returns `None` if the words add nothing to what the error's kind and step say.
 pub(crate) fn from_words(symptoms: &Symptoms<'_>, settings: &Settings) -> Option<Fix> {
     let Symptoms { cause, step, error, .. } = symptoms;
@@ -84,7 +88,7 @@ pub(crate) fn from_words(symptoms: &Symptoms<'_>, settings: &Settings) -> Option
         return Some(Fix::SkipRecord);
     }
 
-    if !is_about_data && error.setting.is_none() && contains_any(cause, &CREDENTIALS) {
+    if !is_about_data && error.setting.is_none() && mentions_credentials(cause) {
         return Some(Fix::Edit(credential_setting(step, settings)));
     }
 

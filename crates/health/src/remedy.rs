@@ -96,6 +96,13 @@ pub(crate) fn find_stall_fix(error: &DiagnosisView, is_from_connector: bool, cau
     find_fix(&Symptoms { error, step, has_record: false, is_from_connector, cause, mentions }, settings)
 }
 
+/// Returns whether an error or a condition points to wrong credentials, by its remedy, its setting or its words.
+pub fn is_rejected_login(remedy: Option<Remedy>, setting: Option<&str>, message: &str) -> bool {
+    let is_login = |name: &str| name.ends_with("user") || CREDENTIAL_SETTINGS.iter().any(|end| name.ends_with(end));
+
+    remedy == Some(Remedy::EditCredentials) || setting.is_some_and(is_login) || guess::mentions_credentials(message)
+}
+
 fn from_kind(symptoms: &Symptoms<'_>) -> Fix {
     if let Some(setting) = symptoms.setting() {
         return Fix::Edit(Some(setting));

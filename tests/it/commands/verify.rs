@@ -2,6 +2,7 @@
 
 #[cfg(feature = "slow-tests")]
 mod access;
+mod marks;
 #[cfg(feature = "slow-tests")]
 mod pgbench;
 #[cfg(feature = "slow-tests")]
@@ -15,13 +16,13 @@ use crate::support::postgres::{Postgres, postgres};
 use crate::support::unique;
 
 /// A new database on a PostgreSQL server.
-struct Database<'a> {
-    server: &'a Postgres,
-    name: String,
+pub(super) struct Database<'a> {
+    pub server: &'a Postgres,
+    pub name: String,
 }
 
 impl<'a> Database<'a> {
-    fn create(server: &'a Postgres, statements: &str) -> Self {
+    pub fn create(server: &'a Postgres, statements: &str) -> Self {
         let name = unique("verify").replace('-', "_");
 
         server.run(&format!("CREATE DATABASE {name}"));
@@ -29,11 +30,11 @@ impl<'a> Database<'a> {
         Database { server, name }
     }
 
-    fn run(&self, statements: &str) -> String {
+    pub fn run(&self, statements: &str) -> String {
         self.server.run_in(&self.name, statements)
     }
 
-    fn url(&self) -> String {
+    pub fn url(&self) -> String {
         format!("postgres://postgres:hunter2@127.0.0.1:{}/{}", self.server.port, self.name)
     }
 

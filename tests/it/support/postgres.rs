@@ -59,9 +59,25 @@ fn bin_dir() -> Option<PathBuf> {
 impl Postgres {
     fn start(bin_dir: PathBuf) -> Result<Postgres, String> {
         let dir = ServerDir::new("postgres", USER)?;
-        let (data, socket_dir) = (dir.data(), dir.directory.display().to_string());
+        let data = dir.data();
         let initdb_args = ["-A", "trust", "-U", USER, "-E", "UTF8", "--locale=C.UTF-8", "-N", "-D", &data];
         dir.initialize(&bin_dir.join("initdb"), &initdb_args)?;
+
+        Postgres::serve(bin_dir, &dir)
+    }
+
+    /// Starts a streaming standby, which reaches this server at `port`.
+    #[cfg(feature = "slow-tests")]
+    pub fn start_standby(&self, port: u16) -> Postgres {
+        let dir = ServerDir::new("standby", USER).unwrap();
+        let arguments = ["-h", "127.0.0.1", "-p", &port.to_string(), "-U", USER, "-RN", "-cfast", "-D", &dir.data()];
+        dir.initialize(&self.bin_dir.join("pg_basebackup"), &arguments).unwrap();
+
+        Postgres::serve(self.bin_dir.clone(), &dir).unwrap()
+    }
+
+    fn serve(bin_dir: PathBuf, dir: &ServerDir) -> Result<Postgres, String> {
+        let (data, socket_dir) = (dir.data(), dir.directory.display().to_string());
         let port = free_port();
         let port_text = port.to_string();
         let location_args = ["-D", &data, "-k", &socket_dir, "-h", "127.0.0.1", "-p", &port_text];
@@ -102,7 +118,8 @@ impl Postgres {
         pgbench
     }
 
-    fn psql(&self, database: &str, sql: &str) -> Result<String, String> {
+    /// Like `try_run`, in another database.
+    pub fn psql(&self, database: &str, sql: &str) -> Result<String, String> {
         let mut psql = Command::new(self.bin_dir.join("psql"));
         psql.args(["-h", "127.0.0.1", "-p", &self.port.to_string(), "-U", USER, "-d", database]);
         psql.args(["-v", "ON_ERROR_STOP=1", "-qAtX"]).stdin(Stdio::null());

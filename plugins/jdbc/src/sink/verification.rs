@@ -1,18 +1,15 @@
 //! Lets a verification read the sink's tables. It maps records to columns as a task does, but writes nothing.
 //!
-//! `column` chooses how a column is compared, `normal_form` and `nested` normalize its values, and `scan` reads them.
+//! `column` describes a column and normalizes its values, and `scan` reads them.
 
 mod column;
-mod nested;
-mod normal_form;
 mod scan;
-#[cfg(test)]
-mod tests;
 
 use std::sync::Arc;
 
+use connect_api::tables::Difference;
 use connect_api::{ConnectError, Props, Result, SinkRecord, Value, async_trait};
-use connect_copy::{ComparedField, Key, RowStream, Target, TargetLayout, TargetTable};
+use connect_copy::{ColumnRule, ComparedField, Key, RowStream, Target, TargetLayout, TargetTable};
 
 use super::cells::Binding;
 use super::settings::{DELETE_STALE_ROWS, INSERT_MODE, SinkSettings};
@@ -43,6 +40,8 @@ pub fn verification_target(props: &Props) -> Result<Box<dyn Target>> {
         scanner: Arc::new(Scanner::new(&settings.database)),
         replicates: settings.replicates(),
         deletes_stale_rows: settings.deletes_stale_rows,
+        ignores_deletes: !settings.mapping.delete_enabled,
+        accepts_rounding: settings.accepts_rounding,
     }))
 }
 
@@ -51,6 +50,8 @@ struct SinkDatabase {
     scanner: Arc<Scanner>,
     replicates: bool,
     deletes_stale_rows: bool,
+    ignores_deletes: bool,
+    accepts_rounding: bool,
 }
 
 impl SinkDatabase {
@@ -79,6 +80,13 @@ impl SinkDatabase {
 impl Target for SinkDatabase {
     fn applies_copy_markers(&self) -> bool {
         self.replicates && self.deletes_stale_rows
+    }
+
+    fn intended_differences(&self) -> Vec<Difference> {
+        let kept_rows = self.ignores_deletes.then_some(Difference::ExtraRows);
+        let rounded_values = self.accepts_rounding.then_some(Difference::WrongValues);
+
+        kept_rows.into_iter().chain(rounded_values).collect()
     }
 
     fn layout(&mut self, record: &SinkRecord) -> Result<TargetLayout> {
@@ -136,7 +144,11 @@ impl SinkTable {
         let literal = |column: usize, text: &str| self.columns[column].literal(self.dialect, text);
         let selection = keys.map_or("1 = 1".to_owned(), |keys| self.dialect.key_condition(&names, keys, literal));
 
-        match self.columns.iter().find(|column| column.definition.name == DELETED_FIELD && !column.has_source_text) {
+        match self
+            .columns
+            .iter()
+            .find(|column| column.definition.name == DELETED_FIELD && !column.rule.uses_source_value)
+        {
             Some(flag) => format!("{selection} AND {} NOT IN ('true', '1')", flag.text_or_empty(self.dialect)),
             None => selection,
         }
@@ -149,12 +161,8 @@ impl TargetTable for SinkTable {
         self.columns.iter().all(|column| column.exists)
     }
 
-    fn accepts_source_text(&self, column: usize) -> bool {
-        self.columns[column].has_source_text
-    }
-
-    fn has_reversible_key(&self) -> bool {
-        self.key().iter().all(|column| column.form.is_reversible())
+    fn rule(&self, column: usize) -> &ColumnRule {
+        &self.columns[column].rule
     }
 
     fn can_look_up(&self) -> bool {
@@ -172,11 +180,7 @@ impl TargetTable for SinkTable {
         Ok(text)
     }
 
-    fn normalize_source(&self, column: usize, text: &[u8], out: &mut Vec<u8>) {
-        self.columns[column].form.write(text, out);
-    }
-
-    fn normalize_stored(&self, column: usize, text: &[u8], out: &mut Vec<u8>) {
+    fn normalize(&self, column: usize, text: &[u8], out: &mut Vec<u8>) {
         self.columns[column].write_stored(text, out);
     }
 

@@ -5,9 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use connect_api::tables::TableReporter;
+use connect_api::tables::{Difference, TableReporter};
 use connect_api::{ConnectError, FieldMap, Props, Record, Result, async_trait};
-use connect_copy::{EventKind, Key, Row, RowStream, Source, SourceColumn, SourceShape, SourceTable};
+use connect_copy::{
+    ColumnType, Content, EventKind, Key, LogPosition, Row, RowStream, Source, SourceColumn, SourceShape, SourceTable,
+};
 use connect_jdbc::{Dialect, Product, TableName, TextReader};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
@@ -16,6 +18,8 @@ use tokio_postgres::types::Type;
 use super::backfill::SentChanges;
 use super::catalog::{self, CatalogTable};
 use super::offset::Offset;
+use super::operations::Operations;
+use super::plan::SnapshotMode;
 use super::rule_check;
 use super::scan::relation;
 use super::session::{SqlSession, get};
@@ -89,6 +93,23 @@ impl SourceDatabase {
         Ok(current.insert(Arc::new(session)).clone())
     }
 
+    async fn intended_differences(&self, session: &SqlSession) -> Result<Vec<Difference>> {
+        let mode = self.settings.rules.mode;
+        let skipped =
+            Operations::matching(|code| mode == SnapshotMode::InitialOnly || self.settings.events.skipped.has(code));
+
+        let publication = self.settings.publication.find(session).await?;
+        let published = publication.map_or(Operations([true; 4]), |publication| publication.operations);
+        let Operations([inserts, updates, deletes, _]) = published.without(skipped);
+
+        let intended = [
+            (!inserts || mode == SnapshotMode::Never).then_some(Difference::MissingRows),
+            (!updates).then_some(Difference::WrongValues),
+            (!deletes).then_some(Difference::ExtraRows),
+        ];
+        Ok(intended.into_iter().flatten().collect())
+    }
+
     async fn wal_positions(&self) -> Result<WalPositions> {
         let rows = self.session().await?.query(POSITIONS, &[(&self.settings.rules.slot, Type::TEXT)]).await?;
         let row = rows.first().ok_or_else(|| ConnectError::fatal("the server reports no WAL position"))?;
@@ -123,7 +144,7 @@ impl Source for SourceDatabase {
 
         let position = |name: &str| relation.columns.iter().position(|column| column.name == name);
         let column =
-            |it: &Column| SourceColumn { name: it.name.clone(), type_name: types.element_type_name(it).to_owned() };
+            |it: &Column| SourceColumn { name: it.name.clone(), column_type: column_type(types.element_type_name(it)) };
         let generated = all_columns.iter().filter(|it| it.is_generated && position(&it.name).is_none());
         let omitted = records.omitted_columns().join(", ");
 
@@ -137,6 +158,7 @@ impl Source for SourceDatabase {
             }),
             estimated_rows: None,
             has_copy_markers: sent.has_markers,
+            intended_differences: self.intended_differences(&session).await?,
         };
         shape.estimated_rows = catalog::estimated_rows(&session, &[table.oid]).await?.remove(&table.oid);
 
@@ -152,7 +174,7 @@ impl Source for SourceDatabase {
 
     /// An asynchronous commit is visible before it is flushed, and only flushed WAL is sent. WAL that stays unflushed
     /// has no commit, but can leave the flushed WAL ending within a record, which the sender does not pass.
-    async fn position(&self) -> Result<u64> {
+    async fn position(&self) -> Result<LogPosition> {
         let first = self.wal_positions().await?;
         let deadline = Instant::now() + first.flush_delay;
         let mut flushed = first.flushed;
@@ -163,20 +185,33 @@ impl Source for SourceDatabase {
 
             let latest = self.wal_positions().await?;
             if is_overdue && latest.flushed == flushed {
-                return Ok(latest.idle_sender.unwrap_or(flushed));
+                return Ok(LogPosition(latest.idle_sender.unwrap_or(flushed).to_string()));
             }
             flushed = latest.flushed;
         }
 
-        Ok(first.inserted)
+        Ok(LogPosition(first.inserted.to_string()))
     }
 
-    fn has_sent(&self, offset: &FieldMap, table: &str, position: u64) -> bool {
+    fn has_sent(&self, offset: &FieldMap, table: &str, position: &LogPosition) -> bool {
         let Ok(offset) = Offset::read(offset) else { return false };
 
         let awaits_rows = self.tables.get(table).is_some_and(|found| offset.awaits_rows(found.oid, table));
-        offset.flushable_lsn().0 >= position && !awaits_rows
+        position.0.parse().is_ok_and(|lsn: u64| offset.flushable_lsn().0 >= lsn) && !awaits_rows
     }
+}
+
+/// Takes the name of a base type, or of the element type of an array.
+fn column_type(name: &str) -> ColumnType {
+    let content = match name {
+        "numeric" | "money" => Content::Decimal,
+        "bpchar" => Content::PaddedText,
+        "bytea" => Content::Bytes,
+        "hstore" => Content::Proprietary,
+        _ => Content::Other,
+    };
+
+    ColumnType { content, notation: Some(("postgresql", name.to_owned())) }
 }
 
 struct CapturedTable {

@@ -2,10 +2,9 @@
 
 use connect_api::Logical;
 use connect_change_events::{FieldType, TimeUnit};
-use connect_copy::ComparedField;
+use connect_copy::{ColumnRule, ColumnType, ComparedField, Content, Form};
 use jiff::Timestamp;
 
-use super::normal_form::Form;
 use crate::sink::capacity::Capacity;
 use crate::sink::cells::Binding;
 use crate::sink::layout::ColumnField;
@@ -17,9 +16,7 @@ pub(super) struct ComparedColumn {
     pub field: usize,
     pub definition: Column,
     pub exists: bool,
-    pub form: Form,
-    /// Whether the source's own text has the same normal form as the stored value.
-    pub has_source_text: bool,
+    pub rule: ColumnRule,
     pub needs_conversion: bool,
     capacity: Capacity,
     /// `db.timezone`, if the column has local times.
@@ -36,22 +33,21 @@ impl ComparedColumn {
     ) -> ComparedColumn {
         let definition = column.cloned().unwrap_or_default();
         let binding = Binding::new(settings.dialect().product, field, &definition);
-        let source_type = compared.source_type.as_deref();
         let needs_conversion = binding.needs_conversion(replicates);
         let capacity = binding.capacity;
 
         let logical = field.schema.logical().filter(|_| !needs_conversion);
         let is_local = logical == Some(Logical::Timestamp) && capacity.is_temporal() && !definition.is_zone_aware();
-        let form = match (logical, binding.product) {
-            (Some(Logical::Date), Product::Sqlite) => Form::Time(FieldType::Timestamp(TimeUnit::Millis)),
-            _ => form_of(binding, &field.field_type, source_type.unwrap_or_default()),
-        };
+
+        let mut rule = ColumnRule::new(&field.field_type, compared.source_type.as_ref(), &column_type(binding));
+        if logical == Some(Logical::Date) && binding.product == Product::Sqlite {
+            rule.form = Form::Time(FieldType::Timestamp(TimeUnit::Millis));
+        }
 
         ComparedColumn {
             field: compared.position,
             exists: column.is_some(),
-            form,
-            has_source_text: source_type.is_some_and(|source_type| has_source_text(binding, source_type)),
+            rule,
             needs_conversion,
             capacity,
             zone: (is_local && settings.zone != Zone::UTC).then(|| settings.zone.clone()),
@@ -62,8 +58,8 @@ impl ComparedColumn {
     #[inline]
     pub fn write_stored(&self, text: &[u8], out: &mut Vec<u8>) {
         match self.zone.as_ref().and_then(|zone| to_utc(text, zone)) {
-            Some(instant) => self.form.write(instant.as_bytes(), out),
-            None => self.form.write(text, out),
+            Some(instant) => self.rule.form.write(instant.as_bytes(), out),
+            None => self.rule.form.write(text, out),
         }
     }
 
@@ -94,7 +90,7 @@ impl ComparedColumn {
 
     /// Returns whether the database is certain to find a value by its normal form.
     pub fn can_look_up(&self, product: Product) -> bool {
-        let is_found = match (&self.form, self.capacity) {
+        let is_found = match (&self.rule.form, self.capacity) {
             (_, Capacity::Bytes(_) | Capacity::Bits | Capacity::Other) if product != Product::Postgres => false,
             (Form::Exact, _) => true,
             (Form::Padded, _) => is_padded(&self.definition) && product != Product::Sqlite,
@@ -114,46 +110,21 @@ impl ComparedColumn {
     }
 }
 
-fn form_of(binding: Binding<'_>, field_type: &FieldType, source_type: &str) -> Form {
+fn column_type(binding: Binding<'_>) -> ColumnType {
     let Binding { product, column, capacity, .. } = binding;
-    let keeps_json = product == Product::Postgres && (source_type == "jsonb" || column.type_word() == "json");
+    let is_postgres = product == Product::Postgres;
 
-    match field_type {
-        FieldType::Array(elements) => Form::Array(Box::new(form_of(binding, elements, source_type))),
-        // `decimal.handling.mode` can turn these into floats or strings.
-        _ if matches!(source_type, "numeric" | "money") => Form::Number,
-        FieldType::Boolean => Form::Boolean,
-        FieldType::Int16 | FieldType::Int32 | FieldType::Int64 if matches!(capacity, Capacity::Integer { .. }) => {
-            Form::Exact
-        }
-        FieldType::Int16 | FieldType::Int32 | FieldType::Int64 | FieldType::Decimal(_) => Form::Number,
-        FieldType::Float32 => Form::Float32,
-        FieldType::Float64 => Form::Float64,
-        FieldType::Date
-        | FieldType::Time(_)
-        | FieldType::ZonedTime
-        | FieldType::Timestamp(_)
-        | FieldType::ZonedTimestamp => Form::Time(field_type.clone()),
-        FieldType::Interval(unit) => Form::Interval(*unit),
-        _ if source_type == "bpchar" || is_padded(column) => Form::Padded,
-        // The column parses the string that it gets.
-        FieldType::Text if capacity.is_temporal() => Form::Time(FieldType::ZonedTimestamp),
-        FieldType::Text if capacity == Capacity::Boolean => Form::Boolean,
-        _ if capacity == Capacity::Json && !keeps_json && *field_type == binding.field.field_type => Form::Json,
-        _ => Form::Exact,
-    }
-}
+    let content = match capacity {
+        Capacity::Integer { .. } => Content::Integer,
+        Capacity::Bytes(_) => Content::Bytes,
+        _ if is_padded(column) => Content::PaddedText,
+        _ if capacity.is_temporal() => Content::Temporal,
+        Capacity::Boolean => Content::Boolean,
+        Capacity::Json if !is_postgres || column.type_word() != "json" => Content::ParsedJson,
+        _ => Content::Other,
+    };
 
-fn has_source_text(binding: Binding<'_>, source_type: &str) -> bool {
-    let Binding { product, column, capacity, field, .. } = binding;
-
-    match field.field_type.element() {
-        // `binary.handling.mode` can encode the bytes.
-        field_type if source_type == "bytea" => *field_type == FieldType::Bytes,
-        _ if product == Product::Postgres && column.type_word() == source_type => true,
-        FieldType::Geometry | FieldType::SparseVector => false,
-        _ => source_type != "hstore" && !matches!(capacity, Capacity::Bytes(_)),
-    }
+    ColumnType { content, notation: is_postgres.then(|| ("postgresql", column.type_word().to_owned())) }
 }
 
 fn is_padded(column: &Column) -> bool {

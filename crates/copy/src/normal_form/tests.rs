@@ -1,6 +1,6 @@
 use connect_change_events::{FieldType, TimeUnit};
 
-use super::normal_form::Form;
+use super::Form;
 
 /// Checks that the strings in each group have one normal form, which no other group has.
 #[track_caller]

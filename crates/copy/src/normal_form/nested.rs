@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::value::RawValue;
 
-use super::normal_form::Form;
+use super::Form;
 
 /// MySQL's limit for a JSON document.
 const DEPTH_MAX: usize = 100;

@@ -1,17 +1,23 @@
 //! Gives equal values the same text, whichever database has formatted them. Text that does not have the expected format
 //! stays as it is, and so shows as a difference.
+//!
+//! It reads ISO 8601, JSON, Debezium's encodings and the usual output of SQL databases. Bytes are `\x` and lower-case
+//! hex digits. A side with any other notation converts its text first.
+
+mod nested;
+#[cfg(test)]
+mod tests;
 
 use std::io::Write;
 
 use connect_api::Value;
 use connect_change_events::{FieldType, TimeUnit};
 
-use super::nested;
-
 const NANOS_PER_SECOND: i128 = 1_000_000_000;
 
+/// The text in which both sides present the values of a column.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Form {
+pub enum Form {
     Exact,
     /// A string without the spaces at its end.
     Padded,
@@ -28,11 +34,12 @@ pub(super) enum Form {
 }
 
 impl Form {
-    /// Returns whether PostgreSQL parses the normal form to a value that equals the original.
-    pub fn is_reversible(&self) -> bool {
+    /// Returns whether a database parses the normal form to a value that equals the original.
+    pub(crate) fn is_reversible(&self) -> bool {
         !matches!(self, Form::Interval(_) | Form::Json | Form::Array(_))
     }
 
+    /// Appends the normal form of a value.
     #[inline]
     pub fn write(&self, text: &[u8], out: &mut Vec<u8>) {
         match self {

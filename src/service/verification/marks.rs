@@ -1,0 +1,66 @@
+//! Turns the result of a verification into the marks of its table. It requests no copy, because the user may want to
+//! look at the differences first.
+
+use std::sync::Arc;
+
+use connect_api::tables::Difference;
+use connect_rest_model::VerifiedTable;
+use connect_storage::offset_store::{ConnectorOffsets, OffsetError, OffsetStore};
+use connect_storage::table_notes::{self, Note, NoteKey, Notes};
+
+use crate::runtime::wall_clock::wall_clock_ms;
+
+/// Starts the message of a mark that a verification has set.
+const FOUND: &str = "a verification found";
+
+/// Marks a table of the sink. An existing mark stays as it is, because it may name the cause.
+pub(super) async fn add(
+    store: &Arc<dyn OffsetStore>,
+    sink: &str,
+    table: &VerifiedTable,
+    faults: &[Difference],
+) -> Result<(), OffsetError> {
+    let Some(target) = table.target.as_ref().filter(|_| !faults.is_empty()) else { return Ok(()) };
+    let existing = table_notes::marks(&**store, sink).await?;
+    let offsets = ConnectorOffsets::new(store.clone(), sink);
+
+    for fault in faults {
+        let key = NoteKey { table: target.clone(), difference: Some(fault.name().to_owned()) };
+        if existing.contains_key(&key) {
+            continue;
+        }
+
+        let kind = fault.name().replace('_', " ");
+        let text = format!("{FOUND} {kind}. Run `connect-node verify {sink} --repair`");
+        offsets.notes().queue(key, Some(Note { text, time_ms: wall_clock_ms() }));
+    }
+
+    offsets.flush_notes().await
+}
+
+/// Removes the marks that the result disproves, among those that the table had before it was read.
+pub(super) async fn remove_disproved(
+    store: &dyn OffsetStore,
+    connector: &str,
+    mut earlier: Notes,
+    table: &VerifiedTable,
+    faults: &[Difference],
+) -> Result<(), OffsetError> {
+    earlier.retain(|key, mark| is_disproved(key, mark, table, faults));
+    if earlier.is_empty() {
+        return Ok(());
+    }
+
+    let current = table_notes::marks(store, connector).await?;
+    earlier.retain(|key, mark| current.get(key) == Some(&*mark));
+
+    table_notes::remove_marks(store, connector, &earlier).await
+}
+
+/// A table with intended differences never becomes equal, so a verification's own mark ends with its fault.
+fn is_disproved(key: &NoteKey, mark: &Note, table: &VerifiedTable, faults: &[Difference]) -> bool {
+    let is_complete = table.reason.is_none() && !table.partial;
+    let is_found = faults.iter().any(|fault| key.difference.as_deref() == Some(fault.name()));
+
+    table.outcome == VerifiedTable::EQUAL || (is_complete && !is_found && mark.text.starts_with(FOUND))
+}
