@@ -55,10 +55,14 @@ fn listed_names(record: &Record, key: &str) -> Option<Vec<String>> {
     let header = record.headers.iter().find(|header| &*header.key == key)?;
 
     match &header.value.value {
-        // The default header converter parses the JSON.
-        Value::Array(names) => Some(names.iter().map(Value::to_string).collect()),
+        // The default header converter parses the JSON, but leaves the escapes in its strings.
+        Value::Array(names) => Some(names.iter().map(unescape).collect()),
         json => serde_json::from_str(json.as_str()?).ok(),
     }
+}
+
+fn unescape(name: &Value) -> String {
+    serde_json::from_str(&format!("\"{name}\"")).unwrap_or_else(|_| name.to_string())
 }
 
 fn list_header(key: &'static str, names: &[impl AsRef<str>]) -> Header {

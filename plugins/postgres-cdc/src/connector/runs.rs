@@ -146,7 +146,7 @@ mod tests {
     fn headers_survive_the_default_converter() {
         let far = Position { commit: u64::MAX, index: 0x1e5, time: 10 };
         let marker = CopyMarker::Begin("copy-1".to_owned());
-        let columns = ["id", "a \"b\", c"];
+        let columns = ["id", "a \"b\", c", r"a\b"];
 
         for (phase, position, is_filtered) in
             [(Phase::Snapshot, None, false), (Phase::Resumed(far), Some(far), true), (Phase::Current, None, false)]
