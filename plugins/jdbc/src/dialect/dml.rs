@@ -58,18 +58,7 @@ impl Dialect {
                 let set_clause = self.equality_list(target.non_keys, ", ");
                 format!("UPDATE {table} SET {set_clause} WHERE {}", self.equality_list(target.keys, " AND "))
             }
-            WriteAction::DeleteOne => {
-                let is_mysql = self.product == Product::MySql;
-                let equals = |name: &String| format!("{} {} ?", self.quote(name), if is_mysql { "<=>" } else { "IS" });
-                let condition = target.keys.iter().map(equals).collect::<Vec<_>>().join(" AND ");
-
-                let row = format!("FROM {table} WHERE {condition} LIMIT 1");
-                if is_mysql {
-                    format!("DELETE {row}")
-                } else {
-                    format!("DELETE FROM {table} WHERE _rowid_ = (SELECT _rowid_ {row})")
-                }
-            }
+            WriteAction::DeleteOne => self.delete_one(target, |_| "?"),
             WriteAction::Delete if row_count == 1 => {
                 format!("DELETE FROM {table} WHERE {}", self.equality_list(target.keys, " AND "))
             }
@@ -84,6 +73,24 @@ impl Dialect {
                 let condition = vec![row; row_count].join(" OR ");
                 format!("DELETE FROM {table} WHERE {condition} ORDER BY CASE {} END", ranks.join(" "))
             }
+        }
+    }
+
+    /// Returns the MySQL or SQLite statement for [`WriteAction::DeleteOne`]. `param` returns the expression that a
+    /// column is compared with.
+    pub(crate) fn delete_one(&self, target: StatementTarget<'_>, param: impl Fn(&str) -> &'static str) -> String {
+        let table = self.quote_table(target.table);
+        let is_mysql = self.product == Product::MySql;
+        let operator = if is_mysql { "<=>" } else { "IS" };
+
+        let equals = |name: &String| format!("{} {operator} {}", self.quote(name), param(name));
+        let condition = target.keys.iter().map(equals).collect::<Vec<_>>().join(" AND ");
+
+        let row = format!("FROM {table} WHERE {condition} LIMIT 1");
+        if is_mysql {
+            format!("DELETE {row}")
+        } else {
+            format!("DELETE FROM {table} WHERE _rowid_ = (SELECT _rowid_ {row})")
         }
     }
 

@@ -11,17 +11,9 @@ use crate::table::Column;
 /// The server reads a number with more digits inexactly.
 const DECIMAL_DIGITS_MAX: usize = 65;
 
-/// The column that a parameter belongs to.
-#[derive(Clone, Copy)]
-pub(super) struct ParamColumn<'a> {
-    pub column: &'a Column,
-    /// Whether the value selects rows, rather than being stored.
-    pub is_compared: bool,
-}
-
 /// Fills the placeholders of a generated statement. The rows are used again if there are more placeholders, as in an
 /// ordered delete. Returns `None` if a value has to remain a parameter.
-pub(super) fn inline(sql: &str, columns: &[ParamColumn<'_>], rows: &[Vec<Value>]) -> Option<String> {
+pub(super) fn inline(sql: &str, columns: &[&Column], rows: &[Vec<Value>]) -> Option<String> {
     let mut params = rows.iter().flat_map(|row| columns.iter().zip(row)).cycle();
     let mut text = String::with_capacity(sql.len());
     let mut is_in_name = false;
@@ -31,7 +23,7 @@ pub(super) fn inline(sql: &str, columns: &[ParamColumn<'_>], rows: &[Vec<Value>]
 
         if c == '?' && !is_in_name {
             let (column, value) = params.next()?;
-            text.push_str(&literal(*column, value)?);
+            text.push_str(&literal(column, value)?);
         } else {
             text.push(c);
         }
@@ -39,11 +31,12 @@ pub(super) fn inline(sql: &str, columns: &[ParamColumn<'_>], rows: &[Vec<Value>]
     Some(text)
 }
 
-fn literal(param: ParamColumn<'_>, value: &Value) -> Option<String> {
-    Some(match (value, param.column.type_word()) {
+fn literal(column: &Column, value: &Value) -> Option<String> {
+    Some(match (value, column.type_word()) {
         (Value::NULL, _) => "NULL".to_owned(),
-        (Value::Bytes(bytes), _) => bytes_literal(param, bytes)?,
-        (Value::Int(number), word) if word == "bit" || is_exact_number(param.column) => number.to_string(),
+        (Value::Bytes(bytes), _) => bytes_literal(column, bytes)?,
+        (Value::Int(number), word) if word == "bit" || is_exact_number(column) => number.to_string(),
+        (Value::UInt(number), "bit") => number.to_string(),
         // An exponent makes the literal a DOUBLE.
         (Value::Float(number), "float") if number.is_finite() => format!("{:e}", f64::from(*number)),
         (Value::Double(number), "double") if number.is_finite() => format!("{number:e}"),
@@ -58,9 +51,9 @@ fn literal(param: ParamColumn<'_>, value: &Value) -> Option<String> {
     })
 }
 
-fn bytes_literal(ParamColumn { column, is_compared }: ParamColumn<'_>, bytes: &[u8]) -> Option<String> {
+fn bytes_literal(column: &Column, bytes: &[u8]) -> Option<String> {
     let word = column.type_word();
-    if word.ends_with("blob") || word.ends_with("binary") || word == "bit" && !is_compared {
+    if word.ends_with("blob") || word.ends_with("binary") {
         return Some(hex_literal("_binary", bytes));
     }
 
@@ -71,8 +64,7 @@ fn bytes_literal(ParamColumn { column, is_compared }: ParamColumn<'_>, bytes: &[
     }
 
     let takes_text = match word {
-        "date" | "datetime" | "timestamp" | "time" | "enum" | "set" => true,
-        "json" => !is_compared,
+        "date" | "datetime" | "timestamp" | "time" | "enum" | "set" | "json" => true,
         _ => column.is_string(),
     };
     takes_text.then(|| match text.contains(['\\', '\0']) {
@@ -105,7 +97,7 @@ mod tests {
         let column = Column { type_name: type_name.into(), base_type: type_name.into(), ..Column::default() };
         let rows: Vec<Vec<Value>> = values.iter().map(|value| vec![value.clone()]).collect();
 
-        inline(sql, &[ParamColumn { column: &column, is_compared: true }], &rows)
+        inline(sql, &[&column], &rows)
     }
 
     #[test]

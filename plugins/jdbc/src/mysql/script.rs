@@ -4,11 +4,11 @@ use mysql_async::prelude::Queryable;
 
 use super::Connection;
 use super::errors::{to_sql_error, to_write_error};
-use super::literals::{ParamColumn, inline};
+use super::literals::inline;
 use super::write::{PreparedWrite, row_size};
 use crate::dialect::Dialect;
 use crate::error::{ErrorReason, Result};
-use crate::write::{FROZEN_CLIENT_TIMEOUT, Prelude, Write, WriteAction};
+use crate::write::{FROZEN_CLIENT_TIMEOUT, Prelude, Write};
 
 /// A statement with more bytes of values keeps its parameters, which the server reads faster than literals.
 const INLINED_BYTES_MAX: usize = 64 << 10;
@@ -118,11 +118,8 @@ impl Connection {
 /// Returns each execution of a statement as plain SQL, or `None` if one is too large or needs its parameters.
 fn without_params(statement: &PreparedWrite, write: &Write<'_>, max_bytes: usize) -> Option<Vec<String>> {
     let columns = write.columns().ok()?;
-    let compares_keys = !matches!(write.action, WriteAction::Insert | WriteAction::Upsert);
-
-    let param = |index| ParamColumn { column: columns[index], is_compared: compares_keys && index < write.keys.len() };
-    let params: Vec<_> =
-        Dialect::param_order(write.action, write.keys.len(), write.non_keys.len()).map(param).collect();
+    let order = Dialect::param_order(write.action, write.keys.len(), write.non_keys.len());
+    let params: Vec<_> = order.map(|index| columns[index]).collect();
 
     let rows_per_execution = if statement.is_per_row { 1 } else { statement.rows.len() };
     let executions = statement.rows.chunks(rows_per_execution).map(|rows| {

@@ -123,11 +123,21 @@ fn prepare(write: &Write<'_>, settings: &Settings, max_packet: usize) -> Result<
     }
     chunks.extend((!chunk.is_empty()).then_some(chunk));
     let prepared = |rows: Vec<Vec<MySqlValue>>| PreparedWrite {
-        sql: dialect.write_rows(write.action, write.target(), if is_per_row { 1 } else { rows.len() }),
+        sql: match write.action {
+            WriteAction::DeleteOne => dialect.delete_one(write.target(), |name| compared_param(write, name)),
+            action => dialect.write_rows(action, write.target(), if is_per_row { 1 } else { rows.len() }),
+        },
         rows,
         is_per_row,
     };
     Ok(chunks.into_iter().map(prepared).collect())
+}
+
+/// MySQL takes text that is compared with a `JSON` column for a JSON string. In MariaDB, the type is `LONGTEXT`.
+fn compared_param(write: &Write<'_>, name: &str) -> &'static str {
+    let is_json = write.table.column(name).is_some_and(|column| column.type_word() == "json");
+
+    if is_json { "CAST(? AS JSON)" } else { "?" }
 }
 
 /// Returns the number of rows for which the placeholders and the SQL of a statement stay within the server's limits.
@@ -150,6 +160,10 @@ fn max_rows_per_statement(write: &Write<'_>, dialect: Dialect, max_packet: usize
 fn encode_for_column(column: &Column, value: &Value, zone: &Zone) -> Result<MySqlValue> {
     match value {
         Value::Float32(number) if column.base_type.starts_with("float") => Ok(MySqlValue::Float(*number)),
+        // Bytes are stored in a `BIT` column like their number, but only the number matches it.
+        Value::Bytes(bytes) if column.type_word() == "bit" && bytes.len() <= size_of::<u64>() => {
+            Ok(MySqlValue::UInt(bytes.iter().fold(0, |number, byte| (number << 8) | u64::from(*byte))))
+        }
         Value::Decimal(number) if number.scale > DECIMAL_PLACES_MAX && is_exact_number(column) => {
             let digits = plain_decimal(number)?;
             let excess = (number.scale - DECIMAL_PLACES_MAX).unsigned_abs() as usize;
@@ -260,6 +274,23 @@ mod tests {
             let column = Column { base_type: base_type.into(), ..Column::default() };
             assert_eq!(encode_for_column(&column, &Value::Float32(0.1), &Zone::UTC), Ok(expected), "{base_type}");
         }
+    }
+
+    #[test]
+    fn delete_without_a_key_compares_json_and_bits_by_value() {
+        let keys = ["json", "bit"].map(str::to_owned);
+        let column = |name: &String| Column { name: name.clone(), base_type: name.clone(), ..Column::default() };
+        let columns = keys.iter().map(column).collect();
+        let table = Table { name: TableName::new(None, "t"), columns, primary_key: vec![] };
+
+        let values = [&Value::text("{}"), &Value::Bytes(vec![1, 2].into())];
+        let write =
+            Write { table: &table, action: WriteAction::DeleteOne, keys: &keys, non_keys: &[], values: &values };
+        let settings = Settings::new(JdbcUrl::parse("jdbc:mysql://db1/shop", None, None).unwrap());
+        let statement = prepare(&write, &settings, usize::MAX).unwrap().remove(0);
+
+        assert_eq!(statement.sql, "DELETE FROM `t` WHERE `json` <=> CAST(? AS JSON) AND `bit` <=> ? LIMIT 1");
+        assert_eq!(statement.rows[0][1], MySqlValue::UInt(258));
     }
 
     #[test]
