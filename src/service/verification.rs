@@ -1,6 +1,7 @@
 //! Serves [verifications](connect_copy). One runs on the worker of the sink's first task, which has the sink's files
 //! and secrets. The worker that gets a request checks the caller's roles, and reaches the job with a peer query.
 
+mod marks;
 mod pipeline;
 mod setup;
 
@@ -16,6 +17,7 @@ use super::errors::connector_not_found;
 use super::observe::Observation;
 use super::{HerderError, HerderResult, RequestContext};
 pub(super) use pipeline::CommitQuery;
+pub(super) use setup::SinkTopics;
 
 /// What to do with the verification of a sink.
 #[derive(Debug)]

@@ -5,6 +5,7 @@ mod location;
 mod tests;
 
 use connect_api::Value;
+use connect_positions::Row;
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
 use crate::error::{ErrorReason, Result, SqlError};
@@ -19,19 +20,6 @@ const CREATE_RETRIES: usize = 2;
 
 /// Text is stored as percent-encoded ASCII, which fits every database encoding and needs no escapes in a literal.
 const ENCODED: &AsciiSet = &CONTROLS.add(b'%').add(b'\'').add(b'\\');
-
-/// The position of a sink in one partition.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct PositionRow {
-    /// The primary key, of 32 hexadecimal digits.
-    pub id: String,
-    pub connector: String,
-    pub topic: String,
-    pub token: i64,
-    pub next_offset: i64,
-    /// JSON that only the sink interprets.
-    pub state: String,
-}
 
 /// A position table that the user may read and write.
 #[derive(Debug, Clone)]
@@ -89,19 +77,19 @@ impl PositionTable {
     }
 
     /// Returns the rows of all connectors. Fails with [`ErrorReason::Missing`] if the table is gone.
-    pub async fn read(&self, database: &Database) -> Result<Vec<PositionRow>> {
+    pub async fn read(&self, database: &Database) -> Result<Vec<Row>> {
         self.select(database, "").await
     }
 
     /// Adds the rows whose IDs are not in the table.
-    pub async fn insert(&self, database: &Database, rows: &[PositionRow]) -> Result<()> {
+    pub async fn insert(&self, database: &Database, rows: &[Row]) -> Result<()> {
         let table = database.dialect().quote_table(&self.name);
         let keep_existing = match database.dialect().product {
             Product::MySql => "ON DUPLICATE KEY UPDATE id = id",
             Product::Postgres | Product::Sqlite => "ON CONFLICT (id) DO NOTHING",
         };
 
-        let tuple = |row: &PositionRow| {
+        let tuple = |row: &Row| {
             let [id, connector, topic, state] = [&*row.id, &row.connector, &row.topic, &row.state].map(literal);
 
             format!("({id},{connector},{topic},{},{},{state})", row.token, row.next_offset)
@@ -115,21 +103,21 @@ impl PositionTable {
         self.change(database, tuples.chunks(ROWS_PER_STATEMENT).map(insert).collect()).await
     }
 
-    /// Deletes a connector's rows for these topics.
-    pub async fn remove(&self, database: &Database, connector: &str, topics: &[&str]) -> Result<()> {
+    /// Empties the state of a connector's rows for these topics, so that it follows its consumer group.
+    pub async fn invalidate(&self, database: &Database, connector: &str, topics: &[&str]) -> Result<()> {
         let table = database.dialect().quote_table(&self.name);
+        let update = |row: &Row| format!("UPDATE {table} SET token = -1, state = '' WHERE id = {}", literal(&row.id));
 
         // Without the primary key, MySQL would lock the rows of all other connectors too.
         let rows = self.select(database, &format!("WHERE connector = {}", literal(connector))).await?;
-        let removed = rows.iter().filter(|row| topics.contains(&row.topic.as_str()));
-        let statements = removed.map(|row| format!("DELETE FROM {table} WHERE id = {}", literal(&row.id))).collect();
+        let statements = rows.iter().filter(|row| topics.contains(&row.topic.as_str())).map(update).collect();
 
         self.change(database, statements).await
     }
 
     /// Returns the guard that stores each row, provided that all still have the tokens that they are paired with. Each
     /// new token must differ from the old one, because MySQL only counts the rows that change.
-    pub fn guard(&self, dialect: Dialect, rows: &[(i64, PositionRow)]) -> Guard {
+    pub fn guard(&self, dialect: Dialect, rows: &[(i64, Row)]) -> Guard {
         let table = dialect.quote_table(&self.name);
 
         let sql = match dialect.product {
@@ -140,7 +128,7 @@ impl PositionTable {
         Guard { sql, rows: rows.len() as u64 }
     }
 
-    async fn select(&self, database: &Database, filter: &str) -> Result<Vec<PositionRow>> {
+    async fn select(&self, database: &Database, filter: &str) -> Result<Vec<Row>> {
         let sql = format!("SELECT {COLUMNS} FROM {} {filter}", database.dialect().quote_table(&self.name));
         let rows = Box::pin(database.fetch_all(&Select { sql, ..Select::default() })).await;
         let rows = rows.map_err(|error| self.add_context(error))?;
@@ -160,8 +148,8 @@ impl PositionTable {
     }
 }
 
-fn update_from_values(table: &str, rows: &[(i64, PositionRow)]) -> String {
-    let tuple = |(expected, row): &(i64, PositionRow)| {
+fn update_from_values(table: &str, rows: &[(i64, Row)]) -> String {
+    let tuple = |(expected, row): &(i64, Row)| {
         format!("({},{expected},{},{},{})", literal(&row.id), row.token, row.next_offset, literal(&row.state))
     };
     let tuples = rows.iter().map(tuple).collect::<Vec<_>>().join(",");
@@ -172,9 +160,9 @@ fn update_from_values(table: &str, rows: &[(i64, PositionRow)]) -> String {
     )
 }
 
-fn update_by_cases(table: &str, rows: &[(i64, PositionRow)]) -> String {
+fn update_by_cases(table: &str, rows: &[(i64, Row)]) -> String {
     let ids: Vec<String> = rows.iter().map(|(_, row)| literal(&row.id)).collect();
-    let by_id = |value: fn(&(i64, PositionRow)) -> String| {
+    let by_id = |value: fn(&(i64, Row)) -> String| {
         let cases: Vec<String> =
             ids.iter().zip(rows).map(|(id, row)| format!("WHEN {id} THEN {}", value(row))).collect();
 
@@ -198,11 +186,11 @@ fn literal(text: &str) -> String {
     format!("'{}'", utf8_percent_encode(text, ENCODED))
 }
 
-fn parse_row(values: &[Value]) -> Option<PositionRow> {
+fn parse_row(values: &[Value]) -> Option<Row> {
     let [id, connector, topic, token, next_offset, state] = values else { return None };
     let text = |value: &Value| Some(percent_decode_str(value.as_str()?).decode_utf8_lossy().into_owned());
 
-    Some(PositionRow {
+    Some(Row {
         id: text(id)?,
         connector: text(connector)?,
         topic: text(topic)?,

@@ -5,8 +5,8 @@ use crate::{JdbcUrl, Settings, Write, WriteAction};
 
 const CONNECTOR: &str = "it's \\ 100%41 \u{1f600}";
 
-fn row(number: u32, token: i64) -> PositionRow {
-    PositionRow {
+fn row(number: u32, token: i64) -> Row {
+    Row {
         id: format!("{number:032x}"),
         connector: CONNECTOR.to_owned(),
         topic: format!("t{number}"),
@@ -47,9 +47,10 @@ async fn check_guard(database: &Database) {
     assert!(database.write_after(&expecting(7), &[]).await.unwrap_err().is_fenced());
     assert_eq!(database.has_rows(&name).await, Ok(true));
 
-    positions.remove(database, CONNECTOR, &["t1"]).await.unwrap();
-    positions.remove(database, "other", &["t2"]).await.unwrap();
-    assert_eq!(positions.read(database).await.unwrap(), [row(2, i64::MAX)]);
+    positions.invalidate(database, CONNECTOR, &["t1"]).await.unwrap();
+    positions.invalidate(database, "other", &["t2"]).await.unwrap();
+    let invalidated = Row { token: -1, state: String::new(), ..row(1, 8) };
+    assert_eq!(positions.read(database).await.unwrap(), [invalidated, row(2, i64::MAX)]);
 
     database.execute(&[format!("DROP TABLE {}", positions.name)]).await.unwrap();
     assert_eq!(positions.read(database).await.unwrap_err().reason(), ErrorReason::Missing);

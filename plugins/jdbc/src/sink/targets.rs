@@ -4,7 +4,9 @@
 use std::sync::Arc;
 
 use connect_api::{ByteString, SchemaBuilder, SchemaRef, SinkRecord, Struct, Value};
-use connect_change_events::{ChangeEvent, KeyChange, Operation, Placeholder, SourceTable, is_change_record};
+use connect_change_events::{
+    ChangeEvent, KeyChange, Operation, Placeholder, SourceTable, is_change_record, key_columns,
+};
 
 use super::layout::{ColumnField, RecordMapping, RecordSchemas, RowLayout};
 use super::names::TableNameMapper;
@@ -247,20 +249,9 @@ fn adopt(cached: &mut Option<SchemaRef>, equal: Option<&SchemaRef>) {
     }
 }
 
-/// Returns the names in a header of a table's definition.
-pub(super) fn listed_columns(record: &SinkRecord, key: &str) -> Option<Vec<String>> {
-    let header = record.headers.iter().find(|header| &*header.key == key)?;
-
-    match &header.value.value {
-        // The default header converter parses the JSON.
-        Value::Array(names) => Some(names.iter().map(Value::to_string).collect()),
-        json => serde_json::from_str(json.as_str()?).ok(),
-    }
-}
-
 /// Returns the schema of the key that a table's definition names. If there is none, the first row brings the key.
 fn defined_key(record: &SinkRecord, row: &SchemaRef) -> Option<SchemaRef> {
-    let names = listed_columns(record, "__key_columns")?;
+    let names = key_columns(record)?;
 
     let mut key = SchemaBuilder::new_struct();
     for name in &names {
