@@ -121,7 +121,13 @@ impl ProvidedValues {
         let current = resolve_both(&self.unresolved, providers).await;
         let current = current.inspect_err(|error| tracing::debug!(%error, "cannot reload config provider values"));
 
-        current.is_ok_and(|current| self.differ_from(&current))
+        let Some(current) = current.ok().filter(|current| self.differ_from(current)) else { return false };
+
+        // A provider that has a new token for every call would otherwise restart a failed unit without end.
+        let again = resolve_both(&self.unresolved, providers).await;
+        again.is_ok_and(|again| {
+            again.iter().zip(&current).all(|(again, current)| again.settings() == current.settings())
+        })
     }
 
     fn differ_from(&self, current: &[ResolvedConfig; 2]) -> bool {
@@ -302,10 +308,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_another_value_counts_as_a_change() {
         let old = || password("old-hunter2", None);
-        let providers = scripted([old(), old(), Err(ConnectError::config("no file")), password("new-hunter2", None)]);
+        let new = || password("new-hunter2", None);
+        let missing = Err(ConnectError::config("no file"));
+        let providers =
+            scripted([old(), old(), missing, password("token-1", None), password("token-2", None), new(), new()]);
         let provided = resolve_unit(connector("restart"), providers.clone(), drop).await.unwrap().1.unwrap();
 
-        for expected in [false, false, true] {
+        for expected in [false, false, false, true] {
             assert_eq!(provided.have_changed(&providers).await, expected);
         }
     }

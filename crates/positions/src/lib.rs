@@ -21,6 +21,6 @@ mod store;
 mod stream;
 
 pub use conflicts::supersede;
-pub use replica::{MEMO_PREFIX, Replica, Settings, are_stored, retry_delay, turn_off};
+pub use replica::{MEMO_PREFIX, Replica, Settings, are_stored, retry_delay, stored_partition, turn_off};
 pub use state::{Facts, Recopy, TargetName};
 pub use store::{Failure, FailureKind, Marker, Row, Store, Work};

@@ -232,7 +232,7 @@ pub fn retry_delay(attempt: Duration, waiting: usize, backoff: Duration) -> Dura
 /// Notes that a sink is about to write without positions, which makes the stored ones useless.
 pub async fn turn_off(tables: &TableReporter) -> Result<()> {
     for (key, memo) in tables.memos().await? {
-        if key.starts_with(MEMO_PREFIX) && memo != OFF {
+        if stored_partition(&key, &memo).is_some() {
             tables.set_memo(&key, Some(OFF.to_owned()));
         }
     }
@@ -242,5 +242,12 @@ pub async fn turn_off(tables: &TableReporter) -> Result<()> {
 
 /// Returns whether the last run of a sink has stored positions.
 pub async fn are_stored(tables: &TableReporter) -> Result<bool> {
-    Ok(tables.memos().await?.iter().any(|(key, memo)| key.starts_with(MEMO_PREFIX) && memo != OFF))
+    Ok(tables.memos().await?.iter().any(|(key, memo)| stored_partition(key, memo).is_some()))
+}
+
+/// Returns the partition for which a memo says that the target has a position.
+pub fn stored_partition(key: &str, memo: &str) -> Option<TopicPartition> {
+    let (topic, partition) = key.strip_prefix(MEMO_PREFIX).filter(|_| memo != OFF)?.split_once(':')?;
+
+    Some(TopicPartition::new(topic, partition.parse().ok()?))
 }

@@ -125,7 +125,9 @@ impl PositionTable {
             Product::MySql => update_by_cases(&table, rows),
             Product::Postgres | Product::Sqlite => update_from_values(&table, rows),
         };
-        Guard { sql, rows: rows.len() as u64 }
+
+        let ids: Vec<String> = rows.iter().map(|(_, row)| literal(&row.id)).collect();
+        Guard { sql, rows: rows.len() as u64, selection: format!("{table} WHERE id IN ({})", ids.join(",")) }
     }
 
     async fn select(&self, database: &Database, filter: &str) -> Result<Vec<Row>> {

@@ -20,6 +20,9 @@ pub(crate) const FROZEN_CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct Guard {
     pub sql: String,
     pub rows: u64,
+    /// The table and the `WHERE` clause that select those rows.
+    #[cfg_attr(not(feature = "postgres"), allow(dead_code))]
+    pub selection: String,
 }
 
 impl Guard {

@@ -17,7 +17,6 @@ use super::UnitActor;
 use crate::actors::messages::UnitEvent;
 use crate::runtime::references::ProvidedValues;
 
-/// This also spaces the restarts if a provider returns another wrong password on every call.
 const LOGIN_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 impl UnitActor {

@@ -63,7 +63,7 @@ impl RequestContext {
         assess(&sources, &sinks, obstacle, unknown.time_ms)
     }
 
-    pub(super) fn states_positions(&self, connector: &str) -> bool {
+    pub(in crate::service) fn states_positions(&self, connector: &str) -> bool {
         matches!(self.copy_role(connector), Some(CopyRole::Source { states_positions: true, .. }))
     }
 

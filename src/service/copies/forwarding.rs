@@ -7,6 +7,7 @@ use connect_api::TableState;
 use connect_health::checks::list;
 use connect_health::copy_wishes::{Availability, Outcome, Wish, decide};
 use connect_storage::copy_requests::{self, StoredRequest};
+use connect_storage::table_notes;
 use tokio::sync::watch;
 
 use super::store::{self, Receipts};
@@ -31,6 +32,8 @@ struct SourceTables {
     used_topics: BTreeSet<String>,
     /// Whether the task has listed all its tables.
     is_complete: bool,
+    /// Whether a transformation renames topics.
+    is_rerouted: bool,
     count: usize,
 }
 
@@ -45,7 +48,11 @@ impl SourceTables {
         let routed = self.by_topic.get(&Some(wish.topic().to_owned()));
         let unrouted = self.by_topic.get(&None).filter(|_| is_used);
 
-        let candidates = routed.into_iter().chain(unrouted).flatten();
+        // A route that depends on the time may have changed since it was computed.
+        let is_elsewhere = is_used && routed.is_none() && wish.table().is_some();
+        let others = is_elsewhere.then(|| self.by_topic.values()).into_iter().flatten();
+
+        let candidates = routed.into_iter().chain(unrouted).chain(others).flatten();
         let listed: Vec<_> = candidates.filter(|(name, _)| wish.table().is_none_or(|table| table == *name)).collect();
         let captured = listed.iter().filter(|(_, state)| **state != TableState::NotCaptured);
         let captured: Vec<String> = captured.map(|(name, _)| (*name).clone()).collect();
@@ -53,6 +60,7 @@ impl SourceTables {
         let is_requested = |name: &String| requested.contains(&None) || requested.contains(&Some(name.clone()));
         let availability = match &listed[..] {
             [] if !self.is_complete => Availability::Busy,
+            [] if is_used && self.is_rerouted && wish.table().is_none() => Availability::Unavailable,
             [] if is_used => Availability::Gone,
             [] => Availability::Unrelated,
             _ if captured.is_empty() => Availability::Unavailable,
@@ -146,7 +154,9 @@ impl Forwarder {
         }
 
         let used_topics = context.active_topics(&self.task.key.0).unwrap_or_default().into_iter().collect();
-        self.tables = SourceTables { by_topic: BTreeMap::new(), used_topics, is_complete, count: reports.len() };
+        let is_rerouted = self.routes.iter().any(|(topic, route)| topic != route);
+        self.tables =
+            SourceTables { by_topic: BTreeMap::new(), used_topics, is_complete, is_rerouted, count: reports.len() };
 
         for (name, table) in reports {
             let topic = table.status.topic.and_then(|topic| self.routes.get(&topic).cloned());
@@ -197,6 +207,7 @@ impl Forwarder {
         let team_of = |connector: &str| context.deps.config.teams.of(connector).map(|team| &team.name);
         let is_allowed = self.copies_automatically && team_of(name).is_none_or(|team| team_of(source) == Some(team));
 
+        let has_marks = !table_notes::cached_marks(&*context.stores.offsets, name).is_empty();
         let now_ms = wall_clock_ms();
         let mut receipts = Receipts::new();
         let mut tables = BTreeSet::new();
@@ -204,6 +215,11 @@ impl Forwarder {
         for wish in &sink.wishes {
             let key = (self.task.key.clone(), wish.key.clone());
             let last = sink.receipts.get(&key).cloned().unwrap_or_default();
+
+            // A user has had the table copied meanwhile, or accepts the difference.
+            if !has_marks && last.id == wish.id && last.outcome == Outcome::Deferred {
+                continue;
+            }
 
             let (availability, wanted) = match self.tables.find(wish, requested) {
                 (Availability::Ready, _) if !is_allowed => (Availability::Unavailable, Vec::new()),

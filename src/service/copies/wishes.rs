@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 use connect_api::TopicPartition;
+use connect_api::tables::Difference;
 use connect_health::copy_wishes::{Outcome, Receipt, Wish};
 use connect_rest_model::CopyState;
 use connect_storage::table_notes::{self, Notes};
@@ -12,11 +13,6 @@ use super::LocalTask;
 use super::checkpoints::Checkpoints;
 use super::store::{self, TaskKey};
 use crate::service::RequestContext;
-
-/// Precedes `TOPIC:PARTITION` in the key of the memo that a sink keeps for each partition with a position.
-const POSITION_PREFIX: &str = "__position:";
-/// The text of such a memo while the sink runs without positions.
-const POSITION_OFF: &str = "off";
 
 const CLOCK_SKEW_MS: i64 = 2000;
 
@@ -110,24 +106,27 @@ impl DeletedTopics {
         checkpoints: &Checkpoints,
         existing: &BTreeSet<String>,
     ) -> Result<()> {
-        let memos = table_notes::cached_memos(&*context.stores.offsets, &task.key.0);
-        let current = memos.iter().filter(|(_, memo)| memo.text != POSITION_OFF);
-        let positioned = current.filter_map(|(key, _)| positioned_partition(&key.table));
+        let positioned = context.positioned_partitions(&task.key.0).into_iter();
         let absent = positioned.filter(|it| !existing.contains(&*it.topic) && !self.0.contains(&*it.topic));
         let suspects: Vec<String> = absent.filter(|it| checkpoints.owns(it)).map(|it| it.topic.to_string()).collect();
 
         for topic in checkpoints.missing_topics(suspects).await? {
             tracing::warn!(topic, "a topic of the copy was deleted; its tables must be copied again");
 
-            task.metrics.health().tables().want_copy(&topic, None, fastrand::u64(..));
+            let tables = task.metrics.health().tables();
+            tables.mark(&topic, Difference::MissingRows, "this topic was deleted, so its table has to be copied again");
+            tables.want_copy(&topic, None, fastrand::u64(..));
             self.0.insert(topic);
         }
         Ok(())
     }
 }
 
-fn positioned_partition(memo: &str) -> Option<TopicPartition> {
-    let (topic, partition) = memo.strip_prefix(POSITION_PREFIX)?.split_once(':')?;
+impl RequestContext {
+    /// Returns the partitions for which a sink's target stores a position.
+    pub(in crate::service) fn positioned_partitions(&self, sink: &str) -> Vec<TopicPartition> {
+        let memos = table_notes::cached_memos(&*self.stores.offsets, sink);
 
-    Some(TopicPartition::new(topic, partition.parse().ok()?))
+        memos.iter().filter_map(|(key, memo)| connect_positions::stored_partition(&key.table, &memo.text)).collect()
+    }
 }

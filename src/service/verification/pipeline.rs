@@ -204,7 +204,11 @@ impl Pipeline for RunningPipeline {
 
     async fn finish(&mut self, table: &VerifiedTable, faults: &[Difference]) -> Result<()> {
         let store = &self.context.stores.offsets;
-        marks::add(store, &self.sink, table, faults).await.map_err(to_connect_error)?;
+
+        // Scripts for older sinks rely on a verification that leaves the health alone.
+        if !self.context.positioned_partitions(&self.sink).is_empty() {
+            marks::add(store, &self.sink, table, faults).await.map_err(to_connect_error)?;
+        }
 
         let &VerifiedTable { rows, missing, extra, changed, busy, .. } = table;
         let outcome = table.outcome.clone();
@@ -257,9 +261,15 @@ impl<'a> Wait<'a> {
             self.moved_at = Instant::now();
         }
 
+        // A connector without positions may still be verified by its periodic commits.
+        let patience = match context.states_positions(connector) {
+            true => OBSTACLE_TIMEOUT,
+            false => OBSTACLE_TIMEOUT + context.deps.config.offset_flush_interval,
+        };
+
         match gathered.missing.first() {
             None => self.reached_at = Instant::now(),
-            Some(missing) if self.reached_at.max(self.moved_at).elapsed() >= OBSTACLE_TIMEOUT => {
+            Some(missing) if self.reached_at.max(self.moved_at).elapsed() >= patience => {
                 return Err(ConnectError::fatal(format!(
                     "cannot reach the worker {}, which runs {connector}: {}",
                     missing.worker_id, missing.reason

@@ -164,6 +164,7 @@ async fn locked_table_and_excluded_key_get_both_definitions() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: runs in .ci/full"]
 async fn changed_rule_copies_only_its_tables() {
     let salted = ("column.mask.hash.SHA-256.with.salt.pepper", "public.orders.note");
     let resalted = ("column.mask.hash.SHA-256.with.salt.pepper2", "public.orders.note");

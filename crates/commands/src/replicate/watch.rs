@@ -109,7 +109,16 @@ fn status_by_age(age: &CopyAge, start_ms: i64, source: Report, sink: Report) -> 
         _ => Phase::CatchingUp,
     };
 
-    Status { phase, is_blocked: matches!(age.state, CopyState::Waiting | CopyState::NeedsCopy), source, sink }
+    let is_blocked = match age.state {
+        CopyState::Waiting | CopyState::NeedsCopy => true,
+        // The sink has another source, which does not run.
+        CopyState::NotRunning => {
+            [&source, &sink].iter().all(|it| it.summary.tasks.running >= it.summary.tasks.total.max(1))
+        }
+        _ => false,
+    };
+
+    Status { phase, is_blocked, source, sink }
 }
 
 fn progress_text(phase: Phase, source: &Report, sink: &Report) -> String {

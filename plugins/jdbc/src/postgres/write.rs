@@ -66,7 +66,9 @@ impl Connection {
 
             match self.run(Transaction { steps, end, limits }, encoders).await? {
                 None => break,
-                Some(Failure::Request(stage, error)) => return Err(self.handle_error(stage, &error, writes).await),
+                Some(Failure::Request(stage, error)) => {
+                    return Err(self.handle_error(stage, &error, prelude, writes).await);
+                }
                 Some(Failure::Copy(_, CopyFailure::NeedsCast)) => {}
                 Some(Failure::Copy(index, CopyFailure::Unsupported)) => suspect_table = Some(writes[index].table),
                 Some(Failure::Copy(index, CopyFailure::Rejected(error))) => {
@@ -142,10 +144,18 @@ impl Connection {
         outcome.ok_or_else(|| SqlError::new(ErrorReason::Unreachable, "the COPY operation was interrupted"))
     }
 
-    async fn handle_error(&self, stage: Stage, error: &Error, writes: &[Write<'_>]) -> SqlError {
+    async fn handle_error(
+        &self,
+        stage: Stage,
+        error: &Error,
+        prelude: Option<&Prelude>,
+        writes: &[Write<'_>],
+    ) -> SqlError {
         match (stage, writes) {
             (Stage::Setup, _) => to_sql_error(error).into_non_row_error(),
-            (Stage::Guard, _) => guard::handle_error(&self.client, to_sql_error(error)).await,
+            (Stage::Guard, _) => {
+                guard::handle_error(&self.client, prelude.and_then(|it| it.guard.as_ref()), to_sql_error(error)).await
+            }
             (Stage::Write(index), _) => to_write_error(&writes[index], error),
             // The commit checks deferred constraints.
             (Stage::End, [write]) => to_write_error(write, error),

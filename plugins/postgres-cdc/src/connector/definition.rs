@@ -184,7 +184,7 @@ fn slot() -> Vec<ConfigKey> {
             SLOT_FAILOVER,
             Type::Boolean,
             Medium,
-            "Whether to make the slot a failover slot, which is synchronized to standbys. Requires PostgreSQL \
+            "Whether to make a new slot a failover slot, which is synchronized to standbys. Requires PostgreSQL \
              17 or later.",
         )
         .default_value(false),

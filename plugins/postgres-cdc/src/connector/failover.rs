@@ -4,8 +4,10 @@
 //! An absent standby therefore stalls the stream, and an automatic failover slot becomes a plain one until it returns.
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 use connect_api::{Condition, HealthReporter, Result};
+use parking_lot::Mutex;
 use tokio_postgres::types::Type;
 
 use super::definition::SLOT_FAILOVER;
@@ -15,16 +17,22 @@ use crate::stream::{FAILOVER_MIN_VERSION, ReplicationSession, identifier};
 
 const CONDITION: &str = "failover slot";
 
-/// Selects the [`FailoverState`] of the slot `$1`. A standby returns no row.
+/// How long a standby may take to receive the WAL.
+const LAG_MAX: Duration = Duration::from_secs(30);
+
+/// Selects the [`FailoverState`] of the slot `$1`, and the end of the WAL. A standby counts as absent unless it has
+/// received the position `$2`. A server that is a standby itself returns no row.
 const STATE: &str = "\
     WITH absent AS (SELECT n.name, \
-    s.invalidation_reason IS NULL AND s.inactive_since > now() - interval '30 s' AS is_new \
+    s.invalidation_reason IS NULL AND s.inactive_since > now() - interval '30 s' \
+    AND s.restart_lsn >= $2::pg_lsn AS is_new \
     FROM pg_catalog.regexp_split_to_table(\
     lower(current_setting('synchronized_standby_slots')), '[[:space:],\"]+') n(name) \
     LEFT JOIN pg_catalog.pg_replication_slots s ON s.slot_name = n.name AND s.slot_type = 'physical' \
-    WHERE n.name <> '' AND (s.active AND s.invalidation_reason IS NULL) IS NOT TRUE) \
+    WHERE n.name <> '' AND (s.active AND s.invalidation_reason IS NULL AND s.restart_lsn >= $2::pg_lsn) IS NOT TRUE) \
     SELECT EXISTS (SELECT FROM pg_catalog.pg_replication_slots s WHERE s.slot_name = $1 AND s.failover), \
-    ARRAY(SELECT name FROM absent), EXISTS (SELECT FROM absent WHERE is_new IS NOT TRUE) \
+    ARRAY(SELECT name FROM absent), EXISTS (SELECT FROM absent WHERE is_new IS NOT TRUE), \
+    pg_catalog.pg_current_wal_flush_lsn()::text \
     WHERE NOT pg_catalog.pg_is_in_recovery()";
 
 #[derive(Debug, Clone, Copy)]
@@ -37,25 +45,39 @@ pub(super) struct FailoverSettings {
 
 struct FailoverState {
     is_failover: bool,
-    /// The entries of `synchronized_standby_slots` that no standby is reading.
+    /// The entries of `synchronized_standby_slots` that no standby is reading in time.
     absent_standbys: Vec<String>,
     /// Whether one of them is missing, invalidated, or unused for longer than a restart takes.
     is_absence_lasting: bool,
 }
 
 impl FailoverSettings {
-    /// Otherwise, the slot stays as an administrator has made it, even if the default `slot.failover` is spelled out.
-    fn manages_slot(self) -> bool {
-        self.is_automatic || self.explicit == Some(true)
-    }
-
     fn wants_failover(self, state: &FailoverState) -> bool {
         match self.explicit {
-            _ if !self.manages_slot() => state.is_failover,
+            // An existing slot of an older configuration must not begin to wait for standbys.
+            _ if !self.is_automatic => state.is_failover,
             Some(explicit) => explicit,
             None if state.is_failover => !state.is_absence_lasting,
             None => state.absent_standbys.is_empty(),
         }
+    }
+}
+
+/// Earlier ends of the WAL, which show whether the standbys keep up.
+#[derive(Default)]
+struct WalEnds {
+    /// One that is at least [`LAG_MAX`] old.
+    due: Option<String>,
+    next: Option<(String, Instant)>,
+}
+
+impl WalEnds {
+    fn add(&mut self, end: String, now: Instant) {
+        if let Some((due, _)) = self.next.take_if(|(_, noted_at)| now - *noted_at >= LAG_MAX) {
+            self.due = Some(due);
+        }
+
+        self.next.get_or_insert((end, now));
     }
 }
 
@@ -66,20 +88,30 @@ pub(super) struct SlotFailover {
     health: HealthReporter,
     /// Whether the server has rejected the last change, so that reconnecting for it is useless.
     was_rejected: AtomicBool,
+    wal_ends: Mutex<WalEnds>,
 }
 
 impl SlotFailover {
     pub fn new(slot: &str, settings: FailoverSettings, health: HealthReporter) -> SlotFailover {
-        SlotFailover { slot: slot.to_owned(), settings, health, was_rejected: AtomicBool::new(false) }
+        SlotFailover {
+            slot: slot.to_owned(),
+            settings,
+            health,
+            was_rejected: AtomicBool::new(false),
+            wal_ends: Mutex::default(),
+        }
     }
 
     /// Returns whether a new slot is to be a failover slot.
     pub async fn is_wanted(&self, session: &SqlSession) -> Result<bool> {
-        if !self.settings.manages_slot() {
+        if !self.settings.explicit.unwrap_or(self.settings.is_automatic) {
             return Ok(false);
         }
 
-        Ok(self.load(session).await?.is_some_and(|state| self.settings.wants_failover(&state)))
+        Ok(self
+            .load(session)
+            .await?
+            .is_some_and(|state| self.settings.explicit.unwrap_or_else(|| self.settings.wants_failover(&state))))
     }
 
     /// Makes the slot match the settings. No stream may be using it.
@@ -123,7 +155,7 @@ impl SlotFailover {
     fn condition(&self, state: &FailoverState) -> Option<Condition> {
         let FailoverSettings { explicit, is_automatic } = self.settings;
         let cause = format!(
-            "no standby is using the slot {}. Start that standby, or remove it from synchronized_standby_slots",
+            "the standby of the slot {} is absent or late. Repair it, or remove it from synchronized_standby_slots",
             state.absent_standbys.first()?
         );
 
@@ -142,9 +174,11 @@ impl SlotFailover {
             return Ok(None);
         }
 
-        let rows = session.query(STATE, &[(&self.slot, Type::TEXT)]).await?;
+        let due = self.wal_ends.lock().due.clone().unwrap_or_else(|| "0/0".to_owned());
+        let rows = session.query(STATE, &[(&self.slot, Type::TEXT), (&due, Type::TEXT)]).await?;
         let Some(row) = rows.first() else { return Ok(None) };
 
+        self.wal_ends.lock().add(get(row, 3)?, Instant::now());
         Ok(Some(FailoverState {
             is_failover: get(row, 0)?,
             absent_standbys: get(row, 1)?,
@@ -168,6 +202,17 @@ mod tests {
     }
 
     #[test]
+    fn standby_gets_time_to_receive_the_wal() {
+        let start = Instant::now();
+        let mut ends = WalEnds::default();
+
+        for (seconds, due) in [(0, None), (29, None), (30, Some("0")), (59, Some("0")), (60, Some("30"))] {
+            ends.add(seconds.to_string(), start + Duration::from_secs(seconds));
+            assert_eq!(ends.due.as_deref(), due);
+        }
+    }
+
+    #[test]
     fn automatic_slot_waits_only_for_a_standby_that_has_just_left() {
         assert_eq!(decide(None, true, true), [true, true, false]);
         assert_eq!(decide(None, true, false), [true, false, false]);
@@ -176,7 +221,8 @@ mod tests {
     #[test]
     fn explicit_setting_wins_and_defaults_change_nothing() {
         for is_failover in [false, true] {
-            assert_eq!(decide(Some(true), false, is_failover), [true; 3]);
+            assert_eq!(decide(Some(true), true, is_failover), [true; 3]);
+            assert_eq!(decide(Some(true), false, is_failover), [is_failover; 3]);
             assert_eq!(decide(Some(false), true, is_failover), [false; 3]);
             assert_eq!(decide(None, false, is_failover), [is_failover; 3]);
             assert_eq!(decide(Some(false), false, is_failover), [is_failover; 3]);

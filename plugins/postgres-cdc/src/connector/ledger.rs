@@ -95,6 +95,7 @@ impl TableLedger {
             connector: settings.name.clone(),
             has_markers: settings.has_copy_markers,
             is_automatic: settings.snapshot.is_automatic,
+            follows_rules: settings.provides_positions,
             is_for_copy: settings.provides_definitions,
         });
         let mut state = State::default();

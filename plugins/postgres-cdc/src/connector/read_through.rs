@@ -22,10 +22,9 @@ impl PendingSurvey {
     /// Must be called once the stream has applied the survey.
     pub fn confirm(self, opener: &SourceOpener, streaming: &StreamReader) {
         let reporter = opener.ledger.reporter();
-        let has_failed = streaming.catalog().is_none();
+        let is_applied = streaming.catalog().is_some() && streaming.is_survey_complete;
 
-        if !has_failed && !streaming.has_rows_to_copy(&opener.settings) && !reporter.has_state(TableState::awaits_rows)
-        {
+        if is_applied && !streaming.has_rows_to_copy(&opener.settings) && !reporter.has_state(TableState::awaits_rows) {
             reporter.confirm_read_through(self.started_at, self.interval);
         }
     }

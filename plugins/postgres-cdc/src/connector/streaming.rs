@@ -65,6 +65,8 @@ pub(super) struct StreamReader {
     uncommitted_tables: HashSet<u32>,
     /// Such tables of earlier transactions, which are looked up again at their next change.
     outdated_tables: HashSet<u32>,
+    /// Whether the last survey has left no comparison and no definition for the next one.
+    pub(super) is_survey_complete: bool,
     /// How many rows to reselect at once, given the size of the last ones.
     reselect_rows_max: usize,
     /// A survey whose position the stream has yet to reach.
@@ -137,6 +139,7 @@ impl StreamReader {
             commit_wait: CommitWait::default(),
             uncommitted_tables: HashSet::new(),
             outdated_tables: HashSet::new(),
+            is_survey_complete: false,
             reselect_rows_max: 1,
             survey: None,
             checked_enum_labels: HashSet::new(),
@@ -209,7 +212,8 @@ impl StreamReader {
                 runs.become_current();
             }
 
-            Box::pin(survey.apply(&self.catalog_session, settings, self.processor.ledger(), self.offset())).await?;
+            self.is_survey_complete =
+                Box::pin(survey.apply(&self.catalog_session, settings, self.processor.ledger(), self.offset())).await?;
 
             if settings.provides_definitions {
                 Box::pin(self.emit_definitions(&survey, out)).await?;

@@ -28,6 +28,8 @@ pub(super) struct RepairOptions {
     pub is_automatic: bool,
     /// Whether the connector is known to feed a copy.
     pub is_for_copy: bool,
+    /// Whether a changed rule for values marks a table.
+    pub follows_rules: bool,
 }
 
 pub(super) struct TableEntry {
@@ -362,7 +364,7 @@ impl TableEntry {
 
     /// Describes a rule for values that is not the one with which earlier rows were sent.
     fn changed_rule(&self, records: &TableRecordBuilder) -> Option<String> {
-        let earlier = self.memo.rules.as_ref().filter(|_| self.options.is_for_copy)?;
+        let earlier = self.memo.rules.as_ref().filter(|_| self.options.follows_rules)?;
         let columns = records.column_names().filter(|name| self.memo.is_lost || self.memo.sent_columns.contains(*name));
         let rule = earlier.difference(&records.value_rules(), columns)?;
 

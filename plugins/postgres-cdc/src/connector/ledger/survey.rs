@@ -59,17 +59,18 @@ impl Survey {
         self.shapes.into_values()
     }
 
-    /// Marks the tables whose rows have changed without events.
+    /// Marks the tables whose rows have changed without events. Returns false if a locked table has to wait.
     pub async fn apply(
         &self,
         session: &SqlSession,
         settings: &ConnectorSettings,
         ledger: &TableLedger,
         offset: &Offset,
-    ) -> Result<()> {
+    ) -> Result<bool> {
         self.adopt_unknown_tables(session, ledger).await;
         self.forget_absent_tables(settings, ledger);
 
+        let mut is_complete = true;
         for (name, shape) in &self.shapes {
             let listed = &settings.snapshot.tables;
             let scope = Scope {
@@ -92,7 +93,10 @@ impl Survey {
                 Some((memo, findings))
             });
             let Some((memo, findings)) = compared else { continue };
-            let Some(findings) = confirm(session, findings).await? else { continue };
+            let Some(findings) = confirm(session, findings).await? else {
+                is_complete = false;
+                continue;
+            };
 
             ledger.with_table(name, |table| {
                 let is_same =
@@ -111,7 +115,7 @@ impl Survey {
                 table.save();
             });
         }
-        Ok(())
+        Ok(is_complete)
     }
 
     /// Returns the tables that are due for a definition event, with the most recently changed first.

@@ -86,6 +86,7 @@ impl StreamReader {
 
         for shape in survey.undefined_tables(self.processor.ledger()) {
             if start.elapsed() >= DEFINITIONS_TIME_MAX {
+                self.is_survey_complete = false;
                 break;
             }
 
@@ -96,7 +97,8 @@ impl StreamReader {
                 }
                 Err(error) if error.reason() != ErrorReason::Contention => return Err(error.into()),
                 // A locked table is tried again after the next survey.
-                Ok(None) | Err(_) => {}
+                Err(_) => self.is_survey_complete = false,
+                Ok(None) => {}
             }
         }
         Ok(())
