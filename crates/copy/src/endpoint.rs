@@ -22,7 +22,7 @@ pub struct Endpoint {
     pub location: String,
     /// The name of the database. A copy is named after its source by default.
     pub database: String,
-    /// A source and a target that share one of these texts are the same database.
+    /// A source and a target that share one of these strings are the same database.
     pub identities: Vec<String>,
     /// Whether the location means another database on each worker.
     pub is_local_file: bool,

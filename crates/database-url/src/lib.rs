@@ -43,7 +43,7 @@ impl Product {
         }
     }
 
-    /// Returns a URL with placeholders, for help texts.
+    /// Returns a URL with placeholders, for help messages.
     pub fn url_form(self) -> &'static str {
         match self {
             Product::Postgres => "postgres://USER@HOST:PORT/DATABASE",

@@ -79,7 +79,7 @@ impl Location {
         format!("jdbc:{}", Location { socket: None, ..self.clone() })
     }
 
-    /// Returns a text for each host. Two locations that share one are the same database.
+    /// Returns a string for each host. Two locations that share one are the same database.
     pub fn identities(&self) -> Vec<String> {
         let identity = |host: &Host| {
             format!("{}:{} {:?} {}", host.name.to_ascii_lowercase(), host.port, self.socket, self.database())

@@ -34,7 +34,7 @@ const SUPERSEDED_FLAGS: [&str; 3] = ["useSSL", "requireSSL", "verifyServerCertif
 const UNSUPPORTED_CHECKS: [&str; 6] = ["sslcrl", "sslcrldir", "sslcrlpath", "sslcapath", "sslfp", "sslfplist"];
 
 impl TlsMode {
-    /// Returns whether two texts mean the same mode.
+    /// Returns whether two strings mean the same mode.
     pub fn is_same(one: &str, other: &str) -> bool {
         one == other || TlsMode::parse(one).is_some_and(|mode| TlsMode::parse(other) == Some(mode))
     }

@@ -24,3 +24,7 @@ pub use conflicts::supersede;
 pub use replica::{MEMO_PREFIX, Replica, Settings, are_stored, retry_delay, stored_partition, turn_off};
 pub use state::{Facts, Recopy, TargetName};
 pub use store::{Failure, FailureKind, Marker, Row, Store, Work};
+
+/// The setting with which a sink stores positions. A replay of dead letters runs without it, because its records are
+/// out of order on purpose.
+pub const ENABLE_SETTING: &str = "positions.enable";

@@ -132,7 +132,7 @@ fn missing_parameters(planned_url: &str, stored_url: &str) -> Vec<String> {
 
     let find = |name: &str| stored.iter().filter(|it| it.0.eq_ignore_ascii_case(name)).last().map(|it| it.1);
     let is_applied = |name: &str, value: &str| {
-        // The sink has a second name for the mode of PostgreSQL, and one for that of MySQL.
+        // The sink has a second name for PostgreSQL's mode, and one for MySQL's.
         let alias = match name {
             "sslmode" => "ssl",
             "sslMode" => "ssl-mode",

@@ -134,7 +134,7 @@ impl Database {
         self.idle.put_unless_broken(connection, result.map_err(SqlError::into_non_row_error))
     }
 
-    /// Returns whether a table has rows. Those of its partitions count, but not those of tables that inherit from it.
+    /// Returns whether a table has rows. Its partitions count, but not the tables that inherit from it.
     pub(crate) async fn has_rows(&self, table: &TableName) -> Result<bool> {
         let quoted = self.dialect().quote_table(table);
         let sql = match self.dialect().product {

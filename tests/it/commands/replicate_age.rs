@@ -101,6 +101,31 @@ async fn replicate_waits_until_a_table_that_the_target_has_lost_is_copied_again(
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
+async fn replay_of_dead_letters_is_not_another_writer() {
+    let options = [
+        "--sink-setting=errors.tolerance=all",
+        "--sink-setting=errors.deadletterqueue.topic.name=dead",
+        "--sink-setting=errors.deadletterqueue.context.headers.enable=true",
+        "--sink-setting=errors.deadletterqueue.topic.replication.factor=1",
+    ];
+    let shop = Shop::copy(Setup::memory().start().await, &options).await;
+
+    shop.target().execute_batch("CREATE TRIGGER no BEFORE INSERT ON t BEGIN SELECT RAISE(ABORT, 'no'); END").unwrap();
+    (shop.source)("INSERT INTO t VALUES (3); DELETE FROM t WHERE id = 3");
+    shop.replicate(&[], 3, "was skipped").await;
+
+    shop.target().execute_batch("DROP TRIGGER no").unwrap();
+    run(&shop.node.url, &["dlq", "replay", &shop.connector("sink")]).await.expect(0, &[]);
+    assert_eq!(shop.rows(), 3);
+
+    run(&shop.node.url, &["snapshot", &shop.connector("source"), "public.t"]).await.expect(0, &[]);
+    shop.catch_up().await;
+    assert_eq!(shop.rows(), 2);
+    shop.delete().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
 async fn deleted_topic_is_copied_once_and_a_table_dropped_on_both_sides_keeps_no_mark() {
     let setup = Setup::memory();
     let mut shop = Shop::copy(setup.start().await, &[]).await;

@@ -10,7 +10,7 @@ use crate::{Database, Dialect, Product, TableName};
 /// On PostgreSQL, this schema keeps the table apart from the user's own.
 const OWN_SCHEMA: &str = "__connect";
 
-/// Describes our schema `$1`, and then those of the search path. `$2` is the name of the table.
+/// Describes our schema `$1`, and then the schemas in the search path. `$2` is the name of the table.
 const POSTGRES_SCHEMAS: &str = "\
     SELECT s.name AS schema_name, current_user::text AS role_name, n.oid IS NOT NULL AS has_schema, \
     c.oid IS NOT NULL AS has_table, \

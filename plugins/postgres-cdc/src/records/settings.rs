@@ -21,7 +21,7 @@ pub struct RecordSettings {
     pub(super) schema_names: NameMode,
     pub(super) field_names: NameMode,
     pub(super) modes: TypeModes,
-    /// The settings behind `modes`, with their values.
+    /// The settings that determine `modes`, with their values.
     pub(super) mode_values: Vec<(&'static str, String)>,
     pub(super) rules: ColumnRules,
     pub(super) placeholder: Bytes,
