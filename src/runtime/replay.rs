@@ -83,7 +83,12 @@ pub fn prepare_task(
     let host = ReplayHost::for_task(&inputs, deps, store, lease);
     let directives = control.directives();
     let prepared = task_runner::prepare(inputs, deps, offsets.clone(), lease, control)?;
-    crate::runtime::table_store::attach(&prepared, offsets, &deps.executor);
+
+    // A replay worker must not change the memos of the connector, which keeps running in the cluster.
+    if deps.replay.is_none() {
+        crate::runtime::table_store::attach(&prepared, offsets, &deps.executor);
+    }
+
     let Some(host) = host.filter(|_| matches!(prepared.channels, UnitChannels::Sink(Some(_)))) else {
         return Ok(prepared);
     };
