@@ -365,7 +365,7 @@ mod tests {
         };
         assert!(!has_references(&spec("${file:/f:k}"), &providers));
         assert!(has_references(&spec("${env:PASSWORD}"), &providers));
-        let Ok((UnitSpec::Connector { config, .. }, None)) =
+        let Ok((UnitSpec::Connector { config, .. }, Some(ProvidedValues { ttl: None, .. }))) =
             resolve_unit(spec("${env:PASSWORD}"), providers.clone(), drop).await
         else {
             panic!("the reference is resolved")

@@ -89,6 +89,7 @@ impl Shop {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
 async fn replicate_waits_until_a_table_that_the_target_has_lost_is_copied_again() {
     let shop = Shop::copy(Setup::memory().start().await, &[]).await;
 
