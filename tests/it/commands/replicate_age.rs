@@ -120,8 +120,7 @@ async fn replay_of_dead_letters_is_not_another_writer() {
     assert_eq!(shop.rows(), 3);
 
     run(&shop.node.url, &["snapshot", &shop.connector("source"), "public.t"]).await.expect(0, &[]);
-    shop.catch_up().await;
-    assert_eq!(shop.rows(), 2);
+    shop.node.until("the replayed row is removed", async || shop.rows() == 2).await;
     shop.delete().await;
 }
 
