@@ -71,6 +71,6 @@ fn list_header(key: &'static str, names: &[impl AsRef<str>]) -> Header {
     text_header(key, &names.to_string())
 }
 
-fn text_header(key: &'static str, text: &str) -> Header {
+pub(crate) fn text_header(key: &'static str, text: &str) -> Header {
     Header { key: ByteString::from_static(key), value: SchemaAndValue::new(schema::STRING.clone(), text) }
 }

@@ -3,7 +3,7 @@
 //! * [`ChangeEvent`] reads the envelope: the operation, the table, and the row before and after the change.
 //! * [`FieldType`] says what a field holds, and converts its values to plain ones without losing precision.
 //! * [`Placeholder`] recognizes an omitted value: a large one that an update did not change, and does not repeat.
-//! * [`CopyMarker`] and [`Stamp`] are our additions to the format. Sources write them with this crate too.
+//! * [`CopyMarker`], [`ShapeEvent`] and [`Stamp`] are our additions. Sources write them with this crate too.
 
 mod definition;
 mod event;
@@ -11,6 +11,7 @@ mod field_type;
 mod geometry;
 mod placeholder;
 mod plain;
+pub mod shape;
 mod stamp;
 mod temporal;
 #[cfg(test)]
@@ -21,5 +22,6 @@ pub use event::{ChangeEvent, KeyChange, Operation, SourceTable, is_change_record
 pub use field_type::{FieldType, SourceColumn};
 pub use placeholder::Placeholder;
 pub use plain::to_json;
+pub use shape::{ShapeEvent, TableShape};
 pub use stamp::{Phase, Position, Stamp, Stamper};
 pub use temporal::TimeUnit;

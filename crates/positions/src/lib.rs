@@ -7,6 +7,7 @@
 //! * `stream` recognizes repeated events, lost events and a forked source.
 //! * `step` turns records into the [`Work`] of one transaction.
 
+mod alteration;
 mod conflicts;
 pub mod memory;
 mod offset_set;
@@ -20,6 +21,7 @@ mod step;
 mod store;
 mod stream;
 
+pub use alteration::{Alteration, AppliedShape, Reshape};
 pub use conflicts::supersede;
 pub use replica::{MEMO_PREFIX, Replica, Settings, are_stored, retry_delay, stored_partition, turn_off};
 pub use state::{Facts, Recopy, TargetName};

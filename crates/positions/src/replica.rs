@@ -41,6 +41,8 @@ pub struct Settings {
     pub deletes_stale_rows: bool,
     /// Whether the worker may withhold records from the task.
     pub may_miss_records: bool,
+    /// Whether it alters, renames and drops its tables as the source states.
+    pub follows_shapes: bool,
     pub checks_while_idle: bool,
     pub placeholder: Placeholder,
     /// The shortest delay before a retry.
@@ -55,6 +57,7 @@ impl Settings {
             connector: connector.into(),
             deletes_stale_rows: true,
             may_miss_records: false,
+            follows_shapes: false,
             checks_while_idle: true,
             placeholder: Placeholder::new(Placeholder::DEFAULT),
             backoff: Duration::from_secs(1),

@@ -7,6 +7,7 @@ use connect_api::tables::{Difference, TableState, TableStatus};
 use connect_api::{ConnectError, SinkRecord, async_trait};
 use connect_change_events::SourceTable;
 
+use crate::alteration::Alteration;
 use crate::state::{Facts, Recopy, TargetName};
 
 /// The stored position of one sink in one partition.
@@ -35,8 +36,12 @@ pub struct Work<'a> {
     /// The records whose keys or rows go to the work table of a repeated copy.
     pub copied: Vec<(Recopy, Vec<usize>)>,
     pub marker: Option<Marker>,
+    /// It is alone in its transaction, and the work has no writes.
+    pub alteration: Option<Alteration>,
     /// The tables that must not be created. If one is missing, the position is [outdated](FailureKind::Outdated).
     pub existing: Vec<TargetName>,
+    /// Whether its tables follow stated shapes, so that the store need not guess their structure from records.
+    pub has_shapes: bool,
     /// Whether the records may repeat earlier ones, because they have no stamps.
     pub may_repeat: bool,
 }
@@ -58,8 +63,10 @@ pub enum FailureKind {
     Conflict,
     /// A record has another fault.
     BadRecord,
-    /// The repeated copy cannot go on. If its work table was lost, another one would succeed.
+    /// The repeated copy cannot continue. If its work table was lost, another one would succeed.
     Recopy { is_lost: bool },
+    /// The table cannot take its new shape and keep its rows equal.
+    NeedsCopy,
     /// The table cannot be written now.
     Blocked,
     /// No table can be written now.
