@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use connect_change_events::TableShape;
+use connect_change_events::shape::{ColumnShape, CustomType, TableShape, TypeDefinition};
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
 
@@ -37,9 +37,15 @@ pub struct AppliedShape {
     pub id: String,
     /// Each column's number and name.
     pub columns: Vec<(Option<i32>, String)>,
+    /// A hash of each column's type.
+    pub column_types: Vec<u32>,
+    pub key: Vec<String>,
+    pub enums: Vec<CustomType>,
     /// The names, by ID.
     pub constraints: BTreeMap<u64, String>,
     pub partitions: Vec<u64>,
+    /// A hash of the ID, the key, and the names and types of the columns.
+    pub layout: u64,
     /// A hash of the whole shape.
     pub fingerprint: u64,
 }
@@ -51,12 +57,41 @@ impl AppliedShape {
             None => previous.map(|previous| previous.constraints.clone()).unwrap_or_default(),
         };
 
+        let columns: Vec<_> = shape.columns.iter().map(|it| (it.number, &it.name, &it.sql_type)).collect();
+        let enums = shape.types.iter().filter(|it| matches!(it.definition, TypeDefinition::Enum { .. }));
+
         AppliedShape {
             id: shape.id.clone(),
             columns: shape.columns.iter().map(|column| (column.number, column.name.clone())).collect(),
+            column_types: shape.columns.iter().map(type_hash).collect(),
+            key: shape.key.clone(),
+            enums: enums.cloned().collect(),
             constraints,
             partitions: shape.partitions.iter().map(|partition| partition.id).collect(),
-            fingerprint: XxHash3_64::oneshot(&serde_json::to_vec(shape).expect("all map keys are strings")),
+            layout: hash(&(&shape.id, &shape.key, columns)),
+            fingerprint: hash(shape),
         }
     }
+
+    /// Returns whether the column at `index` had the type of `column`.
+    pub fn has_type(&self, index: usize, column: &ColumnShape) -> bool {
+        self.column_types.get(index) == Some(&type_hash(column))
+    }
+
+    /// Returns whether the source expects its sinks to change existing rows without events.
+    pub(crate) fn has_renamed_or_removed_data(&self, next: &AppliedShape) -> bool {
+        let is_renamed = |(number, name): &(Option<i32>, String)| {
+            number.is_some() && next.columns.iter().any(|column| column.0 == *number && column.1 != *name)
+        };
+
+        self.columns.iter().any(is_renamed) || self.partitions.iter().any(|id| !next.partitions.contains(id))
+    }
+}
+
+fn type_hash(column: &ColumnShape) -> u32 {
+    hash(&column.sql_type) as u32
+}
+
+fn hash(value: &impl Serialize) -> u64 {
+    XxHash3_64::oneshot(&serde_json::to_vec(value).expect("all map keys are strings"))
 }

@@ -19,20 +19,20 @@ pub fn supersede(old: &SinkRecord, later: &mut [SinkRecord], placeholder: &Place
     };
     let Some(successor) = later.iter_mut().find(replaces_row) else { return false };
 
-    if let Some(envelope) = with_omitted_values(&successor.value.value, old_row, placeholder) {
+    if let Some(envelope) = with_omitted_values(successor, old_row, placeholder) {
         successor.value.value = envelope.into();
     }
     true
 }
 
-fn with_omitted_values(envelope: &Value, old_row: &Struct, placeholder: &Placeholder) -> Option<Struct> {
-    let Value::Struct(envelope) = envelope else { return None };
+fn with_omitted_values(record: &SinkRecord, old_row: &Struct, placeholder: &Placeholder) -> Option<Struct> {
+    let Value::Struct(envelope) = &record.value.value else { return None };
     let Value::Struct(row) = envelope.get("after")? else { return None };
 
-    let values =
-        row.schema().fields().iter().zip(row.values()).map(|(field, value)| {
-            old_row.get(&field.name).filter(|_| placeholder.matches(value)).unwrap_or(value).clone()
-        });
+    let omitted = placeholder.omitted(record, row);
+    let values = row.schema().fields().iter().zip(row.values()).enumerate().map(|(position, (field, value))| {
+        old_row.get(&field.name).filter(|_| omitted.contains(&position)).unwrap_or(value).clone()
+    });
     let row = Struct::from_values(row.schema().clone(), values.collect()).ok()?;
 
     Struct::clone(envelope).with("after", row).ok()

@@ -8,7 +8,7 @@ use connect_change_events::{ChangeEvent, Operation, SourceTable};
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::rule::Rule;
-use crate::{Facts, Failure, FailureKind, Marker, Row, Store, TargetName, Work};
+use crate::{Alteration, Facts, Failure, FailureKind, Marker, Row, Store, TargetName, Work};
 
 /// A handle to a database. Its clones share the contents.
 #[derive(Clone, Default)]
@@ -75,6 +75,18 @@ impl Contents {
         }
         if work.existing.iter().any(|table| !self.tables.contains_key(&table.name)) {
             return Err(failure(FailureKind::Outdated, "a table is missing"));
+        }
+
+        match &work.alteration {
+            Some(Alteration::Reshape(reshape)) => _ = self.tables.entry(reshape.table.name.clone()).or_default(),
+            Some(Alteration::Rename { from, to }) => {
+                let table = self.tables.remove(&from.name).filter(|_| !self.tables.contains_key(&to.name));
+                let table = table.ok_or_else(|| failure(FailureKind::Blocked, "the table cannot be renamed"))?;
+
+                self.tables.insert(to.name.clone(), table);
+            }
+            Some(Alteration::Drop(table)) => _ = self.tables.remove(&table.name),
+            None => {}
         }
 
         for record in work.writes.iter().map(|index| &work.records[*index]) {

@@ -2,7 +2,7 @@
 
 use connect_api::SinkRecord;
 use connect_api::tables::Difference;
-use connect_change_events::{CopyMarker, SourceTable};
+use connect_change_events::{ChangeEvent, CopyMarker, SourceTable};
 
 use crate::offset_set::OffsetSet;
 use crate::rule::Rule;
@@ -12,6 +12,8 @@ use crate::store::Row;
 const MISSED_RECORDS: &str = "the sink may have missed records, because of retention, a new topic or a changed offset";
 const LOST_TABLE: &str = "the target's table was dropped or replaced";
 const NEW_NAME: &str = "its earlier rows were written to a table with another name";
+pub(crate) const HAD_ROWS: &str = "it had rows before this copy began, which the next repeated copy removes. If they \
+    are intended, set delete.stale.rows=false and dismiss this mark";
 pub(crate) const SHARED: &str = "another sink writes to it too. If that is intended, set delete.stale.rows=false. If \
     that sink has ended, delete its rows from __connect_positions";
 
@@ -40,6 +42,8 @@ pub(crate) struct Found {
     pub facts: Option<Facts>,
     /// Whether it had rows, although only this partition is meant to fill it.
     pub has_rows: bool,
+    /// What an ended copy of the same name knew about these rows.
+    pub predecessor: Option<Table>,
 }
 
 #[derive(Clone)]
@@ -54,6 +58,8 @@ pub(crate) struct Progress {
     /// Whether there were too many of those, so that all further records stay unwritten.
     pub is_deferring: bool,
     pub marks: Vec<Mark>,
+    /// The names that the settings now give to tables that follow shapes, by their index.
+    pub new_names: Vec<(usize, TargetName)>,
     /// Whether the row has to be written even without a record.
     pub is_dirty: bool,
 }
@@ -67,6 +73,7 @@ impl Progress {
             conflicts: Vec::new(),
             is_deferring: false,
             marks: Vec::new(),
+            new_names: Vec::new(),
             is_dirty: false,
         };
 
@@ -89,8 +96,19 @@ impl Progress {
         self.state.tables.iter().any(|table| table.recopy.is_some())
     }
 
+    /// Returns whether the target's tables have the shapes that the source has stated.
+    pub fn has_shapes(&self) -> bool {
+        let tables = &self.state.tables;
+
+        !tables.is_empty() && tables.iter().all(|table| table.shaped_run.is_some() || table.is_absent)
+    }
+
     pub fn find(&self, record: &SinkRecord, source: SourceTable<'_>) -> Option<usize> {
         self.state.tables.iter().position(|table| table.source.as_table() == source && table.route == *record.topic)
+    }
+
+    pub fn table_of(&self, record: &SinkRecord) -> Option<usize> {
+        self.find(record, ChangeEvent::read(record).ok()??.table)
     }
 
     /// Marks a table, so that a repeated copy which has already begun does not remove the mark.
@@ -102,6 +120,10 @@ impl Progress {
     }
 
     pub fn keep_mark(&mut self, table: &str, difference: Difference) {
+        for known in self.state.tables.iter_mut().filter(|it| it.shape.is_some() && it.target.to_string() == table) {
+            self.is_dirty |= !std::mem::replace(&mut known.is_marked, true);
+        }
+
         for recopy in self.state.tables.iter_mut().filter_map(|table| table.recopy.as_mut()) {
             if recopy.table.to_string() == table {
                 self.is_dirty |= recopy.marks.insert(difference.name().to_owned());
@@ -148,6 +170,54 @@ impl Progress {
         self.state.leftovers.extend(self.state.tables[index].recopy.take().map(|recopy| recopy.work_table));
     }
 
+    /// Gives up the work that has the table's former columns.
+    pub fn on_new_layout(&mut self, index: usize) {
+        let table = &mut self.state.tables[index];
+
+        // The source usually begins its copy again. Otherwise the end marker leads to doubt.
+        if table.recopy.is_some() {
+            table.last_copy = None;
+            table.is_abandoned = true;
+            table.is_marked = true;
+            self.end_recopy(index);
+        }
+
+        if self.state.tables[index].unwritten.first().is_some() {
+            self.forget_unwritten(index);
+            self.doubt(index, "it was altered while some of its changes were waiting");
+        }
+    }
+
+    pub fn on_departure(&mut self, index: usize) {
+        self.end_recopy(index);
+        self.forget_unwritten(index);
+
+        let table = &mut self.state.tables[index];
+        table.is_absent = true;
+        table.is_abandoned = false;
+        table.exists = false;
+        table.facts = None;
+        table.other_offsets = None;
+        table.shaped_run = None;
+    }
+
+    fn forget_unwritten(&mut self, index: usize) {
+        let unwritten = std::mem::take(&mut self.state.tables[index].unwritten);
+
+        self.conflicts.retain(|record| !unwritten.contains(record.original_offset));
+        self.is_deferring &= self.first_unwritten().is_some();
+    }
+
+    pub fn clear_marks(&mut self, index: usize) {
+        let table = &mut self.state.tables[index];
+        table.is_doubted = false;
+        table.is_marked = false;
+
+        let name = table.target.to_string();
+        self.marks.retain(|mark| mark.table != name);
+        self.state.repaired.entry(name).or_default().clear();
+    }
+
     /// Continues at `offset`, because the topic no longer has the cursor.
     pub fn on_reset(&mut self, offset: i64) {
         // Retention also deletes the transaction marker after the last record.
@@ -167,17 +237,18 @@ impl Progress {
         self.conflicts.clear();
         self.is_deferring = false;
 
+        let mut wish = Some(Wish::Topic);
         for index in 0..self.state.tables.len() {
             let table = &mut self.state.tables[index];
             table.unwritten = OffsetSet::default();
             table.stream.expects_gap = true;
 
-            if Rule::DoubtAfterReset.applies() {
-                self.doubt_with(index, MISSED_RECORDS, if index == 0 { Wish::Topic } else { Wish::Nothing });
+            if !table.is_absent && Rule::DoubtAfterReset.applies() {
+                self.doubt_with(index, MISSED_RECORDS, wish.take().unwrap_or(Wish::Nothing));
             }
         }
 
-        if self.state.tables.is_empty() {
+        if self.state.tables.iter().all(|table| table.is_absent) {
             let message = format!("{MISSED_RECORDS}. The table of this topic has to be copied again");
 
             self.state.is_topic_marked = true;
@@ -187,7 +258,7 @@ impl Progress {
 
     /// Adds the table of a record.
     pub fn add_table(&mut self, record: &SinkRecord, source: SourceTable<'_>, found: Found) {
-        let Found { target, facts, has_rows } = found;
+        let Found { target, facts, has_rows, predecessor } = found;
         let State { history, tables, .. } = &mut self.state;
 
         let index = tables.len();
@@ -198,6 +269,8 @@ impl Progress {
         let route = record.topic.to_string();
         let mut table = Table { source: SourceName::new(source), route, target, exists, facts, ..Table::default() };
         table.stream.expects_gap = is_known_source || matches!(history, History::Adopted | History::Incomplete);
+        table.shape = predecessor.as_ref().and_then(|predecessor| predecessor.shape.clone());
+        table.is_foreign = has_rows && predecessor.is_none() && *history == History::New;
         tables.push(table);
 
         let is_copy_on_its_way =
@@ -215,11 +288,8 @@ impl Progress {
             History::Incomplete => self.doubt(index, MISSED_RECORDS),
             History::Adopted if !exists => self.doubt(index, LOST_TABLE),
             History::Replayed if has_rows => self.doubt(index, "its topic is written again over its existing rows"),
-            History::New if has_rows => {
-                let message = "it had rows before this copy began, which the next repeated copy removes. If they are \
-                               intended, set delete.stale.rows=false and dismiss this mark";
-                self.mark(index, Difference::ExtraRows, message.to_owned());
-            }
+            History::New if predecessor.is_some() => self.doubt(index, "it has the rows of an ended copy"),
+            History::New if has_rows => self.mark(index, Difference::ExtraRows, HAD_ROWS.to_owned()),
             History::New | History::Replayed | History::Adopted => {}
         }
     }
@@ -236,6 +306,8 @@ impl Progress {
         table.exists = false;
         table.facts = None;
         table.other_offsets = None;
+        table.shape = None;
+        table.shaped_run = None;
 
         self.doubt(index, NEW_NAME);
     }
@@ -250,6 +322,7 @@ impl Progress {
         self.is_dirty |= table.facts != facts;
         table.exists = facts.is_some();
         table.facts = facts;
+        table.shaped_run.take_if(|_| is_lost);
 
         if is_lost && Rule::DoubtAfterLostTable.applies() {
             self.doubt(index, LOST_TABLE);

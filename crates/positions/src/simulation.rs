@@ -2,6 +2,7 @@
 //!
 //! `CONNECT_NODE_COPY_SEEDS` sets the number of seeds.
 
+mod renames;
 mod sink;
 mod source;
 

@@ -2,14 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::ops::Not;
+use std::sync::Arc;
 
 use connect_change_events::SourceTable;
 use serde::{Deserialize, Serialize};
 
+use crate::alteration::AppliedShape;
 use crate::offset_set::OffsetSet;
 use crate::stream::Stream;
 
 const VERSION: u32 = 1;
+/// The number of renames that a table remembers, to recognize their repeated events.
+const RENAMES_MAX: usize = 16;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct State {
@@ -89,6 +94,52 @@ pub(crate) struct Table {
     pub other_offsets: Option<i64>,
     /// Whether that sum has grown.
     pub is_shared: bool,
+    /// Whether it has rows that this copy has not written.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub is_foreign: bool,
+    /// Whether it has a mark other than doubt, and no repeated copy has begun since.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub is_marked: bool,
+    /// Whether the source has dropped or renamed it. Its stream continues if another table takes the name.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub is_absent: bool,
+    /// The last shape that the source has stated.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shape: Option<Arc<AppliedShape>>,
+    /// The last run that has stated a shape, if the target's table has that shape.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shaped_run: Option<u64>,
+    /// The IDs of the latest renames from or to this name.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub renames: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub parked: Vec<Parked>,
+}
+
+impl Table {
+    /// Returns whether the target's rows are known or suspected to differ.
+    pub fn is_stale(&self) -> bool {
+        self.is_doubted || self.is_marked || self.recopy.is_some() || self.unwritten.first().is_some()
+    }
+
+    pub fn remember_rename(&mut self, id: String) {
+        if !self.renames.contains(&id) {
+            self.renames.push(id);
+        }
+
+        if self.renames.len() > RENAMES_MAX {
+            self.renames.remove(0);
+        }
+    }
+}
+
+/// A renamed table under a temporary name, until the topic of its new name takes it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Parked {
+    pub rename_id: String,
+    pub table: TargetName,
+    pub shape: Option<Arc<AppliedShape>>,
+    pub is_stale: bool,
 }
 
 /// An owned [`SourceTable`].

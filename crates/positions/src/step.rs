@@ -1,13 +1,16 @@
 //! Decides what one transaction does with the next records of a partition.
 
+mod shapes;
+
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use connect_api::SinkRecord;
 use connect_api::tables::Difference;
-use connect_change_events::{ChangeEvent, CopyMarker, Operation, Stamp, is_own_table, key_columns};
+use connect_change_events::{ChangeEvent, CopyMarker, Operation, ShapeEvent, Stamp, is_own_table, key_columns};
 use twox_hash::XxHash3_64;
 
+pub(crate) use self::shapes::Handover;
 use crate::conflicts::supersede;
 use crate::progress::{Progress, SHARED, Wish};
 use crate::replica::Settings;
@@ -21,6 +24,8 @@ pub(crate) enum Treatment {
     Write,
     SetAside,
     Skip,
+    /// Skip them without a further mark.
+    Discard,
 }
 
 pub(crate) struct Step<'a> {
@@ -29,10 +34,12 @@ pub(crate) struct Step<'a> {
     pub work: Work<'a>,
     /// The number of records that the step covers. It ends before the first record of an unknown table.
     pub count: usize,
-    /// Whether it is a marker or a truncation, which gets a transaction of its own.
+    /// Whether it is a marker, a truncation or a new shape, which gets a transaction of its own.
     pub is_alone: bool,
     /// Whether it has rows that a repeated copy has read.
     pub has_reads: bool,
+    /// Replaces the step. The number is the index of the table.
+    pub handover: Option<(usize, Handover)>,
 }
 
 pub(crate) struct Planner<'s> {
@@ -61,7 +68,8 @@ impl Planner<'_> {
             ..Work::default()
         };
 
-        let mut step = Step { progress: progress.clone(), work, count: 0, is_alone: false, has_reads: false };
+        let mut step =
+            Step { progress: progress.clone(), work, count: 0, is_alone: false, has_reads: false, handover: None };
         for record in records {
             if step.is_alone || !self.add(&mut step, record) {
                 break;
@@ -69,10 +77,18 @@ impl Planner<'_> {
             step.count += 1;
         }
 
+        step.work.has_shapes = step.progress.has_shapes();
         step.progress.row.token = fastrand::i64(0..);
         step.progress.is_dirty = false;
         step.work.row = Row { state: step.progress.state.encode(), ..step.progress.row.clone() };
         step
+    }
+
+    /// Returns whether the sink may alter, rename and drop a table.
+    pub fn owns(&self, table: &Table) -> bool {
+        let is_sole_writer = self.settings.deletes_stale_rows && self.partitions == 1 && !table.is_shared;
+
+        self.settings.follows_shapes && is_sole_writer && !table.is_foreign
     }
 
     /// Returns false if the record belongs to a later step.
@@ -100,7 +116,10 @@ impl Planner<'_> {
         };
 
         let is_alone = event.is_some_and(|event| match event.change.operation {
-            Operation::Define => CopyMarker::of(record).is_some(),
+            Operation::Define => match ShapeEvent::of(record) {
+                Ok(Some(subject)) => !shapes::is_repeated(&step.progress, event.table, &subject),
+                _ => CopyMarker::of(record).is_some(),
+            },
             operation => operation == Operation::Truncate,
         });
         if is_alone && index > 0 {
@@ -165,7 +184,12 @@ impl Planner<'_> {
 
         match event.change.operation {
             Operation::Define if Stamp::of(event.record).is_some_and(|stamp| stamp.is_announcement()) => {}
-            Operation::Define => self.define(step, event),
+            Operation::Define => match ShapeEvent::of(event.record) {
+                Ok(Some(subject)) => self.follow(step, event, subject),
+                Ok(None) if progress.state.tables[event.table].is_absent && !step.is_alone => {}
+                Ok(None) => self.define(step, event),
+                Err(cause) => progress.doubt(event.table, cause),
+            },
             Operation::Truncate if self.partitions > 1 => {
                 let message = format!("a truncation was not applied, because {}", self.unordered(event));
                 progress.mark(event.table, Difference::ExtraRows, message);
@@ -181,6 +205,13 @@ impl Planner<'_> {
     }
 
     fn add_change(&self, step: &mut Step<'_>, event: Event<'_>) {
+        let table = &mut step.progress.state.tables[event.table];
+        table.shaped_run.take_if(|run| *run != table.stream.run());
+
+        if std::mem::take(&mut table.is_absent) {
+            step.progress.doubt(event.table, "it has changed after the source had dropped or renamed it");
+        }
+
         let table = &step.progress.state.tables[event.table];
         let is_read = event.change.operation == Operation::Read;
         step.has_reads |= is_read;
@@ -238,6 +269,7 @@ impl Planner<'_> {
                 step.progress.conflicts.push(event.record.clone());
             }
             Treatment::Skip => step.progress.mark(event.table, Difference::MissingRows, skipped(event.record)),
+            Treatment::Discard => {}
         }
     }
 
@@ -265,6 +297,7 @@ impl Planner<'_> {
         }
 
         step.work.writes.push(event.index);
+        step.progress.state.tables[event.table].is_absent = false;
         step.progress.state.tables[event.table].exists |= event.change.row_schema().is_some();
 
         let marker = match CopyMarker::of(event.record) {
@@ -324,6 +357,7 @@ impl Planner<'_> {
             return None;
         } else {
             progress.state.tables[event.table].unwritten.remove(0..recopy.begin);
+            progress.state.tables[event.table].is_foreign = false;
         }
 
         progress.end_recopy(event.table);
@@ -375,6 +409,7 @@ fn begin_recopy(progress: &mut Progress, event: Event<'_>, id: String) -> Option
     let has_key = key_columns(event.record).is_some_and(|columns| !columns.is_empty());
 
     table.is_doubted = false;
+    table.is_marked = false;
     table.is_abandoned = false;
     table.last_copy = Some(id);
     table.recopy = Some(Recopy { begin, table: table.target.clone(), work_table, has_key, marks: BTreeSet::new() });

@@ -92,6 +92,10 @@ impl Failure {
         Failure { kind, work: None, error: Arc::new(error), status: Box::new(status) }
     }
 
+    pub(crate) fn cause(&self) -> &str {
+        self.status.problem.as_deref().unwrap_or_default().trim_end_matches('.')
+    }
+
     pub(crate) fn error(&self) -> ConnectError {
         ConnectError::new(self.error.kind(), self.error.message()).with_remedy_of(&self.error)
     }

@@ -35,6 +35,14 @@ pub(crate) struct Verdict {
 }
 
 impl Stream {
+    pub fn run(&self) -> u64 {
+        self.run
+    }
+
+    pub fn is_replaying(&self) -> bool {
+        self.is_replaying
+    }
+
     /// `is_filtered` says that the sink's worker may drop events on purpose.
     pub fn accept(&mut self, stamp: &Stamp, is_filtered: bool) -> Verdict {
         if stamp.run < self.run && stamp.sequence > 0 {

@@ -111,11 +111,19 @@ impl<S: Store> Replica<S> {
             let mut progress = restore(row, memo.map(String::as_str), partition.opened_at, has_written);
 
             for index in 0..progress.state.tables.len() {
-                let table = &progress.state.tables[index];
+                let table = &mut progress.state.tables[index];
+                table.shaped_run.take_if(|_| !self.settings.follows_shapes);
+                if table.is_absent {
+                    continue;
+                }
 
                 // After an error, the table's next record waits with it.
-                if let Ok(target) = self.store.locate(&name.topic, &table.route, table.source.as_table()) {
-                    progress.check_name(index, target);
+                match self.store.locate(&name.topic, &table.route, table.source.as_table()) {
+                    Ok(target) if target != table.target && self.settings.follows_shapes => {
+                        progress.new_names.push((index, target));
+                    }
+                    Ok(target) => progress.check_name(index, target),
+                    Err(_) => {}
                 }
             }
             self.partition(name).resume(progress);
@@ -157,7 +165,9 @@ impl<S: Store> Replica<S> {
         let mut targets = Vec::new();
 
         for name in names {
-            for (index, table) in self.partitions[name].progress.iter().flat_map(|it| &it.state.tables).enumerate() {
+            let tables = self.partitions[name].progress.iter().flat_map(|it| &it.state.tables);
+
+            for (index, table) in tables.enumerate().filter(|(_, table)| !table.is_absent) {
                 places.push((name, index));
                 targets.push(table.target.clone());
             }

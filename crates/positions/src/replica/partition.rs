@@ -41,6 +41,8 @@ pub(super) struct Partition {
     /// The marks that were stored for a step which has not been committed yet.
     stored_marks: Vec<Mark>,
     pub last_read: Instant,
+    /// The offset that the old topic of a renamed table has reached, and since when.
+    pub awaited_departure: Option<(i64, Instant)>,
     /// Whether the status of its tables may have changed.
     needs_report: bool,
     /// The tables that are reported as being copied again.
@@ -72,6 +74,7 @@ impl Partition {
             wait: None,
             stored_marks: Vec::new(),
             last_read: Instant::now(),
+            awaited_departure: None,
             needs_report: false,
             recopied: Vec::new(),
         }
@@ -142,7 +145,7 @@ impl Partition {
 
     pub fn resume(&mut self, mut progress: Progress) {
         progress.is_dirty |= !self.has_fenced || !progress.state.leftovers.is_empty();
-        progress.is_dirty |= !progress.state.repaired.is_empty();
+        progress.is_dirty |= !progress.state.repaired.is_empty() || !progress.new_names.is_empty();
 
         self.seek(progress.cursor);
         self.context.resume(slice::from_ref(&self.name));
@@ -274,6 +277,14 @@ impl Partition {
         let recopied = std::mem::take(&mut self.recopied);
         for table in &progress.state.tables {
             let name = table.target.to_string();
+            if table.is_absent {
+                let is_listed = tables.status(&name).is_some_and(|it| it.topic.as_deref() == Some(&*self.name.topic));
+                if is_listed && self.wait.is_none() {
+                    tables.remove(&name);
+                }
+                continue;
+            }
+
             let current = tables.status(&name).map(|status| status.state);
 
             // Otherwise the store reports on the tables that it writes.

@@ -4,11 +4,12 @@ use std::slice;
 
 use connect_api::tables::Difference;
 use connect_api::{ConnectError, SinkRecord, TopicPartition};
-use connect_change_events::{ChangeEvent, CopyMarker};
+use connect_change_events::{ChangeEvent, CopyMarker, Operation};
 use tokio::time::Instant;
 
 use super::{Groups, Replica};
-use crate::progress::Found;
+use crate::progress::{Found, HAD_ROWS};
+use crate::state::History;
 use crate::step::{Planner, Step, Treatment};
 use crate::store::{Failure, FailureKind, Marker, Store};
 
@@ -66,10 +67,14 @@ impl<S: Store> Replica<S> {
         Ok(())
     }
 
-    fn plan<'a>(&mut self, name: &TopicPartition, records: &'a [SinkRecord], treatment: Treatment) -> Step<'a> {
-        let planner = Planner { settings: &self.settings, partitions: self.partition_count(name), treatment };
+    pub(super) fn planner(&self, name: &TopicPartition, treatment: Treatment) -> Planner<'_> {
+        Planner { settings: &self.settings, partitions: self.partition_count(name), treatment }
+    }
 
-        planner.plan(self.partitions[name].progress.as_ref().expect("the partition is not paused"), records)
+    pub(super) fn plan<'a>(&self, name: &TopicPartition, records: &'a [SinkRecord], treatment: Treatment) -> Step<'a> {
+        let progress = self.partitions[name].progress.as_ref().expect("the partition is not paused");
+
+        self.planner(name, treatment).plan(progress, records)
     }
 
     async fn write_together(&mut self, pending: &mut [Pending<'_>]) -> Result<(), Failure> {
@@ -80,7 +85,8 @@ impl<S: Store> Replica<S> {
             let mut steps = Vec::new();
             members.retain(|one| {
                 let step = self.plan(one.name, one.records, Treatment::Write);
-                let joins = !step.is_alone && (step.count > 0 || one.records.is_empty());
+                let is_alone = step.is_alone || !step.progress.new_names.is_empty();
+                let joins = !is_alone && (step.count > 0 || one.records.is_empty());
 
                 steps.extend(joins.then_some((one.name, step)));
                 joins
@@ -103,6 +109,8 @@ impl<S: Store> Replica<S> {
         let mut size = usize::MAX;
         let mut treatment = Treatment::Write;
 
+        Box::pin(self.apply_new_names(name)).await?;
+
         loop {
             self.clean_up(name).await?;
             if pending.records.is_empty() && !self.progress(name).is_dirty {
@@ -114,13 +122,25 @@ impl<S: Store> Replica<S> {
                 self.check_one(name).await?;
             }
 
-            let step = self.plan(name, records, treatment);
+            let mut step = self.plan(name, records, treatment);
+            if let Some(index) = self.returning_table(name, &step) {
+                self.locate_again(name, index).await?;
+                step = self.plan(name, records, treatment);
+            }
+
+            if let Some((index, handover)) = step.handover {
+                Box::pin(self.hand_over(name, index, handover)).await?;
+                continue;
+            }
+
             let count = step.count;
             if count == 0 && !records.is_empty() {
                 self.add_table(name, &records[0]).await?;
                 continue;
             }
 
+            let alters = step.work.alteration.is_some();
+            let may_discard = step.work.has_shapes && !step.is_alone && treatment == Treatment::Write;
             let ends_recopy = matches!(step.work.marker, Some(Marker::End(_)));
             let may_have_conflicts = self.progress(name).first_unwritten().is_some();
 
@@ -137,6 +157,12 @@ impl<S: Store> Replica<S> {
             };
 
             match failure.kind {
+                FailureKind::NeedsCopy => self.allow_loss(name, &records[0], failure).await?,
+                _ if alters => return Err(failure),
+                FailureKind::BadRecord if may_discard && self.discards(name, &records[..count], &failure) => {
+                    treatment = Treatment::Discard;
+                    size = count;
+                }
                 FailureKind::Split(index) if (1..count).contains(&index) => size = index,
                 FailureKind::Split(_) | FailureKind::Conflict | FailureKind::BadRecord | FailureKind::Recopy { .. }
                     if count > 1 =>
@@ -157,7 +183,7 @@ impl<S: Store> Replica<S> {
     }
 
     /// Stores the marks of the steps, and then commits their work in one transaction.
-    async fn commit(&mut self, mut steps: Vec<(&TopicPartition, Step<'_>)>) -> Result<(), Failure> {
+    pub(super) async fn commit(&mut self, mut steps: Vec<(&TopicPartition, Step<'_>)>) -> Result<(), Failure> {
         if steps.is_empty() {
             return Ok(());
         }
@@ -234,15 +260,91 @@ impl<S: Store> Replica<S> {
             self.confirm_position(name).await?;
         }
 
-        self.progress(name).add_table(record, source, Found { target, facts, has_rows });
+        let mut predecessor = None;
+        if has_rows && self.progress(name).state.history == History::New {
+            let mut tables = self.stored_tables().await?.into_iter();
+            predecessor = tables.find(|it| it.facts == facts && it.source.as_table() == source && !it.is_foreign);
+        }
+
+        self.progress(name).add_table(record, source, Found { target, facts, has_rows, predecessor });
         Ok(())
     }
 
-    /// Fails in a deposed task, which would otherwise take the work of its successor for damage.
-    async fn confirm_position(&mut self, name: &TopicPartition) -> Result<(), Failure> {
-        let step = self.plan(name, &[], Treatment::Write);
+    /// Returns the table whose name was unused until this step.
+    fn returning_table(&mut self, name: &TopicPartition, step: &Step<'_>) -> Option<usize> {
+        let arrives = |index| step.handover.as_ref().is_some_and(|(table, _)| *table == index);
+        let mut tables = self.progress(name).state.tables.iter().zip(&step.progress.state.tables).enumerate();
 
-        self.commit(vec![(name, step)]).await
+        tables.position(|(index, (before, after))| before.is_absent && (!after.is_absent || arrives(index)))
+    }
+
+    /// The settings may have changed while the name was unused, or a user may have taken it.
+    async fn locate_again(&mut self, name: &TopicPartition, index: usize) -> Result<(), Failure> {
+        let mut table = self.progress(name).state.tables[index].clone();
+
+        table.target = self.store.locate(&name.topic, &table.route, table.source.as_table())?;
+        table.exists = self.exists(&table.target).await?;
+        table.is_foreign = table.exists && self.store.has_rows(&table.target).await?;
+
+        if table.is_foreign {
+            self.confirm_position(name).await?;
+        }
+
+        let progress = self.progress(name);
+        progress.state.tables[index] = table;
+        if progress.state.tables[index].is_foreign {
+            progress.mark(index, Difference::ExtraRows, HAD_ROWS.to_owned());
+        }
+        Ok(())
+    }
+
+    /// Asks for a copy, after which a table may take its new shape at the cost of its rows.
+    async fn allow_loss(
+        &mut self,
+        name: &TopicPartition,
+        record: &SinkRecord,
+        failure: Failure,
+    ) -> Result<(), Failure> {
+        self.confirm_position(name).await?;
+
+        let progress = self.progress(name);
+        let index = progress.table_of(record).filter(|index| !progress.state.tables[*index].is_doubted);
+        let Some(index) = index else { return Err(failure) };
+
+        progress.doubt(index, failure.cause());
+        Ok(())
+    }
+
+    /// Returns whether to pass records of which the store has rejected one, and marks their table. Waiting could be
+    /// endless, because the shape that permits the row may come later in the topic.
+    fn discards(&mut self, name: &TopicPartition, records: &[SinkRecord], failure: &Failure) -> bool {
+        if self.context.errant_record_reporter().is_some_and(|reporter| reporter.tolerates()) {
+            return false;
+        }
+
+        // A copy will follow, so the search for the one record would be wasted.
+        let progress = self.progress(name);
+        if progress.state.tables.iter().all(|table| table.is_doubted) {
+            return !records.is_empty();
+        }
+
+        let [record] = records else { return false };
+        let Some(index) = progress.table_of(record) else { return false };
+        let cause = format!("the target has rejected a row: {}", failure.cause());
+
+        match ChangeEvent::read(record) {
+            // Another copy would read the same row.
+            Ok(Some(event)) if event.operation == Operation::Read => {
+                progress.mark(index, Difference::MissingRows, format!("{cause}. Fix that, and copy the table again"));
+            }
+            _ => progress.doubt(index, &cause),
+        }
+        true
+    }
+
+    /// Fails in a deposed task, which would otherwise take the work of its successor for damage.
+    pub(super) async fn confirm_position(&mut self, name: &TopicPartition) -> Result<(), Failure> {
+        self.alter(name, None).await
     }
 
     fn give_up_recopy(
@@ -253,8 +355,7 @@ impl<S: Store> Replica<S> {
         is_lost: bool,
     ) -> Result<(), Failure> {
         let progress = self.progress(name);
-        let index = ChangeEvent::read(record)?.and_then(|event| progress.find(record, event.table));
-        let Some(index) = index else { return Err(failure) };
+        let Some(index) = progress.table_of(record) else { return Err(failure) };
 
         let table = &mut progress.state.tables[index];
         match CopyMarker::of(record) {
@@ -263,7 +364,7 @@ impl<S: Store> Replica<S> {
             _ => {}
         }
 
-        let cause = failure.status.problem.as_deref().unwrap_or_default();
+        let cause = failure.cause();
         match is_lost {
             true => progress.doubt(index, cause),
             false => progress.abandon_recopy(index, cause),

@@ -1,0 +1,223 @@
+//! Drops tables, and moves them to other names and topics.
+
+use std::slice;
+use std::time::Duration;
+
+use connect_api::tables::Difference;
+use connect_api::{ConnectError, TopicPartition};
+use connect_change_events::shape::Rename;
+use tokio::time::Instant;
+use twox_hash::XxHash3_64;
+
+use super::Replica;
+use crate::alteration::Alteration;
+use crate::state::{Parked, State, Table, TargetName};
+use crate::step::{Handover, Treatment};
+use crate::store::{Failure, FailureKind, Store};
+
+/// A wait for the old topic of a renamed table is reported once that topic has not advanced for this long.
+const QUIET_WAIT: Duration = Duration::from_secs(5);
+/// The table is copied instead once that topic has not advanced for this long.
+const WAIT_MAX: Duration = Duration::from_secs(120);
+
+const LEFT_OVER: &str = "the source has dropped, renamed or deselected it, and this sink may not drop it. Drop it, and \
+    dismiss this mark";
+
+impl<S: Store> Replica<S> {
+    /// Each step changes the progress before its transaction, because any failure discards the progress.
+    pub(super) async fn hand_over(
+        &mut self,
+        name: &TopicPartition,
+        index: usize,
+        handover: Handover,
+    ) -> Result<(), Failure> {
+        self.confirm_position(name).await?;
+
+        match handover {
+            Handover::Arrive(rename) => self.arrive(name, index, rename).await,
+            Handover::Depart { rename_id, is_stale } => self.depart(name, index, rename_id, is_stale).await,
+        }
+    }
+
+    /// Moves the tables to which the settings have given other names.
+    pub(super) async fn apply_new_names(&mut self, name: &TopicPartition) -> Result<(), Failure> {
+        while let Some((index, to)) = self.progress(name).new_names.pop() {
+            let may_move = self.may_remove(name, index).await? && !self.exists(&to).await?;
+
+            let progress = self.progress(name);
+            let table = &mut progress.state.tables[index];
+            if !(may_move && table.exists) {
+                progress.check_name(index, to);
+                continue;
+            }
+
+            let is_stale = table.is_stale();
+            let from = std::mem::replace(&mut table.target, to.clone());
+            table.facts = None;
+
+            progress.state.repaired.entry(from.to_string()).or_default();
+            if is_stale {
+                progress.doubt(index, "it was incomplete when it got another name");
+            }
+
+            self.tables().remove(&from.to_string());
+            self.alter(name, Some(Alteration::Rename { from, to })).await?;
+        }
+        Ok(())
+    }
+
+    async fn depart(
+        &mut self,
+        name: &TopicPartition,
+        index: usize,
+        rename_id: Option<String>,
+        is_stale: bool,
+    ) -> Result<(), Failure> {
+        let may_remove = self.may_remove(name, index).await?;
+        let is_awaited = match &rename_id {
+            Some(id) => !self.stored_tables().await?.iter().any(|table| table.renames.contains(id)),
+            None => false,
+        };
+        self.forget_taken_tables(name, index).await?;
+
+        let progress = self.progress(name);
+        let table = &mut progress.state.tables[index];
+        let from = table.target.clone();
+
+        let alteration = match rename_id.clone().filter(|_| is_awaited && table.exists) {
+            _ if !may_remove => None,
+            None => Some(Alteration::Drop(from)),
+            Some(rename_id) => {
+                let hash = XxHash3_64::oneshot(format!("{} {rename_id}", progress.row.id).as_bytes());
+                let to = TargetName { schema: from.schema.clone(), name: format!("__connect_copy_moved_{hash:016x}") };
+
+                table.parked.push(Parked { rename_id, table: to.clone(), shape: table.shape.clone(), is_stale });
+                Some(Alteration::Rename { from, to })
+            }
+        };
+
+        if let Some(id) = rename_id {
+            table.remember_rename(id);
+        }
+
+        table.is_foreign = !may_remove && table.exists;
+        if table.is_foreign {
+            progress.mark(index, Difference::ExtraRows, LEFT_OVER.to_owned());
+        }
+
+        progress.on_departure(index);
+        self.alter(name, alteration).await
+    }
+
+    async fn forget_taken_tables(&mut self, name: &TopicPartition, index: usize) -> Result<(), Failure> {
+        for parked in std::mem::take(&mut self.progress(name).state.tables[index].parked) {
+            if self.exists(&parked.table).await? {
+                self.progress(name).state.tables[index].parked.push(parked);
+            }
+        }
+        Ok(())
+    }
+
+    async fn arrive(&mut self, name: &TopicPartition, index: usize, rename: Rename) -> Result<(), Failure> {
+        let mut former = self.stored_tables().await?;
+        former.retain(|table| table.source.as_table().name == rename.from.name);
+
+        let parked = former.iter().flat_map(|table| &table.parked).find(|parked| parked.rename_id == rename.id);
+        let may_remove = self.may_remove(name, index).await?;
+
+        if may_remove && parked.is_none() && !former.iter().any(|table| table.renames.contains(&rename.id)) {
+            self.await_departure(name, &rename, former.iter().map(|table| table.next_offset).sum())?;
+        }
+        self.partition(name).awaited_departure = None;
+
+        if let Some(parked) = parked.filter(|_| may_remove)
+            && self.exists(&parked.table).await?
+        {
+            return self.take_parked(name, index, parked.clone()).await;
+        }
+
+        let progress = self.progress(name);
+        progress.state.leftovers.extend(parked.map(|parked| parked.table.clone()));
+        progress.state.tables[index].remember_rename(rename.id);
+
+        progress.doubt(index, &format!("it was renamed, and the target's rows of {} cannot be used", rename.from.name));
+        self.alter(name, None).await
+    }
+
+    async fn take_parked(&mut self, name: &TopicPartition, index: usize, parked: Parked) -> Result<(), Failure> {
+        let progress = self.progress(name);
+        let to = progress.state.tables[index].target.clone();
+
+        if progress.state.tables[index].exists {
+            progress.on_departure(index);
+            self.alter(name, Some(Alteration::Drop(to.clone()))).await?;
+        }
+
+        let progress = self.progress(name);
+        let table = &mut progress.state.tables[index];
+        table.remember_rename(parked.rename_id);
+        table.shape = parked.shape;
+        table.shaped_run = None;
+        table.is_absent = false;
+        table.exists = true;
+
+        if parked.is_stale {
+            progress.doubt(index, "it was incomplete when it was renamed");
+        }
+        self.alter(name, Some(Alteration::Rename { from: parked.table, to })).await
+    }
+
+    /// Fails while the old topic, which has reached `offset`, may still get to the rename.
+    fn await_departure(&mut self, name: &TopicPartition, rename: &Rename, offset: i64) -> Result<(), Failure> {
+        let awaited = &mut self.partition(name).awaited_departure;
+        awaited.take_if(|(earlier, _)| *earlier != offset);
+
+        let idle = awaited.get_or_insert((offset, Instant::now())).1.elapsed();
+        if idle >= WAIT_MAX {
+            return Ok(());
+        }
+
+        let kind = if idle < QUIET_WAIT { FailureKind::Outdated } else { FailureKind::Blocked };
+        let message = format!("it was renamed, and the last changes of {} are not written yet", rename.from.name);
+        Err(Failure::new(kind, ConnectError::retriable(message)))
+    }
+
+    /// Returns whether the table's name is free, or belongs to the very table that this copy owns.
+    async fn may_remove(&mut self, name: &TopicPartition, index: usize) -> Result<bool, Failure> {
+        let target = self.progress(name).state.tables[index].target.clone();
+        let found = self.store.inspect(slice::from_ref(&target)).await?.pop().flatten();
+
+        let table = &mut self.progress(name).state.tables[index];
+        table.is_foreign = found.as_ref().is_some_and(|found| {
+            let is_replaced = table.facts.as_ref().is_some_and(|known| known.identity != found.identity);
+            table.is_foreign || is_replaced || !table.exists
+        });
+        table.exists = found.is_some();
+
+        let table = table.clone();
+        Ok(self.planner(name, Treatment::Write).owns(&table))
+    }
+
+    pub(super) async fn exists(&mut self, table: &TargetName) -> Result<bool, Failure> {
+        Ok(self.store.inspect(slice::from_ref(table)).await?.pop().flatten().is_some())
+    }
+
+    /// Returns the tables in all stored rows that have this connector's name.
+    pub(super) async fn stored_tables(&mut self) -> Result<Vec<Table>, Failure> {
+        let mut rows = self.store.read().await?;
+        rows.retain(|row| row.connector == self.settings.connector);
+
+        Ok(rows.iter().filter_map(|row| State::decode(&row.state)).flat_map(|state| state.tables).collect())
+    }
+
+    /// Commits the progress without a record.
+    pub(super) async fn alter(&mut self, name: &TopicPartition, alteration: Option<Alteration>) -> Result<(), Failure> {
+        let mut step = self.plan(name, &[], Treatment::Write);
+        if alteration.is_some() {
+            step.work.existing.clear();
+        }
+
+        step.work.alteration = alteration;
+        self.commit(vec![(name, step)]).await
+    }
+}

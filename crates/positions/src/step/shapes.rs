@@ -1,0 +1,130 @@
+//! Decides what a stated shape, a rename or a drop means for a table. `docs/internals/shapes.md` has the rules.
+
+use std::sync::Arc;
+
+use connect_change_events::shape::Rename;
+use connect_change_events::{ShapeEvent, TableShape};
+
+use super::{Event, Planner, Step};
+use crate::alteration::{Alteration, AppliedShape, Reshape};
+use crate::progress::Progress;
+use crate::state::Parked;
+
+/// What has to be committed before a step can be planned, because it depends on another partition.
+pub(crate) enum Handover {
+    /// Take over the table that another topic had.
+    Arrive(Rename),
+    /// Give the table up. `is_stale` says that it needs a copy.
+    Depart { rename_id: Option<String>, is_stale: bool },
+}
+
+/// Returns whether the event needs no transaction of its own.
+pub(super) fn is_repeated(progress: &Progress, index: usize, event: &ShapeEvent) -> bool {
+    let table = &progress.state.tables[index];
+
+    match (event, &table.shape) {
+        (ShapeEvent::Stated { shape, precedes_copy: false, .. }, Some(known)) => {
+            table.shaped_run.is_some() && known.fingerprint == AppliedShape::new(shape, None).fingerprint
+        }
+        _ => false,
+    }
+}
+
+impl Planner<'_> {
+    pub(super) fn follow(&self, step: &mut Step<'_>, event: Event<'_>, subject: ShapeEvent) {
+        let table = &mut step.progress.state.tables[event.table];
+        let is_replaying = table.stream.is_replaying();
+
+        match subject {
+            ShapeEvent::Stated { shape, renamed, .. } => {
+                let is_owner = self.owns(table);
+                table.shaped_run = table.shaped_run.filter(|_| is_owner).map(|_| table.stream.run());
+
+                // A resent shape may be older than the table's, but its enum labels and partitions are never older.
+                let stated = AppliedShape::new(&shape, None);
+                let known = table.shape.as_ref().filter(|_| !table.is_absent);
+                if !step.is_alone || (is_replaying && known.is_none_or(|known| known.layout != stated.layout)) {
+                    return;
+                }
+
+                let is_here = known.is_some_and(|known| known.id == shape.id);
+                match renamed.filter(|rename| !is_here && !table.renames.contains(&rename.id)) {
+                    Some(rename) => step.handover = Some((event.table, Handover::Arrive(rename))),
+                    None => self.reshape(step, event, shape),
+                }
+            }
+            ShapeEvent::Renamed { .. } if is_replaying => {}
+            ShapeEvent::Renamed { table_id, rename_id } => depart(step, event.table, &table_id, Some(rename_id)),
+            ShapeEvent::Dropped { table_id } => {
+                // A source may state a rename before it knows whether the table gets another name.
+                let is_dropped = |parked: &mut Parked| parked.shape.as_ref().is_some_and(|it| it.id == table_id);
+                step.progress.state.leftovers.extend(table.parked.extract_if(.., is_dropped).map(|it| it.table));
+
+                depart(step, event.table, &table_id, None);
+            }
+        }
+    }
+
+    fn reshape(&self, step: &mut Step<'_>, event: Event<'_>, shape: Box<TableShape>) {
+        let progress = &mut step.progress;
+        let previous = take_previous(progress, event.table, &shape);
+        let applied = AppliedShape::new(&shape, previous.as_deref());
+
+        if !self.owns(&progress.state.tables[event.table]) {
+            if previous.is_some_and(|previous| previous.has_renamed_or_removed_data(&applied)) {
+                progress.doubt(event.table, "the source has renamed a column or removed a partition");
+            }
+
+            progress.state.tables[event.table].shape = Some(Arc::new(applied));
+            return self.define(step, event);
+        }
+
+        if previous.as_ref().is_some_and(|previous| previous.layout != applied.layout) {
+            progress.on_new_layout(event.table);
+        }
+
+        let table = &mut progress.state.tables[event.table];
+        table.shape = Some(Arc::new(applied));
+        table.shaped_run = Some(table.stream.run());
+        table.exists = true;
+        table.facts = None;
+
+        let reshape = Reshape { table: table.target.clone(), shape, previous, may_lose_rows: table.is_doubted };
+        step.work.alteration = Some(Alteration::Reshape(reshape));
+    }
+}
+
+/// Returns the shape that the target's table has.
+fn take_previous(progress: &mut Progress, index: usize, shape: &TableShape) -> Option<Arc<AppliedShape>> {
+    let table = &mut progress.state.tables[index];
+    let was_absent = std::mem::take(&mut table.is_absent);
+    let mut previous = table.shape.take()?;
+
+    match (previous.id == shape.id, was_absent) {
+        (true, true) => progress.doubt(index, "it has returned to the copy"),
+        (false, false) => {
+            progress.doubt(index, "the source has replaced it with another table");
+            Arc::make_mut(&mut previous).columns.iter_mut().for_each(|(number, _)| *number = None);
+        }
+        _ => {}
+    }
+
+    (!was_absent).then_some(previous)
+}
+
+fn depart(step: &mut Step<'_>, index: usize, table_id: &str, rename_id: Option<String>) {
+    let table = &mut step.progress.state.tables[index];
+    let is_here = !table.is_absent && table.shape.as_ref().is_none_or(|shape| shape.id == table_id);
+
+    if is_here && rename_id.as_ref().is_none_or(|id| !table.renames.contains(id)) {
+        step.handover = Some((index, Handover::Depart { rename_id, is_stale: table.is_stale() }));
+        return;
+    }
+
+    if let Some(id) = rename_id {
+        table.remember_rename(id);
+    }
+    if table.is_absent && !table.is_foreign {
+        step.progress.clear_marks(index);
+    }
+}
