@@ -4,7 +4,10 @@
 mod backfill;
 mod connection_test;
 mod copies;
+#[cfg(feature = "slow-tests")]
+mod followed_schemas;
 mod health;
+mod identities;
 mod incremental;
 mod offsets;
 #[cfg(feature = "slow-tests")]
@@ -16,6 +19,7 @@ mod random_changes;
 mod recorded;
 mod rows;
 mod rules;
+mod shapes;
 mod slots;
 mod tables;
 

@@ -16,6 +16,7 @@
 //! | `incremental`, `chunk` | take incremental snapshots on request while streaming continues |
 //! | `offset`, `dedup` | track the WAL position, and skip events of a resent transaction that are already in Kafka |
 //! | `runs` | stamps events with their run, sequence and position |
+//! | `structure` | builds the shapes that a managed copy follows |
 //! | `failover` | decides whether standbys get the slot |
 //! | `replay` | verifies after a server restart that the WAL is still the one that the offset belongs to |
 //! | `watch` | detects changes to the publication, and publishes new tables |
@@ -60,6 +61,7 @@ mod ledger;
 mod liveness;
 mod membership;
 mod monitor;
+mod moving;
 mod offset;
 mod operations;
 mod partitions;
@@ -86,6 +88,7 @@ mod snapshot_tables;
 mod standby;
 mod startup;
 mod streaming;
+mod structure;
 mod table_status;
 mod task;
 mod unsupported;
@@ -97,6 +100,7 @@ mod write_safety;
 use connect_api::Plugin;
 
 pub use monitor::SlotMonitor;
+pub(crate) use moving::open_mover;
 #[doc(hidden)]
 pub use offset::decode_key;
 pub use plugin::PostgresConnector;

@@ -170,6 +170,10 @@ impl Backfill {
         self.streamed.prune(session).await?;
         self.take_requests(processor).await?;
 
+        if self.active.as_ref().is_some_and(|copy| copy.is_outdated(processor)) {
+            self.interrupt();
+        }
+
         if let Some(mut copy) = self.active.take() {
             match copy.update(session, processor.offset().resume_lsn(), &mut self.passed).await {
                 Ok(()) => self.emit(copy, settings, processor, out)?,
@@ -224,8 +228,16 @@ impl Backfill {
     ) -> Result<()> {
         let (request, keys) = work.repair.unzip();
         let factory = processor.record_factory();
+        let ledger = processor.ledger();
         let planning = async {
             let mut plan = CopyPlan::load(session, settings, factory, work.oid, &work.name).await?;
+            if settings.provides_shapes && !ledger.has_stated(&plan.scan.records) {
+                return Err(SqlError::new(
+                    ErrorReason::Contention,
+                    "the stream has not reached its last schema change",
+                ));
+            }
+
             if let Some(keys) = &keys {
                 plan.select_keys(session, keys).await?;
             }
@@ -314,7 +326,7 @@ impl Backfill {
     }
 }
 
-fn changed_tables(event: &Event) -> &[Arc<Relation>] {
+pub(super) fn changed_tables(event: &Event) -> &[Arc<Relation>] {
     match event {
         Event::Insert { relation, .. } | Event::Update { relation, .. } | Event::Delete { relation, .. } => {
             std::slice::from_ref(relation)

@@ -22,6 +22,7 @@ pub(super) const SLOT_NAME: &str = "slot.name";
 pub(super) const SLOT_DROP_ON_STOP: &str = "slot.drop.on.stop";
 pub(super) const SLOT_FAILOVER: &str = "slot.failover";
 pub(super) const SLOT_FAILOVER_AUTOMATIC: &str = "slot.failover.automatic";
+pub(super) const SLOT_REPLACE_AUTOMATIC: &str = "slot.replace.automatic";
 pub(super) const SLOT_STREAM_PARAMS: &str = "slot.stream.params";
 pub(super) const SLOT_RETRY_DELAY_MS: &str = "slot.retry.delay.ms";
 pub(super) const SLOT_RETENTION_WARNING_BYTES: &str = "slot.retention.warning.bytes";
@@ -30,6 +31,7 @@ pub(super) const PUBLICATION_NAME: &str = "publication.name";
 pub(super) const PUBLICATION_AUTOCREATE_MODE: &str = "publication.autocreate.mode";
 pub(super) const PUBLICATION_SKIP_KEYLESS_TABLES: &str = "publication.skip.keyless.tables";
 pub(super) const PUBLISH_VIA_PARTITION_ROOT: &str = "publish.via.partition.root";
+pub(super) const REPLICA_IDENTITY_AUTOMATIC: &str = "replica.identity.automatic";
 pub(super) const REPLICA_IDENTITY_AUTOSET_VALUES: &str = "replica.identity.autoset.values";
 pub(super) const STATUS_UPDATE_INTERVAL_MS: &str = "status.update.interval.ms";
 pub(super) const LSN_FLUSH_MODE: &str = "lsn.flush.mode";
@@ -56,6 +58,7 @@ pub(super) const MESSAGE_PREFIX_EXCLUDE_LIST: &str = "message.prefix.exclude.lis
 pub(super) const SKIPPED_OPERATIONS: &str = "skipped.operations";
 pub(super) const PROVIDE_POSITIONS: &str = "provide.positions";
 pub(super) const PROVIDE_TABLE_DEFINITIONS: &str = "provide.table.definitions";
+pub(super) const PROVIDE_TABLE_SHAPES: &str = "provide.table.shapes";
 pub(super) const PROVIDE_TRANSACTION_METADATA: &str = "provide.transaction.metadata";
 
 pub(super) const SIGNAL_DATA_COLLECTION: &str = "signal.data.collection";
@@ -197,6 +200,13 @@ fn slot() -> Vec<ConfigKey> {
         )
         .default_value(false),
         key(
+            SLOT_REPLACE_AUTOMATIC,
+            Type::Boolean,
+            Low,
+            "Whether to replace a lost slot and copy all tables again without a request. Requires snapshot.automatic.",
+        )
+        .default_value(false),
+        key(
             SLOT_STREAM_PARAMS,
             Type::String,
             Low,
@@ -236,6 +246,14 @@ fn slot() -> Vec<ConfigKey> {
             Type::Boolean,
             Medium,
             "Whether a newly created publication publishes changes to partitions under the name of the root table.",
+        )
+        .default_value(false),
+        key(
+            REPLICA_IDENTITY_AUTOMATIC,
+            Type::Boolean,
+            Medium,
+            "Whether to set REPLICA IDENTITY FULL on each captured table where that is safe, so that it needs no \
+             primary key. Updates and deletes then write more WAL.",
         )
         .default_value(false),
         list(
@@ -380,6 +398,14 @@ fn tables() -> Vec<ConfigKey> {
             Type::Boolean,
             Low,
             "Whether to send an event without a row for a table that is empty or whose columns have changed.",
+        )
+        .default_value(false),
+        key(
+            PROVIDE_TABLE_SHAPES,
+            Type::Boolean,
+            Low,
+            "Whether definition events state the structure, renames and drops of tables, for a sink that follows them. \
+             Requires provide.positions.",
         )
         .default_value(false),
         key(

@@ -6,10 +6,15 @@
 //! changes that were made while the task was stopped. In doubt, it marks the table.
 
 mod compare;
+mod departures;
 mod entry;
+mod inventory;
+mod layout;
 mod memo;
 mod samples;
 mod shape;
+mod stated_partitions;
+mod statements;
 mod survey;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -21,9 +26,14 @@ use connect_api::tables::{TableReporter, TableState, TableStatus};
 use connect_api::{Condition, HealthReporter};
 use parking_lot::Mutex;
 
+use self::departures::Journal;
 use self::entry::{RepairOptions, RowFault, TableEntry};
+use self::layout::Layout;
+pub(super) use self::layout::StreamPosition;
 use self::memo::Memo;
 pub(super) use self::shape::{Shape, initial_values, load_shapes};
+use self::stated_partitions::StatedPartitions;
+pub(super) use self::statements::Statement;
 pub(super) use self::survey::{Survey, filled_parts};
 use super::incremental::MvccSnapshot;
 use super::offset::Offset;
@@ -61,6 +71,8 @@ struct State {
     /// The commit time of the last change to each table that has changed in this batch.
     last_changes: HashMap<String, i64>,
     has_reported_placeholder: bool,
+    journal: Journal,
+    partitions: StatedPartitions,
 }
 
 /// A snapshot that is about to read its first row.
@@ -97,16 +109,26 @@ impl TableLedger {
             is_automatic: settings.snapshot.is_automatic,
             follows_rules: settings.provides_positions,
             is_for_copy: settings.provides_definitions,
+            states_shapes: settings.provides_shapes,
         });
-        let mut state = State::default();
+        let mut state = State { partitions: StatedPartitions::restore(memos), ..State::default() };
 
         for (name, json) in memos.iter().filter(|(key, _)| !key.starts_with(HISTORY_MEMO_PREFIX)) {
             let lost = |_| Memo { is_lost: true, has_rows: true, ..Memo::default() };
-            let memo: Memo = serde_json::from_str(json).unwrap_or_else(lost);
+            let mut memo: Memo = serde_json::from_str(json).unwrap_or_else(lost);
+
+            if !settings.provides_shapes {
+                memo.layout = None;
+                memo.departures.clear();
+            } else if memo.layout.is_none() {
+                memo.layout = memo.shape.as_ref().map(Layout::of);
+            }
 
             state.has_history |= memo.shape.is_some();
             state.tables.insert(name.clone(), TableEntry::new(name, health.tables(), options.clone(), memo));
         }
+
+        state.repeat_departures();
         TableLedger { health, null_remedy: settings.null_remedy.clone(), options, state: Mutex::new(state) }
     }
 
@@ -124,7 +146,10 @@ impl TableLedger {
 
     /// Makes every table due for a definition event.
     pub fn repeat_definitions(&self) {
-        for table in self.state.lock().tables.values_mut() {
+        let mut state = self.state.lock();
+        state.repeat_departures();
+
+        for table in state.tables.values_mut() {
             table.is_defined = false;
         }
     }
@@ -139,7 +164,7 @@ impl TableLedger {
 
     /// Returns whether a table of this name has been captured.
     pub fn has_captured(&self, name: &str) -> bool {
-        self.state.lock().tables.get(name).is_some_and(|table| table.memo.shape.is_some() || table.memo.has_rows)
+        self.state.lock().tables.get(name).is_some_and(|table| table.needs_memo() || table.was_vacated)
     }
 
     /// Marks the columns that the last run of the task has sent, and that are now excluded.
@@ -155,13 +180,18 @@ impl TableLedger {
 
         let table = match state.tables.get_mut(name) {
             Some(table) => table,
-            None => {
-                let table = TableEntry::new(name, self.health.tables(), self.options.clone(), Memo::default());
-                state.tables.entry(name.to_owned()).or_insert(table)
-            }
+            None => self.entry(&mut state, name),
         };
         table.position = position;
         action(table)
+    }
+
+    fn entry<'a>(&self, state: &'a mut State, name: &str) -> &'a mut TableEntry {
+        let new = || TableEntry::new(name, self.health.tables(), self.options.clone(), Memo::default());
+
+        let table = state.tables.entry(name.to_owned()).or_insert_with(new);
+        table.position = state.position;
+        table
     }
 
     /// Replaces the status of all tables, except for those whose existing rows are being read.
@@ -224,9 +254,12 @@ impl TableLedger {
                 table.memo.rules.take_if(|_| is_complete);
                 table.begin_copy(is_complete);
                 table.is_defined = true;
+                table.memo.layout = self.states_shapes().then(|| Layout::of(shape));
+                table.memo.departures.retain(|departure| departure.oid != shape.oid);
                 table.adopt(shape, start.filled_parts);
             });
         }
+        self.state.lock().repeat_departures();
     }
 
     /// Records that an incremental snapshot starts to read a table, or only some of its rows.
@@ -312,8 +345,13 @@ impl TableLedger {
             }
             Event::Relation(relation) => state.described = Some(relation.id),
             Event::Insert { relation, .. } | Event::Update { relation, .. } | Event::Delete { relation, .. } => {
-                if let Some(partition) = described.filter(|oid| *oid != relation.id)
-                    && let Some(table) = state.tables.get_mut(&format!("{}.{}", relation.schema, relation.name))
+                let Some(partition) = described.filter(|oid| *oid != relation.id) else { return };
+
+                // This may be the first change after a rename.
+                let name = format!("{}.{}", relation.schema, relation.name);
+                let name = state.name_of(relation.id, &name).unwrap_or(name);
+
+                if let Some(table) = state.tables.get_mut(&name)
                     && table.memo.filled_parts.insert(partition)
                 {
                     table.save();
@@ -354,7 +392,9 @@ impl TableLedger {
         let transaction = is_streamed.then(|| self.note_change(records.name()));
 
         self.with_table(records.name(), |table| {
-            table.samples.apply(records, change, transaction.unwrap_or_default());
+            if !self.options.is_automatic {
+                table.samples.apply(records, change, transaction.unwrap_or_default());
+            }
 
             if records.key_positions().is_empty()
                 && table.overlap.as_ref().zip(transaction).is_some_and(|(snapshot, id)| snapshot.is_visible(id))

@@ -2,6 +2,7 @@
 
 mod backfill;
 mod incremental;
+mod shapes;
 mod stamps;
 
 use std::collections::HashMap;
@@ -10,6 +11,7 @@ use std::sync::Arc;
 use connect_api::{ByteString, Bytes, ConnectError, Record, Result, SourceOffset, SourcePartition, SourceRecord};
 use connect_change_events::CopyMarker;
 
+use self::shapes::SentShapes;
 use super::dedup::DeliveredPrefix;
 use super::filter::NameFilter;
 use super::incremental::{ChunkScheduler, SignalSettings};
@@ -48,7 +50,8 @@ pub(super) struct ChangeProcessor {
     events: EventSettings,
     partition: SourcePartition,
     /// Tables by OID. `None` marks a table that is not captured.
-    tables: HashMap<u32, Option<TableRecordBuilder>>,
+    tables: HashMap<u32, Option<Arc<TableRecordBuilder>>>,
+    shapes: SentShapes,
     ledger: Arc<TableLedger>,
     /// `None` unless events have positions.
     runs: Option<Arc<RunTracker>>,
@@ -107,6 +110,7 @@ impl ChangeProcessor {
             events,
             partition,
             tables: HashMap::new(),
+            shapes: SentShapes::default(),
             ledger: Arc::default(),
             runs: None,
             last_record_offset: Arc::new(offset.fields()),
@@ -134,7 +138,7 @@ impl ChangeProcessor {
 
     /// Returns the record builder of a captured table.
     pub fn table(&self, oid: u32) -> Option<&TableRecordBuilder> {
-        self.tables.get(&oid)?.as_ref()
+        self.tables.get(&oid)?.as_deref()
     }
 
     pub fn record_factory(&self) -> &RecordFactory {
@@ -169,7 +173,8 @@ impl ChangeProcessor {
         let records = self.records.table(relation, types)?;
         warn_about_omitted_columns(records.name(), &records);
 
-        self.tables.insert(relation.id, Some(records));
+        self.tables.insert(relation.id, Some(Arc::new(records)));
+        self.shapes.expire(relation.id);
         Ok(())
     }
 
@@ -184,6 +189,10 @@ impl ChangeProcessor {
     /// Marks a table as not captured, so that its changes produce no records.
     pub fn skip_table(&mut self, relation: &Relation) {
         self.tables.insert(relation.id, None);
+
+        if self.ledger.states_shapes() {
+            self.ledger.on_unselected_table(relation.id);
+        }
     }
 
     /// Processes a message and appends any resulting records to `out`. `now` is in nanoseconds since the Unix epoch.
@@ -218,6 +227,7 @@ impl ChangeProcessor {
             // The caller has already looked these up in the catalog.
             stream::Event::Relation(_) | stream::Event::Type { .. } => {}
         }
+        self.append_departures(now)?;
         self.emit_pending(out);
         self.chunks.advance_to(self.offset.resume_lsn());
         match self.chunks.take_closed_window() {
@@ -280,9 +290,9 @@ impl ChangeProcessor {
     }
 
     fn build_records(&mut self, lsn: Lsn, relation: &Relation, change: RowChange<'_>, now: i64) -> Result<()> {
-        let (name, records) = match self.tables.get(&relation.id) {
+        let records = &match self.tables.get(&relation.id) {
             Some(Some(records)) if self.ledger.is_covered_by_snapshot(records, change) => return Ok(()),
-            Some(Some(records)) => (records.name(), records),
+            Some(Some(records)) => records.clone(),
             Some(None) => return Ok(()),
             None => {
                 let Relation { schema, name, .. } = relation;
@@ -291,6 +301,7 @@ impl ChangeProcessor {
                 )));
             }
         };
+        let name = records.name();
         let position = self.position(lsn);
         let transaction_position = self.offset.counts.as_ref().map(|counts| TransactionPosition {
             skips_deletions: self.events.skipped.has_delete(),
@@ -301,14 +312,17 @@ impl ChangeProcessor {
         // The table may have been dropped or renamed before the run began.
         self.pending.extend(self.announcement(records, now)?);
 
-        let start = self.pending.len();
+        let mut start = self.pending.len();
         let events = records.append(&mut self.pending, change, &context)?;
         let emitted_events = events - self.events.skipped.remove_from(&mut self.pending);
+        if emitted_events > 0 && self.ledger.states_shapes() {
+            start = self.state_change(records, start, now)?;
+        }
         if let Some(runs) = &self.runs {
             runs.stamp(&mut self.pending[start..], name, Some(self.offset.position()));
         }
 
-        if emitted_events > 0 && !self.is_signal_table(relation) {
+        if emitted_events > 0 && !self.is_signal_table(relation) && !self.shapes.is_superseded(relation.id) {
             self.ledger.on_change(records, change);
         }
         if let Some(counts) = &mut self.offset.counts
@@ -407,6 +421,9 @@ impl ChangeProcessor {
         now: i64,
         out: &mut Vec<SourceRecord>,
     ) -> Result<()> {
+        if matches!(marker, Some(CopyMarker::Begin(_))) {
+            self.repeat_shape(records, now)?;
+        }
         self.pending.extend(self.definition(records, now)?);
 
         if let (Some(marker), Some(record)) = (marker, self.pending.last_mut()) {

@@ -10,9 +10,10 @@ use super::definition::{
     DATABASE_DBNAME, DATABASE_INITIAL_STATEMENTS, FLUSH_LSN_SOURCE, HEARTBEAT_ACTION_QUERY, HEARTBEAT_INTERVAL_MS,
     INCREMENTAL_SNAPSHOT_CHUNK_SIZE, INCREMENTAL_SNAPSHOT_WATERMARKING_STRATEGY, LSN_FLUSH_MODE, MAX_BATCH_SIZE,
     MAX_QUEUE_SIZE, MAX_QUEUE_SIZE_IN_BYTES, OFFSET_MISMATCH_STRATEGY, PROVIDE_POSITIONS, PROVIDE_TABLE_DEFINITIONS,
-    PROVIDE_TRANSACTION_METADATA, PUBLICATION_AUTOCREATE_MODE, PUBLICATION_NAME, PUBLICATION_SKIP_KEYLESS_TABLES,
-    PUBLISH_VIA_PARTITION_ROOT, SIGNAL_ENABLED_CHANNELS, SKIPPED_OPERATIONS, SLOT_DROP_ON_STOP, SLOT_FAILOVER,
-    SLOT_FAILOVER_AUTOMATIC, SLOT_NAME, SLOT_RETRY_DELAY_MS, SLOT_STREAM_PARAMS, SNAPSHOT_AUTOMATIC, SNAPSHOT_DELAY_MS,
+    PROVIDE_TABLE_SHAPES, PROVIDE_TRANSACTION_METADATA, PUBLICATION_AUTOCREATE_MODE, PUBLICATION_NAME,
+    PUBLICATION_SKIP_KEYLESS_TABLES, PUBLISH_VIA_PARTITION_ROOT, REPLICA_IDENTITY_AUTOMATIC, SIGNAL_DATA_COLLECTION,
+    SIGNAL_ENABLED_CHANNELS, SKIPPED_OPERATIONS, SLOT_DROP_ON_STOP, SLOT_FAILOVER, SLOT_FAILOVER_AUTOMATIC, SLOT_NAME,
+    SLOT_REPLACE_AUTOMATIC, SLOT_RETRY_DELAY_MS, SLOT_STREAM_PARAMS, SNAPSHOT_AUTOMATIC, SNAPSHOT_DELAY_MS,
     SNAPSHOT_INCLUDE_COLLECTION_LIST, SNAPSHOT_LOCK_TIMEOUT_MS, SNAPSHOT_LOCKING_MODE, SNAPSHOT_MAX_THREADS,
     SNAPSHOT_MODE, SNAPSHOT_SELECT_STATEMENT_OVERRIDES, SOURCE_CHANNEL, STATUS_UPDATE_INTERVAL_MS, STREAMING_DELAY_MS,
     definition,
@@ -59,6 +60,7 @@ pub(super) struct ConnectorSettings {
     pub statements: Option<String>,
     pub rules: StartupRules,
     pub drops_slot_on_stop: bool,
+    pub replaces_lost_slot: bool,
     pub failover: FailoverSettings,
     pub publication: Publication,
     pub identities: ReplicaIdentityRules,
@@ -67,6 +69,7 @@ pub(super) struct ConnectorSettings {
     pub events: EventSettings,
     pub provides_definitions: bool,
     pub provides_positions: bool,
+    pub provides_shapes: bool,
     /// See [`may_drop_records`].
     pub is_filtered: bool,
     /// Whether repeated copies have markers. A sink would delete the rows whose reads or deletes were skipped.
@@ -133,6 +136,23 @@ pub(super) fn validate(props: &Props) -> Vec<ConfigValue> {
     values
 }
 
+fn provides_shapes(config: &ParsedConfig) -> std::result::Result<bool, String> {
+    if !config.bool(PROVIDE_TABLE_SHAPES) {
+        return Ok(false);
+    }
+    if !config.bool(PROVIDE_POSITIONS) {
+        return Err(format!("{PROVIDE_TABLE_SHAPES}: requires {PROVIDE_POSITIONS}=true"));
+    }
+
+    // The rows of an incremental snapshot, and fields with adjusted names, would not match the shapes.
+    for (setting, default) in [(SIGNAL_DATA_COLLECTION, ""), ("field.name.adjustment.mode", "none")] {
+        if config.opt_string(setting).is_some_and(|value| !value.trim().eq_ignore_ascii_case(default)) {
+            return Err(format!("{PROVIDE_TABLE_SHAPES}: cannot be combined with {setting}; remove one of them"));
+        }
+    }
+    Ok(true)
+}
+
 impl ConnectorSettings {
     /// Parses the connector and record settings. An error message starts with the name of the invalid setting.
     pub fn parse(props: &Props) -> Result<(ConnectorSettings, RecordSettings)> {
@@ -182,6 +202,7 @@ impl ConnectorSettings {
                 mismatch_strategy: mode_value(config, OFFSET_MISMATCH_STRATEGY, MismatchStrategy::from_setting)?,
             },
             drops_slot_on_stop: config.bool(SLOT_DROP_ON_STOP),
+            replaces_lost_slot: config.bool(SLOT_REPLACE_AUTOMATIC) && config.bool(SNAPSHOT_AUTOMATIC),
             failover: FailoverSettings {
                 explicit: props.contains_key(SLOT_FAILOVER).then(|| config.bool(SLOT_FAILOVER)),
                 is_automatic: config.bool(SLOT_FAILOVER_AUTOMATIC),
@@ -192,6 +213,7 @@ impl ConnectorSettings {
                 via_partition_root: config.bool(PUBLISH_VIA_PARTITION_ROOT),
                 operations: needed_operations(&skipped, signals.as_ref()),
                 skips_keyless_tables: config.bool(PUBLICATION_SKIP_KEYLESS_TABLES),
+                sets_identities: config.bool(REPLICA_IDENTITY_AUTOMATIC),
                 is_named_after_slot: config.string(PUBLICATION_NAME) == config.string(SLOT_NAME),
                 is_for_copy: config.bool(PROVIDE_TABLE_DEFINITIONS),
                 has_generated_columns: false,
@@ -216,6 +238,7 @@ impl ConnectorSettings {
             },
             provides_definitions: config.bool(PROVIDE_TABLE_DEFINITIONS),
             provides_positions: config.bool(PROVIDE_POSITIONS),
+            provides_shapes: provides_shapes(config)?,
             is_filtered: may_drop_records(props),
             reselection: Reselection::new(config, props)?,
             null_remedy: props.get(NULL_REMEDY).cloned(),
@@ -465,6 +488,7 @@ mod tests {
         for (settings, setting) in [
             (&[("plugin.name", "decoderbufs")][..], "plugin.name"),
             (&[("provide.positions", "true")][..], "provide.positions"),
+            (&[("provide.table.shapes", "true")][..], "provide.table.shapes"),
             (&[("slot.name", "My-Slot")][..], "slot.name"),
             (&[("snapshot.mode", "sometimes")][..], "snapshot.mode"),
             (&[("table.include.list", "a("), ("schema.include.list", "b")][..], "table.include.list"),

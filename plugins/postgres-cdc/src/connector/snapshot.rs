@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use connect_api::tables::{self, TableStatus};
 use connect_api::{Condition, ConnectError, Record, Result, SourceOffset, SourcePartition, SourceRecord};
+use connect_change_events::ShapeEvent;
 use connect_jdbc::{ErrorReason, SqlError};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -22,6 +23,7 @@ use super::offset::{BackfillState, Cursor, Lineage, Offset, PagePosition, Snapsh
 use super::processor::warn_about_omitted_columns;
 use super::progress::SnapshotProgress;
 use super::scan::{Range, RangeRows, Readers, TableScan, relation};
+use super::structure::Structure;
 use crate::Tuple;
 use crate::records::{RecordContext, RecordFactory, RowChange, SnapshotMarker, SourcePosition, TableRecordBuilder};
 use crate::stream::Lsn;
@@ -30,6 +32,10 @@ use crate::stream::Lsn;
 const BATCH_BYTES_MAX: usize = 16 << 20;
 /// How long each poll waits for a row.
 const ROW_POLL_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Compiling a catalog query takes longer than running it. Older servers lack the setting.
+const DISABLE_JIT: &str = "\
+    SELECT pg_catalog.set_config('jit', 'off', true) WHERE pg_catalog.current_setting('jit', true) IS NOT NULL";
 
 /// The point in the WAL at which a snapshot is taken.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -172,20 +178,34 @@ impl SnapshotReader {
     fn close_table(&mut self, out: &mut Vec<SourceRecord>) -> Result<()> {
         let Some(table) = self.current_table.take() else { return Ok(()) };
 
-        if self.provides_definitions {
-            let position = self.position(SnapshotMarker::Middle);
-            let context = RecordContext { position: &position, transaction: None, now: now_nanos() };
-
-            let generated_columns = self.ledger.generated_columns(&table.name);
-            table.scan.records.append_definition(&mut self.record_buffer, &generated_columns, &context)?;
-
-            // This event overtakes the held row, so its offset must not be past that row.
-            let offset = self.held_row.as_ref().map_or(&self.offsets.in_progress, |row| &row.offset);
-            self.hand_over(offset.clone(), out);
+        if self.provides_definitions && !self.ledger.states_shapes() {
+            self.emit_definition(&table.scan.records, None, out)?;
         }
 
         self.offsets.update(|state| state.remove(table.scan.table.oid));
         self.read_tables.push(table);
+        Ok(())
+    }
+
+    fn emit_definition(
+        &mut self,
+        records: &TableRecordBuilder,
+        shape: Option<ShapeEvent>,
+        out: &mut Vec<SourceRecord>,
+    ) -> Result<()> {
+        let position = self.position(SnapshotMarker::Middle);
+        let context = RecordContext { position: &position, transaction: None, now: now_nanos() };
+
+        let generated_columns = self.ledger.generated_columns(records.name());
+        records.append_definition(&mut self.record_buffer, &generated_columns, &context)?;
+
+        if let (Some(shape), Some(definition)) = (shape, self.record_buffer.last_mut()) {
+            shape.attach(definition);
+        }
+
+        // This event overtakes the held row, so its offset must not be past that row.
+        let offset = self.held_row.as_ref().map_or(&self.offsets.in_progress, |row| &row.offset);
+        self.hand_over(offset.clone(), out);
         Ok(())
     }
 
@@ -229,7 +249,7 @@ impl SnapshotReader {
         while !self.is_finished && out.len() < rows_max && bytes < BATCH_BYTES_MAX {
             let Some(current_table) = &mut self.current_table else {
                 let can_continue = match self.pending.pop_front() {
-                    Some(pending) => self.open_table(pending).await?,
+                    Some(pending) => self.open_table(pending, &mut out).await?,
                     None => self.finish(&mut out).map(|()| true)?,
                 };
                 if can_continue {
@@ -277,7 +297,7 @@ impl SnapshotReader {
 
     /// Starts reading a table, unless it has been dropped. Returns `false` if the table is locked. A locked table moves
     /// to the end of the queue.
-    async fn open_table(&mut self, pending: PendingTable) -> Result<bool> {
+    async fn open_table(&mut self, pending: PendingTable, out: &mut Vec<SourceRecord>) -> Result<bool> {
         let name = format!("{}.{}", pending.0.schema, pending.0.name);
 
         let scan = match Box::pin(plan_scan(&mut self.sessions, &self.records, &pending)).await {
@@ -297,6 +317,16 @@ impl SnapshotReader {
 
         warn_about_omitted_columns(&name, &scan.records);
         tracing::info!(table = name, left = self.pending.len(), "snapshotting table");
+
+        if self.ledger.states_shapes() {
+            self.sessions.main.execute(DISABLE_JIT).await?;
+
+            let structure = Box::pin(Structure::load(&self.sessions.main, &self.records, &scan.records)).await;
+            let structure = structure.map_err(|error| table_error(error, &name))?;
+
+            let statement = self.ledger.state_table(&scan.records, &structure, self.offsets.end.stream_position());
+            self.emit_definition(&scan.records, Some(statement.to_event(false)), out)?;
+        }
 
         let readers = Box::pin(self.sessions.readers(&scan)).await;
         let estimated_rows = self.estimated_rows.get(&scan.table.oid).copied();

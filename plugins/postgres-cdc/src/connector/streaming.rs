@@ -177,13 +177,19 @@ impl StreamReader {
         self.survey.is_none() && (self.backfill.needs_survey() || self.processor.is_resuming())
     }
 
-    /// Returns whether the backfill has made progress that is not known to be committed.
+    /// Returns whether the backfill or the shapes have made progress that is not known to be committed.
     pub fn awaits_commit(&self) -> bool {
         self.backfill.awaits_commit(self.offset())
+            || self.processor.ledger().awaits_commit(self.offset().stream_position())
     }
 
     pub fn on_commit(&mut self, committed: &Offset) {
         self.backfill.on_commit(committed, &mut self.processor);
+
+        // After a gap, the committed offset may be a position in another log.
+        if committed.stream_position() <= self.offset().stream_position() {
+            self.processor.ledger().on_commit(committed.stream_position());
+        }
     }
 
     pub fn has_rows_to_copy(&self, settings: &ConnectorSettings) -> bool {
@@ -206,6 +212,11 @@ impl StreamReader {
         out: &mut Vec<SourceRecord>,
     ) -> Result<()> {
         if let Some(survey) = self.survey.take_if(|survey| survey.lsn <= read_lsn) {
+            if survey.is_outdated(self.processor.ledger()) {
+                self.is_survey_complete = false;
+                return Ok(());
+            }
+
             // The survey was taken while this stream held the slot, so no earlier run has read beyond it. The backfill
             // waits for a survey too.
             if let Some(runs) = self.processor.runs() {
@@ -215,9 +226,16 @@ impl StreamReader {
             self.is_survey_complete =
                 Box::pin(survey.apply(&self.catalog_session, settings, self.processor.ledger(), self.offset())).await?;
 
+            self.processor.append_departures(now_nanos())?;
+            self.processor.emit_pending(out);
+
             if settings.provides_definitions {
                 Box::pin(self.emit_definitions(&survey, out)).await?;
             }
+            if settings.provides_shapes {
+                self.follow_schemas(&survey)?;
+            }
+
             self.processor.record_factory().history().forget_dropped(survey.taken_at);
             self.backfill.on_survey(survey, settings, &mut self.processor);
         }
@@ -279,6 +297,7 @@ impl StreamReader {
             }
 
             let is_ready = self.look_up_tables(&message.event, settings).await?
+                && self.look_up_structures(&message.event).await?
                 && (self.replay.is_some() || self.look_up_values(&mut message.event, settings).await?);
             if !is_ready {
                 self.lookahead.push_front(message);

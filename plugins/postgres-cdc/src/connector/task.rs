@@ -32,7 +32,7 @@ use super::startup::{ActiveSource, SourceOpener};
 use super::streaming::StreamReader;
 use super::table_status::statuses;
 use super::uuid::new_uuid;
-use super::watch::{PublicationState, PublicationWatcher, SelectedTable};
+use super::watch::{PublicationState, PublicationWatcher};
 use crate::records::RecordFactory;
 
 /// Initial delay before a retry. It doubles up to `slot.retry.delay.ms`.
@@ -270,6 +270,7 @@ impl RunningTask {
                 if let Some(runs) = &self.opener.runs {
                     runs.stamp_snapshot(&mut records);
                 }
+                self.opener.ledger.flush_layouts().await?;
 
                 self.failures = 0;
                 if let Some(record) = records.last() {
@@ -316,6 +317,8 @@ impl RunningTask {
                 }
 
                 let records = streaming.read(settings).await?;
+                self.opener.ledger.flush_layouts().await?;
+
                 if settings.provides_positions && !records.is_empty() {
                     self.idle_flush_at = Some(Instant::now() + IDLE_FLUSH_DELAY);
                 }
@@ -415,10 +418,8 @@ async fn check_publication(
 ) -> Result<()> {
     let stored_offset = if streaming.offset().backfill.is_empty() { None } else { opener.stored_offset().await? };
     let committed_backfill = stored_offset.map(|offset| offset.backfill).unwrap_or_default();
-    let ConnectorSettings { publication, tables, .. } = &opener.settings;
     let Some(session) = streaming.catalog() else { return Ok(()) };
-    let excluded_as = |table: &SelectedTable| opener.excluded_as(table);
-    let Some(state) = watch.check(session, publication, tables, &excluded_as, &committed_backfill).await? else {
+    let Some(state) = watch.check(session, opener, &committed_backfill).await? else {
         return Ok(());
     };
 
@@ -486,7 +487,7 @@ async fn check_tables(
 
     if !streaming.has_survey() {
         let publishes_truncate = publication.operations.has_truncate();
-        let survey = Survey::take(session, settings, records, &captured, publishes_truncate).await?;
+        let survey = Survey::take(session, settings, records, ledger, &captured, publishes_truncate).await?;
         streaming.set_survey(survey);
     }
     Ok(())

@@ -6,8 +6,8 @@ use connect_api::ParsedConfig;
 use serde::{Deserialize, Serialize};
 
 use super::definition::{
-    BINARY_HANDLING_MODE, DECIMAL_HANDLING_MODE, HSTORE_HANDLING_MODE, INTERVAL_HANDLING_MODE, MONEY_FRACTION_DIGITS,
-    TIME_PRECISION_MODE,
+    BINARY_HANDLING_MODE, DECIMAL_HANDLING_MODE, EXACT_VALUES, HSTORE_HANDLING_MODE, INTERVAL_HANDLING_MODE,
+    MONEY_FRACTION_DIGITS, TIME_PRECISION_MODE,
 };
 use super::format::ValueFormat;
 use super::row::ColumnReader;
@@ -25,6 +25,11 @@ pub(crate) struct ValueRules {
     columns: BTreeMap<String, String>,
     /// The value of each setting that applies to the type of a column.
     modes: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_exact: bool,
+    /// Whether `exact.values` changes the format of a column.
+    #[serde(skip)]
+    has_server_text: bool,
 }
 
 impl ValueRules {
@@ -36,6 +41,8 @@ impl ValueRules {
         ValueRules {
             columns: columns.iter().filter_map(rule).collect(),
             modes: modes.map(|(setting, value)| ((*setting).to_owned(), value.clone())).collect(),
+            is_exact: settings.is_exact,
+            has_server_text: columns.iter().any(|reader| reader.value_format.is_server_text()),
         }
     }
 
@@ -45,9 +52,23 @@ impl ValueRules {
             return Some(format!("the mask or truncation of the column {column}"));
         }
 
+        if new.has_server_text && !self.is_exact {
+            return Some(EXACT_VALUES.to_owned());
+        }
+
         let changed =
             new.modes.iter().find(|(setting, value)| self.modes.get(*setting).is_some_and(|old| old != *value));
         changed.map(|(setting, _)| setting.clone())
+    }
+
+    /// Returns whether the column is masked, hashed or truncated.
+    pub fn changes_column(&self, column: &str) -> bool {
+        self.columns.contains_key(column)
+    }
+
+    /// `new_name` returns `None` for a dropped column.
+    pub fn rename_columns(&mut self, new_name: impl Fn(&String) -> Option<String>) {
+        self.columns = self.columns.iter().filter_map(|(name, rule)| Some((new_name(name)?, rule.clone()))).collect();
     }
 
     /// Takes over the rules of these columns. Dropped columns keep theirs, because a restart can repeat their changes.
@@ -58,6 +79,7 @@ impl ValueRules {
 
         self.columns.extend(new.columns);
         self.modes.extend(new.modes);
+        self.is_exact = new.is_exact;
     }
 }
 

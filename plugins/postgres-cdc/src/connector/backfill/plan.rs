@@ -12,6 +12,7 @@ use crate::connector::ledger::initial_values;
 use crate::connector::scan::{TableScan, relation};
 use crate::connector::session::{SqlSession, get};
 use crate::connector::settings::ConnectorSettings;
+use crate::connector::structure::Structure;
 use crate::records::RecordFactory;
 use crate::stream::identifier;
 
@@ -56,6 +57,8 @@ pub(super) struct CopyPlan {
     pub estimated_rows: Option<u64>,
     /// See [`initial_values`].
     pub initial_values: HashMap<String, String>,
+    /// Set if the connector states shapes.
+    pub structure: Option<Structure>,
 }
 
 impl CopyPlan {
@@ -109,9 +112,15 @@ impl CopyPlan {
             scan.read_in_one_pass();
         }
 
+        let structure = match settings.provides_shapes {
+            true => Some(Structure::load(session, factory, &scan.records).await?),
+            false => None,
+        };
+
         let quoted_name = literal(&qualified(&(table.schema, table.name)));
         Ok(CopyPlan {
             scan,
+            structure,
             key,
             has_same_definition: format!(
                 "pg_catalog.to_regclass({quoted_name})::oid = {oid} AND ({version_query}) = {}",

@@ -65,7 +65,11 @@ impl CopyQueue {
     /// Queues the added and the marked tables, and forgets those that are gone.
     pub fn on_survey(&mut self, survey: Survey, settings: &ConnectorSettings, processor: &mut ChangeProcessor) {
         self.surveyed_at = Some(survey.taken_at);
-        self.tables = survey.into_shapes().map(|shape| (shape.oid, shape)).collect();
+        let earlier = std::mem::replace(&mut self.tables, survey.into_shapes().map(|it| (it.oid, it)).collect());
+        if settings.provides_shapes {
+            self.follow_renames(&earlier);
+        }
+
         self.repairs.retain(|(oid, _)| self.tables.contains_key(oid));
         self.failures.retain(|oid, _| self.tables.contains_key(oid));
         self.rests_until.retain(|_, time| *time > Instant::now());
@@ -101,6 +105,17 @@ impl CopyQueue {
             state.repeated.extend(marked);
             gone.into_iter().for_each(|oid| state.remove(oid));
         });
+    }
+
+    /// Redirects the waiting requests for names that their tables have left.
+    fn follow_renames(&mut self, earlier: &BTreeMap<u32, Shape>) {
+        for name in self.requests.iter_mut().filter_map(|(request, _)| request.table.as_mut()) {
+            let named = self.tables.values().chain(earlier.values()).find(|shape| shape.table_name() == *name);
+
+            if let Some(shape) = named.and_then(|shape| self.tables.get(&shape.oid)) {
+                *name = shape.table_name();
+            }
+        }
     }
 
     /// Takes note of the unfinished requests.

@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 use std::future::pending;
+use std::num::NonZeroU32;
 
 use connect_api::{Result, SourceRecord};
 use connect_change_events::CopyMarker;
@@ -72,8 +73,13 @@ impl TableCopy {
     ) -> Result<TableCopy> {
         processor.ledger().set_initial_values(plan.scan.records.name(), plan.initial_values.clone());
 
+        if let Some(structure) = &plan.structure {
+            processor.emit_shape(&plan.scan.records, structure, now_nanos(), out)?;
+        }
+
+        let version = processor.ledger().layout_version(&plan.scan.records).and_then(NonZeroU32::new);
         let mut copy = TableCopy {
-            cursor: plan.scan.start(),
+            cursor: Cursor { version, ..plan.scan.start() },
             has_begun: repair.is_some(),
             plan,
             repair,
@@ -85,6 +91,7 @@ impl TableCopy {
         if copy.repair.is_none()
             && let Some(cursor) = processor.offset().copies.cursors.get(&copy.oid())
             && (cursor.id.is_none() || copy.plan.allows_markers)
+            && cursor.version == version
             && copy.plan.scan.resume(cursor)
         {
             copy.cursor = cursor.clone();
@@ -105,6 +112,11 @@ impl TableCopy {
 
     pub fn name(&self) -> &str {
         self.plan.scan.records.name()
+    }
+
+    /// Returns whether a shape that its rows do not have has been stated since it began.
+    pub fn is_outdated(&self, processor: &ChangeProcessor) -> bool {
+        processor.ledger().layout_version(&self.plan.scan.records).map(NonZeroU32::new) != Some(self.cursor.version)
     }
 
     fn is_keyless(&self) -> bool {

@@ -202,6 +202,12 @@ impl Comparison<'_> {
                     self.add(WrongValues, format!("the column {name} may have had another name for a while"), None);
                 }
                 Some(before) if is_rewritten => self.check_rewritten_column(before, column),
+                // A sink's cast could depend on its time zone.
+                Some(before) if self.memo.layout.is_some() && before.type_oid != column.type_oid => {
+                    if ![before, column].iter().all(|it| matches!(it.type_oid, TEXT | VARCHAR)) {
+                        self.add(WrongValues, format!("the column {name} got another type"), None);
+                    }
+                }
                 Some(_) => {}
                 None if column.number <= old.last_column => {
                     self.add(WrongValues, format!("earlier rows were sent without the column {name}"), None);
@@ -283,7 +289,7 @@ fn looks_harmless(old: &ColumnShape, new: &ColumnShape) -> bool {
 }
 
 /// Returns the table as an item of a `FROM` clause.
-fn source(shape: &Shape) -> String {
+pub(super) fn source(shape: &Shape) -> String {
     let only = if shape.is_partitioned() { "" } else { "ONLY " };
 
     format!("{only}{}.{}", identifier(&shape.schema), identifier(&shape.name))

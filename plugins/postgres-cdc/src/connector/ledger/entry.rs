@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use connect_api::tables::Difference::{self, ExtraRows, MissingRows, WrongValues};
 use connect_api::tables::{MEMO_BYTES_MAX, TableReporter, TableState, TableStatus};
 
+use super::layout::{Layout, StreamPosition};
 use super::memo::{FirstRow, Memo};
 use super::samples::Samples;
 use super::shape::Shape;
@@ -30,6 +31,7 @@ pub(super) struct RepairOptions {
     pub is_for_copy: bool,
     /// Whether a changed rule for values marks a table.
     pub follows_rules: bool,
+    pub states_shapes: bool,
 }
 
 pub(super) struct TableEntry {
@@ -51,6 +53,12 @@ pub(super) struct TableEntry {
     /// Whether this run of the task has sent the columns of the memo's shape. It is not stored, because the memo could
     /// become durable before the event.
     pub is_defined: bool,
+    /// The hash that the last [inventory](super::inventory) had for it.
+    pub structure_hash: Option<i64>,
+    /// Where this run has first stated the rename in its layout.
+    pub rename_stated_at: Option<StreamPosition>,
+    /// Whether a captured table has left this name.
+    pub was_vacated: bool,
     /// The definition with which the last row was sent.
     relation: Option<Arc<Relation>>,
     /// When each fault of single rows was last reported, since the task started or the table was repaired.
@@ -88,25 +96,56 @@ impl TableEntry {
             initial_values: HashMap::new(),
             overlap: None,
             is_defined: false,
+            structure_hash: None,
+            rename_stated_at: None,
+            was_vacated: false,
             relation: None,
             row_faults: HashMap::new(),
         }
     }
 
+    /// Removes the table and its marks from this name, and returns its memo. The caller saves the entry.
+    pub fn vacate(&mut self) -> Memo {
+        let mut memo = std::mem::take(&mut self.memo);
+        memo.repairs.clear();
+
+        let rest = Memo { departures: std::mem::take(&mut memo.departures), ..Memo::default() };
+        *self = TableEntry {
+            status: self.status.take(),
+            initial_values: std::mem::take(&mut self.initial_values),
+            position: self.position,
+            was_vacated: true,
+            ..TableEntry::new(&self.name, self.reporter.clone(), self.options.clone(), rest)
+        };
+
+        self.unmark();
+        self.report_status();
+        memo
+    }
+
+    pub fn needs_memo(&self) -> bool {
+        self.memo.shape.is_some()
+            || self.memo.has_rows
+            || self.memo.layout.is_some()
+            || !self.memo.departures.is_empty()
+    }
+
     pub fn save(&self) {
-        let is_needed = self.memo.shape.is_some() || self.memo.has_rows;
         let encode = |memo: &Memo| serde_json::to_string(memo).ok().filter(|json| json.len() <= MEMO_BYTES_MAX);
 
         let json = encode(&self.memo).or_else(|| {
             let lost_shape = self.memo.shape.as_ref().map(Shape::fingerprint).or(self.memo.lost_shape);
-            let Memo { repairs, needs_copy, has_begun_copy, rules, .. } = self.memo.clone();
+            let Memo { repairs, needs_copy, has_begun_copy, rules, layout, departures, .. } = self.memo.clone();
             let rest = Memo { is_lost: true, has_rows: true, ..Memo::default() };
-            let summary = Memo { lost_shape, repairs, needs_copy, has_begun_copy, rules, ..rest };
+            let summary = Memo { lost_shape, repairs, needs_copy, has_begun_copy, rules, layout, departures, ..rest };
 
-            encode(&summary).or_else(|| encode(&Memo { rules: None, ..summary }))
+            encode(&summary).or_else(|| {
+                let without_columns = |layout| Layout { columns: vec![], last_column: 0, is_stated: false, ..layout };
+                encode(&Memo { rules: None, layout: summary.layout.map(without_columns), ..summary })
+            })
         });
 
-        self.reporter.set_memo(&self.name, json.filter(|_| is_needed));
+        self.reporter.set_memo(&self.name, json.filter(|_| self.needs_memo()));
     }
 
     pub fn report_status(&self) {
@@ -150,7 +189,7 @@ impl TableEntry {
 
         let command =
             format!("connect-node snapshot {} {}", shell_word(&self.options.connector), shell_word(&self.name));
-        let remedy = if difference == ExtraRows && self.memo.shape.is_none() {
+        let remedy = if difference == ExtraRows && self.memo.shape.is_none() && self.memo.layout.is_none() {
             "If the table is gone for good, empty or drop its copy, and dismiss this mark".to_owned()
         } else if !can_copy && is_keyless {
             format!("Empty the copy, run `{command}`, and then dismiss this mark")
@@ -161,7 +200,12 @@ impl TableEntry {
         } else {
             format!("To repair the copy, run `{command}`")
         };
-        self.reporter.mark(&self.name, difference, format!("{cause}. {remedy}"));
+        if !self.is_unnamed() {
+            self.reporter.mark(&self.name, difference, format!("{cause}. {remedy}"));
+        }
+        if let Some(layout) = &mut self.memo.layout {
+            layout.has_extra_rows |= difference == ExtraRows;
+        }
 
         self.memo.has_wrong_values |= difference == WrongValues;
         self.memo.repairs.remove(difference.name());
@@ -187,6 +231,7 @@ impl TableEntry {
     /// These marks have the names of the columns, because copying or verifying the table must not remove them.
     pub fn mark_excluded_columns(&self, records: &RecordFactory) {
         let Some(shape) = &self.memo.shape else { return };
+        let sink_drops_columns = self.memo.layout.as_ref().is_some_and(|layout| layout.is_stated);
 
         for column in self.memo.sent_columns.iter().filter(|column| !self.memo.omitted_columns.contains(column)) {
             let name = format!("{}.{column}", self.name);
@@ -194,7 +239,7 @@ impl TableEntry {
 
             if is_included && self.memo.former_columns.contains(column) {
                 self.reporter.unmark(&name, WrongValues);
-            } else if !is_included && self.memo.has_rows && shape.has_column(column) {
+            } else if !is_included && !sink_drops_columns && self.memo.has_rows && shape.has_column(column) {
                 let message = format!(
                     "the column {column} is now excluded, but the copy and the topic keep its earlier values, also \
                      after a snapshot. Drop or clear the column in the copy, and dismiss this mark"
@@ -273,6 +318,10 @@ impl TableEntry {
         let repairs = std::mem::take(&mut self.memo.repairs);
         for difference in DIFFERENCES.into_iter().filter(|difference| repairs.contains(difference.name())) {
             self.reporter.unmark(&self.name, difference);
+        }
+
+        if let Some(layout) = &mut self.memo.layout {
+            layout.has_extra_rows &= !repairs.contains(ExtraRows.name());
         }
 
         if repairs.contains(WrongValues.name()) {
@@ -364,9 +413,15 @@ impl TableEntry {
 
     /// Describes a rule for values that is not the one with which earlier rows were sent.
     fn changed_rule(&self, records: &TableRecordBuilder) -> Option<String> {
-        let earlier = self.memo.rules.as_ref().filter(|_| self.options.follows_rules)?;
+        let current = records.value_rules();
+
+        // The releases that stored no rules had no `exact.values` either.
+        let unstored = (current.is_exact && self.memo.has_rows && self.options.is_for_copy).then(Default::default);
+        let earlier = self.memo.rules.as_ref().or(unstored.as_ref());
+        let earlier = earlier.filter(|_| self.options.follows_rules || current.is_exact)?;
+
         let columns = records.column_names().filter(|name| self.memo.is_lost || self.memo.sent_columns.contains(*name));
-        let rule = earlier.difference(&records.value_rules(), columns)?;
+        let rule = earlier.difference(&current, columns)?;
 
         Some(format!("{rule} was changed after earlier rows were sent"))
     }

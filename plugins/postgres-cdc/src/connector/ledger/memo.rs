@@ -1,10 +1,12 @@
 //! Defines what the connector remembers about a table between runs.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
+use super::departures::Departure;
+use super::layout::Layout;
 use super::shape::Shape;
 use crate::connector::incremental::is_before;
 use crate::records::ValueRules;
@@ -55,6 +57,38 @@ pub(super) struct Memo {
     /// The rules with which the rows of a copy were sent, if they are known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rules: Option<ValueRules>,
+    /// Set only if the connector states shapes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub layout: Option<Layout>,
+    /// The tables that have left this name, until their events are durable.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub departures: Vec<Departure>,
+}
+
+impl Memo {
+    /// `names` has the new name of each column, or `None` if copies no longer have it.
+    pub fn rename_columns(&mut self, names: &HashMap<&str, Option<&str>>) {
+        let new_name = |old: &String| names.get(old.as_str()).copied().unwrap_or(Some(old)).map(str::to_owned);
+
+        for columns in [&mut self.sent_columns, &mut self.filled_columns, &mut self.awaited_columns] {
+            *columns = columns.iter().filter_map(new_name).collect();
+        }
+        self.omitted_columns = self.omitted_columns.iter().filter_map(new_name).collect();
+
+        if let Some(rules) = &mut self.rules {
+            rules.rename_columns(new_name);
+        }
+
+        // The next survey still counts a dropped column, but must not take a new one of its name for it.
+        let rename = |name: &mut String| *name = new_name(name).unwrap_or_else(|| format!("{name} (dropped)"));
+
+        if let Some(shape) = &mut self.shape {
+            shape.columns.iter_mut().map(|column| &mut column.name).for_each(rename);
+        }
+        if let Some(row) = &mut self.first_row {
+            row.columns.iter_mut().map(|column| &mut column.0).chain(&mut row.key).for_each(rename);
+        }
+    }
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

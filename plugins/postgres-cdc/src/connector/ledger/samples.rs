@@ -1,6 +1,7 @@
 //! Keeps a few rows of a table in memory, as they were last sent.
 //!
 //! The catalog looks the same after `ALTER ... TYPE bigint` with and without `USING price * 100`. Only rows can tell.
+//! A connector with automatic copies keeps none, and so copies a table after every rewrite of a column.
 
 use std::sync::Arc;
 

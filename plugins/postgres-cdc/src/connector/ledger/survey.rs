@@ -12,6 +12,7 @@ use tokio_postgres::types::Type;
 
 use super::TableLedger;
 use super::compare::{Finding, Scope, compare};
+use super::inventory::Inventory;
 use super::shape::{Shape, load_shapes};
 use crate::connector::catalog::{self, CatalogTable};
 use crate::connector::commit_wait::current_snapshot;
@@ -37,6 +38,8 @@ pub(in crate::connector) struct Survey {
     streamed: MvccSnapshot,
     publishes_truncate: bool,
     shapes: HashMap<String, Shape>,
+    /// Set if the connector states shapes.
+    inventory: Option<Inventory>,
 }
 
 impl Survey {
@@ -44,15 +47,29 @@ impl Survey {
         session: &SqlSession,
         settings: &ConnectorSettings,
         records: &RecordFactory,
+        ledger: &TableLedger,
         tables: &[&CatalogTable],
         publishes_truncate: bool,
     ) -> Result<Survey> {
         let streamed = current_snapshot(session).await?;
         let shapes = load_shapes(session, tables, &settings.publication.name, records).await?;
+        let inventory = match settings.provides_shapes {
+            true => Some(Box::pin(Inventory::take(session, settings, ledger, tables, &shapes)).await?),
+            false => None,
+        };
         let lsn = catalog::wal_end(session).await?.unwrap_or_default();
 
         let shapes = shapes.into_iter().map(|shape| (shape.table_name(), shape)).collect();
-        Ok(Survey { lsn, taken_at: Instant::now(), streamed, publishes_truncate, shapes })
+        Ok(Survey { lsn, taken_at: Instant::now(), streamed, publishes_truncate, shapes, inventory })
+    }
+
+    /// Returns whether the survey has to be discarded, because a table was altered while it was taken.
+    pub fn is_outdated(&self, ledger: &TableLedger) -> bool {
+        self.inventory.as_ref().is_some_and(|inventory| inventory.is_outdated(ledger, &self.streamed))
+    }
+
+    pub fn shapes(&self) -> impl Iterator<Item = &Shape> {
+        self.shapes.values()
     }
 
     pub fn into_shapes(self) -> impl Iterator<Item = Shape> {
@@ -67,6 +84,10 @@ impl Survey {
         ledger: &TableLedger,
         offset: &Offset,
     ) -> Result<bool> {
+        if let Some(inventory) = &self.inventory {
+            inventory.apply(ledger, &settings.tables, &self.shapes, offset.stream_position());
+        }
+
         self.adopt_unknown_tables(session, ledger).await;
         self.forget_absent_tables(settings, ledger);
 
@@ -81,18 +102,28 @@ impl Survey {
                 streamed: &self.streamed,
             };
 
+            let removed = self.inventory.as_ref().and_then(|inventory| inventory.removed_partitions.get(&shape.oid));
             let compared = ledger.with_table(name, |table| {
                 let memo = &table.memo;
                 let is_current = memo.shape.as_ref() == Some(shape)
+                    && removed.is_none()
                     && memo.first_row.is_none()
                     && memo.covered_commits.is_none()
                     && memo.filled_parts.iter().all(|oid| shape.parts.contains_key(oid));
 
                 let mut memo = (!is_current).then(|| memo.clone())?;
+                memo.filled_parts.retain(|oid| removed.is_none_or(|ids| !ids.contains(&u64::from(*oid))));
+
                 let findings = compare(&mut memo, &table.samples, shape, &scope);
                 Some((memo, findings))
             });
-            let Some((memo, findings)) = compared else { continue };
+            let Some((memo, mut findings)) = compared else { continue };
+
+            for id in removed.into_iter().flatten() {
+                let key = memo.layout.as_ref().and_then(|layout| layout.partition_key.as_deref());
+                findings.push(ledger.state.lock().partitions.check_removal(shape, key, *id));
+            }
+
             let Some(findings) = confirm(session, findings).await? else {
                 is_complete = false;
                 continue;
@@ -101,7 +132,7 @@ impl Survey {
             ledger.with_table(name, |table| {
                 let is_same =
                     |old: &Shape| old.columns == shape.columns && old.generated_columns == shape.generated_columns;
-                table.is_defined &= table.memo.shape.as_ref().is_some_and(is_same);
+                table.is_defined &= table.memo.shape.as_ref().is_some_and(is_same) && removed.is_none();
 
                 let awaited_before = std::mem::replace(&mut table.memo, memo).awaited_columns;
                 table.memo.changed_at = self.lsn.0;
@@ -114,6 +145,10 @@ impl Survey {
                 }
                 table.save();
             });
+
+            if let Some(ids) = removed {
+                ledger.state.lock().partitions.remove(shape.oid, ids, &ledger.reporter());
+            }
         }
         Ok(is_complete)
     }
@@ -181,7 +216,7 @@ impl Survey {
             table.save();
         }
 
-        state.tables.retain(|_, table| table.memo.shape.is_some() || table.memo.has_rows || table.status.is_some());
+        state.tables.retain(|_, table| table.needs_memo() || table.status.is_some());
     }
 }
 

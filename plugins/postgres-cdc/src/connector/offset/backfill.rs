@@ -1,6 +1,7 @@
 //! Defines the part of the offset that records which existing rows are still to be read.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU32;
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -44,6 +45,9 @@ pub(in crate::connector) struct Cursor {
     /// The ID in the copy's markers, if it has any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
+    /// With shapes, how often the table had been altered when the copy began. The copy starts over if that changes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<NonZeroU32>,
 }
 
 /// A page of a table, or of one of its partitions.

@@ -15,6 +15,13 @@ const DISTANCE_MAX: u64 = (1 << 43) - 1;
 const EVENTS_PER_ROW: u64 = 2;
 
 impl Offset {
+    /// Returns the parts of [`Offset::position`] that order it.
+    pub fn stream_position(&self) -> (u64, u64) {
+        let Position { commit, index, .. } = self.position();
+
+        (commit, index)
+    }
+
     /// Returns the position after which a stream resumes. After a change, this is the position of its last event.
     pub fn position(&self) -> Position {
         let Some(commit) = self.pending_commit else {

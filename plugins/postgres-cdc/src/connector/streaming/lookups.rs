@@ -7,13 +7,15 @@ use connect_api::{ConnectError, Result, SourceRecord};
 use connect_jdbc::ErrorReason;
 
 use super::{BATCH_BYTES_MAX, StreamReader};
-use crate::connector::catalog::{CatalogColumn, columns, describe};
+use crate::connector::backfill::changed_tables;
+use crate::connector::catalog::{CatalogColumn, describe, keyed_columns};
 use crate::connector::clock::now_nanos;
 use crate::connector::commit_wait::CommitWait;
 use crate::connector::ledger::{Shape, Survey, initial_values};
 use crate::connector::reselect::{self, BATCH_ROWS_MAX, POST_PROCESSORS, changes_key, omitted_positions};
 use crate::connector::settings::ConnectorSettings;
-use crate::records::TypeCatalog;
+use crate::connector::structure::Structure;
+use crate::records::{TableRecordBuilder, TypeCatalog};
 use crate::stream::Event;
 use crate::{Column, Relation};
 
@@ -22,6 +24,9 @@ const LOOKAHEAD_MAX: usize = 256;
 
 /// How long definition events may delay the stream. The remaining ones follow the next survey.
 const DEFINITIONS_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// The first PostgreSQL version that describes its tables again after their schema has been renamed.
+const SCHEMA_RENAME_MIN_VERSION: u32 = 16;
 
 impl StreamReader {
     /// Keeps the table definitions current. Returns `false` if the event has to wait for its commit.
@@ -56,6 +61,53 @@ impl StreamReader {
             return self.load_table(relation, is_visible).await;
         }
         Ok(true)
+    }
+
+    /// Looks up what the shapes before a change need. Returns `false` if that has to wait for a lock.
+    pub(super) async fn look_up_structures(&mut self, event: &Event) -> Result<bool> {
+        for relation in changed_tables(event) {
+            let Some(records) = self.processor.table_without_structure(relation.id) else { continue };
+
+            match Box::pin(Structure::load(&self.catalog_session, self.processor.record_factory(), records)).await {
+                Ok(mut structure) => {
+                    structure.is_outdated = self.uncommitted_tables.contains(&relation.id);
+
+                    if let Some(key) = self.processor.ledger().former_key(records, &structure) {
+                        Box::pin(self.set_key(relation, &key)).await?;
+                    }
+                    self.processor.set_structure(relation.id, structure);
+                }
+                Err(error) if error.reason() == ErrorReason::Contention => {
+                    self.backfill.on_locked_table(relation.id, &mut self.processor);
+                    return Ok(false);
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(true)
+    }
+
+    async fn set_key(&mut self, relation: &Relation, key: &[String]) -> Result<()> {
+        let (mut relation, types) = self.describe_table(relation).await?;
+
+        for Column { name, details, .. } in &mut relation.columns {
+            if let Some(details) = details {
+                details.primary_key_position = key.iter().position(|column| column == name);
+                details.is_nullable &= details.primary_key_position.is_none();
+            }
+        }
+        self.processor.register_table(&relation, &types)
+    }
+
+    /// Ends the connection if it would keep sending changes under the old name of a schema.
+    pub(super) fn follow_schemas(&self, survey: &Survey) -> Result<()> {
+        let has_moved =
+            |shape: &Shape| self.processor.table(shape.oid).is_some_and(|it| it.relation().schema != shape.schema);
+
+        if self.catalog_session.version() < SCHEMA_RENAME_MIN_VERSION && survey.shapes().any(has_moved) {
+            return Err(ConnectError::retriable("reconnecting, because a table is in another schema"));
+        }
+        Ok(())
     }
 
     /// Looks up the column details that the replication stream omits. Returns `false` if that has to wait.
@@ -93,7 +145,7 @@ impl StreamReader {
             match self.describe_shape(shape).await {
                 Ok(Some((relation, types))) => {
                     let records = self.processor.record_factory().table(&relation, &types)?;
-                    self.processor.emit_definition(&records, None, now_nanos(), out)?;
+                    self.define(&records, out).await?;
                 }
                 Err(error) if error.reason() != ErrorReason::Contention => return Err(error.into()),
                 // A locked table is tried again after the next survey.
@@ -104,17 +156,35 @@ impl StreamReader {
         Ok(())
     }
 
+    async fn define(&mut self, records: &TableRecordBuilder, out: &mut Vec<SourceRecord>) -> Result<()> {
+        if !self.processor.ledger().states_shapes() {
+            return self.processor.emit_definition(records, None, now_nanos(), out);
+        }
+
+        match Structure::load(&self.catalog_session, self.processor.record_factory(), records).await {
+            Ok(structure) if structure.exists() => self.processor.emit_shape(records, &structure, now_nanos(), out)?,
+            Err(error) if error.reason() != ErrorReason::Contention => return Err(error.into()),
+            _ => self.is_survey_complete = false,
+        }
+        Ok(())
+    }
+
     /// Returns `None` if the definition would lack a part of the key.
     async fn describe_shape(&mut self, shape: &Shape) -> connect_jdbc::Result<Option<(Relation, TypeCatalog)>> {
         let mut relation = shape.to_relation();
 
         // Every table needs an event that shows a run to be current, even if a column filter excludes its key.
-        if !shape.has_whole_key() && self.processor.runs().is_some() {
-            let all_columns = columns(&self.catalog_session, shape.oid).await?;
-            let records = self.processor.record_factory();
+        let records = self.processor.record_factory();
+        let may_hide_index =
+            self.processor.ledger().states_shapes() && shape.key.is_empty() && records.has_column_rules();
 
-            for CatalogColumn { number, name, type_oid, modifier, .. } in all_columns {
-                if shape.key.contains(&number) && !records.includes_column(shape.oid, &shape.table_name(), &name) {
+        if (!shape.has_whole_key() || may_hide_index) && self.processor.runs().is_some() {
+            let all_columns = keyed_columns(&self.catalog_session, shape.oid, records.skips_nullable_indexes()).await?;
+
+            for CatalogColumn { number, name, type_oid, modifier, key_position, .. } in all_columns {
+                let is_in_key = shape.key.contains(&number) || (may_hide_index && key_position.is_some());
+
+                if is_in_key && !records.includes_column(shape.oid, &shape.table_name(), &name) {
                     relation.columns.push(Column { name, type_oid, modifier, is_key: true, details: None });
                 }
             }
