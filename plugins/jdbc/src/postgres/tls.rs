@@ -72,7 +72,7 @@ fn build_ssl_connector(tls: &TlsConfig) -> Result<SslConnector> {
 }
 
 /// Returns the file of trusted certificates, or `None` to use the system's certificates.
-fn roots(tls: &TlsConfig, home: Option<PathBuf>) -> Option<PathBuf> {
+pub fn roots(tls: &TlsConfig, home: Option<PathBuf>) -> Option<PathBuf> {
     if tls.roots.as_deref() == Some(Path::new(SYSTEM_ROOTS)) {
         return None;
     }
@@ -100,33 +100,51 @@ fn set_trusted_certificates(builder: &mut SslConnectorBuilder, path: &Path) -> R
 
 /// Sets the client certificate and key, if the URL specifies them.
 fn set_client_identity(builder: &mut SslConnectorBuilder, tls: &TlsConfig) -> Result<()> {
+    let Some(path) = tls.key.as_ref().or(tls.certificate.as_ref()) else { return Ok(()) };
+    let to_error = openssl_error(&path.display().to_string());
+
+    let (chain, key) = tls_identity(tls)?;
+    let mut chain = chain.into_iter();
+
+    if let Some(leaf) = chain.next() {
+        builder.set_certificate(&leaf).map_err(&to_error)?;
+    }
+    chain.try_for_each(|issuer| builder.add_extra_chain_cert(issuer)).map_err(&to_error)?;
+
+    key.map_or(Ok(()), |key| builder.set_private_key(&key).map_err(to_error))
+}
+
+/// Reads the client's certificate followed by its issuers, and its key.
+pub fn tls_identity(tls: &TlsConfig) -> Result<(Vec<X509>, Option<PKey<Private>>)> {
     let password = tls.key_password.as_ref().map(|password| password.value());
+    let mut chain = Vec::new();
+
     if let Some(path) = &tls.certificate {
         let file_name = path.display().to_string();
-        let mut chain = X509::stack_from_pem(&read(path)?).map_err(openssl_error(&file_name))?.into_iter();
-        let Some(leaf) = chain.next() else {
+        chain = X509::stack_from_pem(&read(path)?).map_err(openssl_error(&file_name))?;
+        if chain.is_empty() {
             return Err(SqlError::tls(format!("{file_name} does not contain a PEM certificate")));
-        };
-        builder.set_certificate(&leaf).map_err(openssl_error(&file_name))?;
-        chain.try_for_each(|issuer| builder.add_extra_chain_cert(issuer)).map_err(openssl_error(&file_name))?;
+        }
     }
-    let Some(path) = &tls.key else { return Ok(()) };
+
+    let Some(path) = &tls.key else { return Ok((chain, None)) };
     let (file_name, bytes) = (path.display().to_string(), read(path)?);
+
     let is_pkcs12 = path.extension().is_some_and(|extension| extension == "p12" || extension == "pfx");
-    if is_pkcs12 {
-        let store = Pkcs12::from_der(&bytes).and_then(|store| store.parse2(password.unwrap_or_default()));
-        let store = store.map_err(openssl_error(&file_name))?;
-        if let Some(certificate) = &store.cert {
-            builder.set_certificate(certificate).map_err(openssl_error(&file_name))?;
-        }
-        for issuer in store.ca.into_iter().flatten() {
-            builder.add_extra_chain_cert(issuer).map_err(openssl_error(&file_name))?;
-        }
-        let key = store.pkey.ok_or_else(|| SqlError::tls(format!("{file_name} does not contain a private key")))?;
-        return builder.set_private_key(&key).map_err(openssl_error(&file_name));
+    if !is_pkcs12 {
+        return Ok((chain, Some(parse_private_key(&bytes, password).map_err(openssl_error(&file_name))?)));
     }
-    let key = parse_private_key(&bytes, password).map_err(openssl_error(&file_name))?;
-    builder.set_private_key(&key).map_err(openssl_error(&file_name))
+
+    let store = Pkcs12::from_der(&bytes).and_then(|store| store.parse2(password.unwrap_or_default()));
+    let store = store.map_err(openssl_error(&file_name))?;
+    let key = store.pkey.ok_or_else(|| SqlError::tls(format!("{file_name} does not contain a private key")))?;
+
+    if let Some(leaf) = store.cert {
+        chain = [leaf].into_iter().chain(chain.into_iter().skip(1)).collect();
+    }
+    chain.extend(store.ca.into_iter().flatten());
+
+    Ok((chain, Some(key)))
 }
 
 /// Parses a PEM or DER key, which may be encrypted.

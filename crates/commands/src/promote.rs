@@ -1,0 +1,131 @@
+//! `connect-node promote`: checks that an application can move to the target of a copy, and stops the copy.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail};
+use connect_client::{Client, Request};
+use connect_rest_model::{NOTE_HEADER, Promotion, PromotionRequest};
+
+use crate::cluster::fetch_extension;
+use crate::format::{plural, shell_word};
+use crate::{Connection, Console, Line, ProblemsFound, Style, verify};
+
+/// Options of `connect-node promote`.
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// The name of the copy.
+    name: String,
+    /// Only list what the target lacks, and estimate the pause. The application may keep writing.
+    #[arg(long)]
+    rehearse: bool,
+    /// Do not ask for confirmation.
+    #[arg(short, long)]
+    yes: bool,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
+    let Arguments { name, rehearse, .. } = arguments;
+    let client = arguments.connection.client()?;
+
+    if !rehearse {
+        console.confirm(&format!("Stop the copy {name} permanently if its target is complete?"), arguments.yes)?;
+    }
+
+    let started = Instant::now();
+    let mut promotion = send(&client, console, name, None, true)?;
+    let was_promoted = promotion.promoted;
+
+    // The application is waiting, so a real promotion ends at the first obstacle.
+    let is_verified = promotion.checkpoint.is_some() && (*rehearse || !promotion.has_obstacles());
+    if is_verified {
+        verify::all_tables(arguments.connection.client()?, console, format!("{name}-sink"))?;
+    }
+    if is_verified || was_promoted {
+        promotion = send(&client, console, name, promotion.checkpoint, *rehearse)?;
+    }
+
+    let is_ready = if *rehearse { promotion.findings.is_empty() } else { promotion.promoted };
+    let pause = is_verified.then(|| started.elapsed());
+
+    if promotion.promoted {
+        let command = format!("connect-node delete {} --drop-resources", shell_word(name));
+        promotion.notes.push(format!("The source's replication slot retains WAL until you run `{command}`."));
+    }
+
+    if arguments.json {
+        let mut json = serde_json::to_value(&promotion)?;
+        json["ready"] = is_ready.into();
+        json["pause_ms"] = pause.map(|pause| pause.as_millis() as u64).into();
+        console.json(&json)?;
+    } else {
+        console.lines(&lines(&promotion, *rehearse))?;
+        console.line(conclusion(&promotion, *rehearse, pause))?;
+    }
+
+    if is_ready { Ok(()) } else { bail!(ProblemsFound) }
+}
+
+fn send(
+    client: &Client,
+    console: &Console,
+    name: &str,
+    checkpoint: Option<String>,
+    is_dry_run: bool,
+) -> Result<Promotion> {
+    let activity = if checkpoint.is_none() { "Waiting for the last change" } else { "Checking the target" };
+    let _progress = console.progress(activity);
+
+    let request = Request::post(&["replications", name, "promotion"]).json(&PromotionRequest { checkpoint });
+    let request = match is_dry_run {
+        true => request.query("dryRun", true).repeatable(),
+        false => request.text_header(NOTE_HEADER, "promote"),
+    };
+
+    fetch_extension(client, "promote", &request)
+}
+
+fn lines(promotion: &Promotion, is_rehearsal: bool) -> Vec<Line> {
+    let mut lines = Vec::new();
+
+    if !is_rehearsal && !promotion.writes.is_empty() {
+        lines.push(Line::new().styled(Style::Yellow, "Writes to the source have not stopped:"));
+        lines.extend(promotion.writes.iter().map(|write| Line::from(format!("  {write}"))));
+    }
+
+    for finding in &promotion.findings {
+        let subject = format!("{} {}", finding.kind, finding.name);
+        lines.push(Line::new().styled(Style::Yellow, subject).plain(format!(": {}", finding.problem)));
+
+        // Indenting the further lines would change the body of a function.
+        if let Some(statement) = &finding.statement {
+            lines.extend(format!("  {statement};").lines().map(|line| Line::new().plain(line)));
+        }
+    }
+    if promotion.omitted_findings > 0 {
+        lines.push(format!("{} not shown.", plural(promotion.omitted_findings, "further finding")).into());
+    }
+
+    lines.extend(promotion.notes.iter().map(|note| Line::from(format!("Note: {note}"))));
+    lines
+}
+
+fn conclusion(promotion: &Promotion, is_rehearsal: bool, pause: Option<Duration>) -> String {
+    let verdict = if promotion.findings.is_empty() { "The target is ready" } else { "The target is not ready" };
+
+    match (promotion.promoted, pause.map(|pause| pause.as_secs_f64().ceil())) {
+        (true, None) => "The copy was promoted earlier. Its rows and sequences stay as they are.".to_owned(),
+        (true, Some(seconds)) => format!(
+            "Verified the copy, advanced {} and stopped the copy, in {seconds} s. The application can use the target now.",
+            plural(promotion.sequences, "sequence")
+        ),
+        (false, Some(seconds)) if is_rehearsal => {
+            format!("{verdict}. Writes would have to stop for about {seconds} s. Nothing was changed.")
+        }
+        (false, _) => "The application cannot move yet. The copy was not stopped.".to_owned(),
+    }
+}

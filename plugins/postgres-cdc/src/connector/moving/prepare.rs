@@ -1,0 +1,200 @@
+//! Checks whether an empty target can get the source's schema and then its rows, and creates the schema.
+
+use connect_api::Result;
+use connect_copy::moving::SCHEMA_CHECK;
+use connect_copy::{CheckOutcome, ConnectionCheck, check};
+use connect_jdbc::administrator_remedy;
+use tokio::try_join;
+
+use super::objects::{self, SchemaObject, VIEW_ROWS};
+use super::programs::{Programs, is_suitable};
+use super::{PostgresMover, relations, strings, unquoted};
+use crate::connector::session::{SqlSession, get};
+
+const BY_HAND: &str = "create the schema yourself with `pg_dump --schema-only`, and copy without preparing it";
+
+const SCHEMAS: &str = "SELECT oid, quote_ident(nspname) FROM pg_namespace";
+
+/// Foreign keys have triggers too.
+const TRIGGER_TABLE: &str = "SELECT tgrelid::regclass::text FROM pg_trigger WHERE tgenabled = 'O' ORDER BY 1 LIMIT 1";
+const REPLICA_TRIGGER_TABLE: &str =
+    "SELECT tgrelid::regclass::text FROM pg_trigger WHERE tgenabled IN ('A', 'R') ORDER BY 1 LIMIT 1";
+const FORCED_POLICY_TABLE: &str =
+    "SELECT oid::regclass::text FROM pg_class WHERE relrowsecurity AND relforcerowsecurity ORDER BY 1 LIMIT 1";
+
+const USER_UNDER_POLICIES: &str =
+    "SELECT quote_ident(rolname) FROM pg_roles WHERE rolname = current_user AND NOT (rolsuper OR rolbypassrls)";
+
+const AVAILABLE_EXTENSIONS: &str = "SELECT quote_ident(name) FROM pg_available_extensions";
+const PERMITTED_EXTENSIONS: &str = "\
+    SELECT quote_ident(name) FROM pg_available_extension_versions v \
+    WHERE NOT superuser OR (to_jsonb(v) ->> 'trusted')::bool OR current_setting('is_superuser')::bool";
+
+impl PostgresMover {
+    pub(super) async fn prepare(&self, is_dry_run: bool) -> Result<Vec<ConnectionCheck>> {
+        if let Some(setting) = self.table_rule.or(self.deviations.first().map(|finding| &*finding.name)) {
+            let message = format!("only a whole and unchanged database can be prepared, but the copy has {setting}");
+            let remedy = format!("Omit table lists, column rules and the target schema. Or {BY_HAND}.");
+            return Ok(vec![failure(&message, &remedy)]);
+        }
+
+        let (source, target) = try_join!(self.open_source(), self.open_target())?;
+        let (wanted, present) = try_join!(objects::list(&source), objects::list(&target))?;
+        if let Some(example) = present.iter().find(|object| !object.is_environment()) {
+            return Ok(vec![check_existing(example, &wanted, &present, &target).await?]);
+        }
+
+        let mut checks = self.check_extensions(&wanted, &present, &target).await?;
+        checks.extend(check_sink_privileges(&source, &target).await?);
+
+        let programs = choose_programs(source.version(), target.version()).await;
+        let existing = shared_schemas(&source, &present).await?;
+        source.end_check().await;
+        target.end_check().await;
+
+        let programs = match programs {
+            Ok(programs) if checks.iter().all(|check| check.outcome != CheckOutcome::Failure) => programs,
+            programs => return Ok(checks.into_iter().chain(programs.err()).collect()),
+        };
+
+        if !is_dry_run && let Err(error) = programs.copy_schema(&self.settings.server, &self.target, &existing).await {
+            checks.push(failure(&error.to_string(), &format!("Remove the cause, or {BY_HAND}.")));
+            return Ok(checks);
+        }
+
+        let message = format!(
+            "pg_dump {} copies the source's schema first, without owners, grants and tablespaces; the target's user \
+             owns every object",
+            programs.version
+        );
+        checks.push(check(CheckOutcome::Ok, SCHEMA_CHECK, &message, ""));
+        Ok(checks)
+    }
+
+    async fn check_extensions(
+        &self,
+        wanted: &[SchemaObject],
+        present: &[SchemaObject],
+        target: &SqlSession,
+    ) -> Result<Vec<ConnectionCheck>> {
+        let available = strings(target, AVAILABLE_EXTENSIONS).await?;
+        let permitted = strings(target, PERMITTED_EXTENSIONS).await?;
+        let mut checks = Vec::new();
+
+        for extension in wanted.iter().filter(|object| object.kind == "extension") {
+            if permitted.contains(&extension.name) || present.iter().any(|other| other.key() == extension.key()) {
+                continue;
+            }
+
+            let name = unquoted(&extension.name);
+            if !available.contains(&extension.name) {
+                checks.push(failure(&format!("the server lacks the extension {name}"), "Install its package there."));
+                continue;
+            }
+
+            // A managed service may allow it nevertheless.
+            let message = format!("the extension {name} is missing, and creating it normally needs a superuser");
+            let statement = extension.statement.as_deref().unwrap_or_default();
+            let remedy = administrator_remedy(self.target.database.as_deref(), statement);
+            checks.push(check(CheckOutcome::Warning, SCHEMA_CHECK, &message, &remedy));
+        }
+
+        Ok(checks)
+    }
+}
+
+/// Accepts a target that an interrupted request has prepared, but not one to which the application has moved.
+async fn check_existing(
+    example: &SchemaObject,
+    wanted: &[SchemaObject],
+    present: &[SchemaObject],
+    target: &SqlSession,
+) -> Result<ConnectionCheck> {
+    if let Some(table) = relations::find_rows(target).await? {
+        return Ok(failure(&format!("the target is not empty ({table} has rows)"), "Use a new database."));
+    }
+
+    let findings = objects::compare(wanted, present, target).await?.findings;
+    let Some(first) = findings.iter().find(|finding| finding.kind != VIEW_ROWS) else {
+        return Ok(check(CheckOutcome::Ok, SCHEMA_CHECK, "the target has the source's schema already", ""));
+    };
+
+    let example = format!("{} {}", example.kind, unquoted(&example.name));
+    let difference = format!("{} {}: {}", first.kind, first.name, first.problem);
+    let message = format!("the target is not empty ({example}), and its schema is not the source's ({difference})");
+
+    Ok(failure(&message, &format!("Use a new database, or {BY_HAND}.")))
+}
+
+/// Checks that the dumped foreign keys, triggers and policies will not obstruct the sink.
+async fn check_sink_privileges(source: &SqlSession, target: &SqlSession) -> Result<Vec<ConnectionCheck>> {
+    let mut checks = Vec::new();
+
+    // Managed services have their own rules for this parameter, so the only reliable check is to try.
+    let can_skip_triggers =
+        target.execute("SAVEPOINT role; SET LOCAL session_replication_role = replica").await.is_ok();
+    target.execute("ROLLBACK TO role").await?;
+
+    if !can_skip_triggers && let Some(table) = strings(source, TRIGGER_TABLE).await?.pop() {
+        let user = strings(target, "SELECT quote_ident(current_user)").await?.concat();
+        let remedy = match target.version() {
+            ..15 => "Log in to the target as a superuser.".to_owned(),
+            _ => administrator_remedy(None, &format!("GRANT SET ON PARAMETER session_replication_role TO {user}")),
+        };
+
+        let message = format!("the user {user} may not skip foreign keys and triggers, such as those of {table}");
+        checks.push(failure(&unquoted(&message), &remedy));
+    }
+
+    if let Some(table) = strings(source, FORCED_POLICY_TABLE).await?.pop()
+        && let Some(user) = strings(target, USER_UNDER_POLICIES).await?.pop()
+    {
+        let message = unquoted(&format!("the row security of {table} would apply to the user {user}"));
+        checks.push(failure(&message, &administrator_remedy(None, &format!("ALTER ROLE {user} BYPASSRLS"))));
+    }
+
+    if let Some(table) = strings(source, REPLICA_TRIGGER_TABLE).await?.pop() {
+        let message = unquoted(&format!("ALWAYS and REPLICA triggers, such as one of {table}, fire for copied rows"));
+        checks.push(check(CheckOutcome::Warning, SCHEMA_CHECK, &message, "Disable them in the target until you move."));
+    }
+
+    Ok(checks)
+}
+
+async fn choose_programs(source: u32, target: u32) -> std::result::Result<Programs, ConnectionCheck> {
+    if !is_suitable(source, source, target) {
+        let message = format!("pg_restore cannot load a schema of PostgreSQL {source} into version {target}");
+        return Err(failure(&message, &format!("Use a newer target, or {BY_HAND}.")));
+    }
+
+    let installed = Programs::find().await;
+    let found = installed.first().map_or("none".to_owned(), |newest| format!("version {}", newest.version));
+
+    installed.into_iter().find(|programs| is_suitable(programs.version, source, target)).ok_or_else(|| {
+        let message = format!("the worker needs pg_dump and pg_restore for PostgreSQL {source}, but has {found}");
+        let remedy = format!(
+            "Install the package postgresql-client-{source} (Debian, Ubuntu), postgresql{source} (RHEL, SUSE) or \
+             postgresql{source}-client (Alpine) on the worker."
+        );
+        failure(&message, &remedy)
+    })
+}
+
+/// Returns the OIDs and quoted names of the source's schemas that the target has too.
+async fn shared_schemas(source: &SqlSession, present: &[SchemaObject]) -> Result<Vec<(u32, String)>> {
+    let mut shared = Vec::new();
+
+    for row in &source.query(SCHEMAS, &[]).await? {
+        let name: String = get(row, 1)?;
+
+        if present.iter().any(|object| object.key() == ("schema", &*name)) {
+            shared.push((get(row, 0)?, name));
+        }
+    }
+
+    Ok(shared)
+}
+
+fn failure(message: &str, remedy: &str) -> ConnectionCheck {
+    check(CheckOutcome::Failure, SCHEMA_CHECK, message, remedy)
+}

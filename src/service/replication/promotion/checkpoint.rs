@@ -1,0 +1,64 @@
+//! Tells whether a source has changed between two moments.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use connect_copy::moving::Activity;
+use twox_hash::XxHash3_64;
+
+pub(super) struct SourceState {
+    transactions: Vec<String>,
+    /// For each subject, a value that changes with every write.
+    versions: BTreeMap<String, String>,
+}
+
+/// Stands for a [`SourceState`] between two requests.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Checkpoint {
+    pub time_ms: i64,
+    hash: u64,
+}
+
+impl SourceState {
+    pub fn new(activity: Activity) -> Self {
+        SourceState { transactions: activity.transactions, versions: activity.counters.into_iter().collect() }
+    }
+
+    pub fn add(&mut self, subject: String, version: i64) {
+        self.versions.insert(subject, version.to_string());
+    }
+
+    pub fn checkpoint(&self, time_ms: i64) -> Checkpoint {
+        let text: String = self.versions.iter().flat_map(|(subject, version)| [subject, "\0", version, "\0"]).collect();
+
+        Checkpoint { time_ms, hash: XxHash3_64::oneshot(text.as_bytes()) }
+    }
+
+    pub fn writes_since(self, earlier: &SourceState) -> Vec<String> {
+        let changed = self.versions.iter().filter(|(subject, version)| earlier.versions.get(*subject) != Some(version));
+
+        self.transactions.into_iter().chain(changed.map(|(subject, _)| format!("{subject} has changed"))).collect()
+    }
+
+    pub fn writes_after(mut self, checkpoint: Checkpoint) -> Vec<String> {
+        if self.checkpoint(checkpoint.time_ms) != checkpoint {
+            self.transactions.push("the source has changed since the promotion began".to_owned());
+        }
+
+        self.transactions
+    }
+}
+
+impl Checkpoint {
+    pub fn parse(text: &str) -> Option<Checkpoint> {
+        let (time_ms, hash) = text.split_once('-')?;
+
+        Some(Checkpoint { time_ms: time_ms.parse().ok()?, hash: u64::from_str_radix(hash, 16).ok()? })
+    }
+}
+
+impl fmt::Display for Checkpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{:016x}", self.time_ms, self.hash)
+    }
+}

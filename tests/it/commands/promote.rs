@@ -1,0 +1,178 @@
+//! Tests `replicate --prepare-schema` and `promote`.
+
+use serde_json::{Value, json};
+
+use super::verify::Database;
+use super::{Finished, run};
+use crate::support::node::until;
+use crate::support::postgres::postgres;
+use crate::support::process::{Worker, binary};
+use crate::support::unique;
+
+const SCHEMA: &str = concat!(r"\i '", env!("CARGO_MANIFEST_DIR"), "/tests/it/commands/promote/schema.sql'");
+const ORDERS: &str = "CREATE TABLE orders (id serial PRIMARY KEY, item text); INSERT INTO orders VALUES (DEFAULT)";
+
+/// A worker, and two databases whose owner is no superuser.
+struct Move {
+    worker: Worker,
+    url: String,
+    user: String,
+    source: Database<'static>,
+    target: Database<'static>,
+}
+
+impl Move {
+    async fn new(schema: &str, settings: &[(&str, &str)]) -> Move {
+        let user = unique("mover").replace('-', "_");
+        postgres().run(&format!("CREATE ROLE {user} LOGIN REPLICATION"));
+
+        let extension = format!(
+            "CREATE SCHEMA tools; COMMENT ON SCHEMA tools IS 'shared'; GRANT USAGE ON SCHEMA tools TO {user}; \
+             CREATE EXTENSION pg_buffercache SCHEMA tools"
+        );
+        let [source, target] = [(); 2].map(|()| Database::create(postgres(), &extension));
+        for database in [&source, &target] {
+            database.run(&format!("ALTER DATABASE {} OWNER TO {user}", database.name));
+        }
+        source.run(&format!("SET ROLE {user};{schema}"));
+
+        // `pg_dump` would fail if it inherited the service.
+        let programs = source.run("SELECT setting FROM pg_config WHERE name = 'BINDIR'");
+        let mut worker = Worker::new("memory:a", settings);
+        worker.set_program(&["env", &format!("PATH={programs}"), "PGSERVICE=absent", &binary(), "distributed"]);
+        worker.start();
+        worker.ready().await;
+
+        Move { url: worker.url().to_owned(), worker, user, source, target }
+    }
+
+    async fn replicate(&self, options: &[&str]) -> Finished {
+        let login = format!("//{}:", self.user);
+        let [source, target] = [&self.source, &self.target].map(|it| it.url().replace("//postgres:", &login));
+        let arguments = ["replicate", &source, &target, "--name=shop", "--managed", "--prepare-schema", "--yes"];
+
+        run(&self.url, &[&arguments, options].concat()).await
+    }
+
+    async fn promote(&self, option: &str) -> Finished {
+        run(&self.url, &["promote", "shop", "--json", option]).await
+    }
+
+    async fn post(&self, query: &str, body: Value) -> Value {
+        let reply = self.worker.call("POST", &format!("/replications/shop/promotion{query}"), Some(&body)).await;
+
+        reply.unwrap().body.json().clone()
+    }
+
+    async fn end(&self) {
+        run(&self.url, &["delete", "shop", "--yes", "--drop-resources"]).await.expect(0, &[]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn prepared_target_is_promoted_once_it_lacks_nothing() {
+    let shop = Move::new(SCHEMA, &[]).await;
+    let Move { source, target, user, url, .. } = &shop;
+
+    shop.replicate(&["--tables=orders"]).await.expect(3, &["only a whole and unchanged database"]);
+    shop.replicate(&[]).await.expect(3, &["GRANT SET ON PARAMETER session_replication_role"]);
+    target.run(&format!("GRANT SET ON PARAMETER session_replication_role TO {user}; CREATE TABLE other ()"));
+    shop.replicate(&[]).await.expect(3, &["the target is not empty (table public.other)"]);
+    target.run("DROP TABLE other");
+
+    shop.replicate(&[]).await.expect(0, &["without owners"]);
+    shop.replicate(&["--wait=0"]).await.expect(0, &["the target's schema stays as it is"]);
+    shop.promote("--rehearse").await.expect(0, &[]);
+    assert_eq!(target.run("SELECT is_called FROM orders_id_seq"), "f");
+
+    let uncopied = format!("SET ROLE {user}; INSERT INTO cache VALUES (1); SELECT lo_from_bytea(77, 'a')");
+    source.run(&format!("{uncopied}; REFRESH MATERIALIZED VIEW totals"));
+    target.run("DROP INDEX open_orders; DROP POLICY own ON orders; ALTER TABLE orders ALTER state SET DEFAULT 'paid'");
+    target.run("DROP TRIGGER touch ON events; CREATE UNIQUE INDEX own ON orders (amount)");
+
+    let result = shop.promote("--yes").await.expect(3, &[]).json();
+    let findings = result["findings"].as_array().unwrap();
+    let kinds: Vec<&Value> = findings.iter().map(|finding| &finding["kind"]).collect();
+    assert_eq!(kinds, ["default", "view rows", "index", "trigger", "policy", "unique index", "rows", "large objects"]);
+
+    for statement in findings.iter().filter_map(|finding| finding["statement"].as_str()) {
+        target.run(statement);
+    }
+    target.run(&format!("{uncopied}; DROP INDEX own"));
+    shop.promote("--yes").await.expect(0, &["retains WAL"]);
+
+    let next = "SELECT nextval(oid) FROM pg_class WHERE relkind = 'S' ORDER BY relname";
+    assert_eq!(target.run(next), "-8\n2\n3\n50");
+    shop.promote("--yes").await.expect(0, &[]);
+    assert_eq!(target.run(next), "-9\n3\n4\n51");
+    assert_eq!(target.run("SELECT count(*) FROM __connect.__connect_positions"), "0");
+
+    run(url, &["resume", "shop-sink"]).await;
+    until("the sink fails", async || run(url, &["describe", "shop-sink"]).await.shows(0, &["has been promoted"])).await;
+    shop.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn late_writes_and_wrong_rows_prevent_a_promotion_but_heartbeats_do_not() {
+    let shop = Move::new(&format!("{ORDERS}; CREATE TABLE beats (id serial PRIMARY KEY)"), &[]).await;
+    let heartbeat = "--source-setting=heartbeat.action.query=INSERT INTO beats VALUES (DEFAULT)";
+    shop.replicate(&[heartbeat, "--source-setting=heartbeat.interval.ms=500"]).await.expect(0, &[]);
+
+    let request = json!({"checkpoint": shop.post("?dryRun=true", json!({})).await["checkpoint"]});
+    assert_eq!(shop.post("", json!({})).await["error_code"], 400);
+    assert_eq!(shop.post("", request.clone()).await["error_code"], 409);
+
+    run(&shop.url, &["verify", "shop", "beats"]).await.expect(0, &[]);
+    let result = shop.post("", request.clone()).await;
+    assert_eq!(result["findings"][0]["problem"], "not covered by the verification");
+    assert_eq!(result["writes"], json!([]));
+
+    run(&shop.url, &["verify", "shop"]).await.expect(0, &[]);
+    shop.source.run("UPDATE orders SET item = 'late'");
+    assert_eq!(shop.post("", request).await["writes"], json!(["the source has changed since the promotion began"]));
+
+    shop.target.run("INSERT INTO orders VALUES (9)");
+    shop.promote("--yes").await.expect(3, &["1 extra"]);
+
+    shop.target.run("DELETE FROM orders WHERE id = 9");
+    shop.promote("--yes").await.expect(0, &[]);
+    assert_eq!(shop.target.run("SELECT item FROM orders"), "late");
+    shop.end().await;
+
+    shop.replicate(&[]).await.expect(3, &["the target is not empty", "has rows"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn moving_needs_the_role_edit_on_both_connectors_and_is_audited() {
+    let directory = tempfile::tempdir().unwrap();
+    let [users, roles] = ["users", "roles"].map(|name| directory.path().join(name).display().to_string());
+    std::fs::write(&users, "ann=a\nbob=a\n").unwrap();
+    std::fs::write(&roles, "anonymous=view\nann=edit shop-*\nbob=edit shop-sink, operate shop-source\n").unwrap();
+
+    let mut shop = Move::new(ORDERS, &[("access.users.file", &users), ("access.file", &roles)]).await;
+    let [ann, bob] = ["ann", "bob"].map(|user| shop.url.replace("://", &format!("://{user}:a@")));
+
+    shop.url.clone_from(&bob);
+    shop.replicate(&[]).await.expect(1, &["role edit"]);
+    assert_eq!(shop.target.run("SELECT to_regclass('orders')"), "");
+
+    shop.url = ann;
+    shop.replicate(&[]).await.expect(0, &[]);
+    for option in ["--yes", "--rehearse"] {
+        run(&bob, &["promote", "shop", option]).await.expect(1, &["role edit"]);
+    }
+
+    shop.promote("--yes").await.expect(0, &[]);
+    run(&shop.url, &["history", "shop-sink", "--diff"]).await.expect(0, &["ann", "target.promoted"]);
+
+    let log = shop.worker.log();
+    for (user, status) in [("ann", "200"), ("bob", "403")] {
+        let parts = ["audit", "/replications/shop/promotion", user, status];
+        assert!(log.lines().any(|line| parts.iter().all(|part| line.contains(part))), "{log}");
+    }
+    assert!(!log.contains("hunter2"));
+    shop.end().await;
+}
