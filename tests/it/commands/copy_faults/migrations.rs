@@ -5,15 +5,11 @@ use crate::commands::run;
 use crate::support::postgres::dedicated_postgres;
 use crate::support::process::Worker;
 
+const PLAIN_TABLES: &str = "idle busy moved east west live next gone rekeyed swapped secret copied_ambiguous";
+
 const SCHEMA: &str = "
     CREATE SCHEMA archive;
     CREATE TYPE mood AS ENUM ('calm');
-    DO $$ DECLARE name text; BEGIN
-      FOREACH name IN ARRAY '{idle,busy,moved,east,west,live,next,gone,rekeyed,swapped,secret,copied_ambiguous}'::text[]
-      LOOP EXECUTE format('CREATE TABLE %I (id int PRIMARY KEY, a text, b text);
-                           INSERT INTO %1$I SELECT g, %1$L, g FROM generate_series(1, 20) g', name);
-      END LOOP;
-    END $$;
     CREATE TABLE typed (id int PRIMARY KEY, moods mood[], twice int GENERATED ALWAYS AS (id * 2) STORED);
     CREATE TABLE events (id int PRIMARY KEY) PARTITION BY RANGE (id);
     CREATE TABLE events_0 PARTITION OF events FOR VALUES FROM (0) TO (10);
@@ -60,6 +56,13 @@ async fn follow_migrations(stops_worker: bool) {
     let server = dedicated_postgres();
     let source = Database::create(&server, SCHEMA);
     let target = Database::create(&server, "SELECT");
+
+    for name in PLAIN_TABLES.split(' ') {
+        source.run(&format!(
+            "CREATE TABLE {name} (id int PRIMARY KEY, a text, b text);
+             INSERT INTO {name} SELECT g, '{name}', g FROM generate_series(1, 20) g"
+        ));
+    }
 
     let directory = tempfile::tempdir().unwrap();
     let mut worker = Worker::new(&format!("embedded:{}", directory.path().join("topics").display()), &[]);
