@@ -46,6 +46,12 @@ pub struct CapturedTables {
     pub fingerprint: Option<String>,
     /// The schema, if the database has schemas, and the name of each table.
     pub tables: Vec<(Option<String>, String)>,
+    /// The `tables` that a sink need not prepare for, such as those that the source selects but cannot read yet.
+    pub skipped_tables: Vec<(Option<String>, String)>,
+    /// The columns that the settings omit, as `SCHEMA.TABLE.COLUMN`.
+    pub excluded_columns: Vec<String>,
+    /// The columns whose values the settings mask, as `SCHEMA.TABLE.COLUMN`.
+    pub masked_columns: Vec<String>,
 }
 
 impl CapturedTables {
@@ -56,7 +62,13 @@ impl CapturedTables {
         fingerprint: Option<String>,
         tables: Vec<(Option<String>, String)>,
     ) -> Self {
-        CapturedTables { connector: connector.to_owned(), database: database.to_owned(), fingerprint, tables }
+        CapturedTables {
+            connector: connector.to_owned(),
+            database: database.to_owned(),
+            fingerprint,
+            tables,
+            ..CapturedTables::default()
+        }
     }
 }
 

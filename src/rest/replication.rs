@@ -6,6 +6,7 @@ use super::error::ApiResult;
 use super::responses::ok;
 
 const SHAPE: &str = r#"{"source": {"url": ...}, "target": {"url": ...}}"#;
+const OPTIONS_SHAPE: &str = r#"{"managed": true, "tables": ...}"#;
 
 pub(super) async fn create(call: ApiCall) -> ApiResult {
     ok(&call.service().replicate(parse_object(&call.body, SHAPE)?, false).await?)
@@ -13,6 +14,14 @@ pub(super) async fn create(call: ApiCall) -> ApiResult {
 
 pub(super) async fn dry_run_create(call: ApiCall) -> ApiResult {
     ok(&call.service().replicate(parse_object(&call.body, SHAPE)?, true).await?)
+}
+
+pub(super) async fn update(call: ApiCall) -> ApiResult {
+    ok(&call.service().update_copy(call.name().into(), parse_object(&call.body, OPTIONS_SHAPE)?, false).await?)
+}
+
+pub(super) async fn dry_run_update(call: ApiCall) -> ApiResult {
+    ok(&call.service().update_copy(call.name().into(), parse_object(&call.body, OPTIONS_SHAPE)?, true).await?)
 }
 
 pub(super) async fn plugins(call: ApiCall) -> ApiResult {

@@ -22,8 +22,9 @@ use connect_rest_model::{
     LoggerInfo, OffsetChange, OffsetsPreview, SavepointInfo, SavepointSummary, ServerInfo, TaskInfo, TaskStatus,
 };
 use connect_rest_model::{
-    ConnectionTestResponse, CopyPlugins, MoveOffsetsResponse, ReplicationPlan, ReplicationRequest,
+    ConnectionTestResponse, CopyOptions, CopyPlugins, MoveOffsetsResponse, ReplicationPlan, ReplicationRequest,
 };
+use connect_rest_model::{CopyDetails, CopySummary, EndedCopy};
 use connect_rest_model::{CopyTablesRequest, CopyTablesResponse, DismissMarksRequest, DismissMarksResponse, TableList};
 use connect_rest_model::{DrainResponse, PinsResponse, PlacementView, TaskMove};
 use connect_storage::config_records::TargetState;
@@ -169,6 +170,32 @@ pub trait ManagementApi: Send + Sync {
 
     /// Plans and tests the two connectors that copy a database, and creates them unless this is a dry run.
     fn replicate(&self, request: ReplicationRequest, is_dry_run: bool) -> Pending<'_, ReplicationPlan>;
+
+    /// Changes the given options of a copy, unless this is a dry run.
+    fn update_copy(&self, name: String, options: CopyOptions, is_dry_run: bool) -> Pending<'_, ReplicationPlan>;
+
+    /// Lists the copies whose two connectors the author may view.
+    fn copies(&self) -> Pending<'_, Vec<CopySummary>>;
+
+    /// Returns the databases and options of a copy.
+    fn copy_details(&self, name: String) -> Pending<'_, CopyDetails>;
+
+    /// Returns one table list for both connectors of a copy.
+    fn tables_of_copy(&self, name: String) -> Pending<'_, TableList>;
+
+    /// Removes the marks of tables in both connectors of a copy.
+    fn dismiss_marks_of_copy(&self, name: String, request: DismissMarksRequest) -> Pending<'_, DismissMarksResponse>;
+
+    /// Deletes a copy's connectors, topics, offsets and marks.
+    fn end_copy(&self, name: String, drops_resources: bool, is_dry_run: bool) -> Pending<'_, EndedCopy>;
+
+    /// Checks whether an application can move to the target of a copy, and stops the copy unless this is a dry run.
+    fn promote(
+        &self,
+        name: String,
+        request: connect_rest_model::PromotionRequest,
+        is_dry_run: bool,
+    ) -> Pending<'_, connect_rest_model::Promotion>;
 
     /// Lists the sources and targets of copies, with their recommended settings.
     fn copy_plugins(&self) -> Pending<'_, CopyPlugins>;

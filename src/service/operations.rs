@@ -28,8 +28,9 @@ use connect_rest_model::{
     OffsetsPreview, SavepointInfo, SavepointSummary, ServerInfo, TaskInfo, TaskStatus,
 };
 use connect_rest_model::{
-    ConnectionTestResponse, CopyPlugins, MoveOffsetsResponse, ReplicationPlan, ReplicationRequest,
+    ConnectionTestResponse, CopyOptions, CopyPlugins, MoveOffsetsResponse, ReplicationPlan, ReplicationRequest,
 };
+use connect_rest_model::{CopyDetails, CopySummary, EndedCopy};
 use connect_rest_model::{CopyTablesRequest, CopyTablesResponse, DismissMarksRequest, DismissMarksResponse, TableList};
 use connect_rest_model::{DrainResponse, PinsResponse, PlacementView, TaskMove};
 use connect_storage::config_records::TargetState;
@@ -232,6 +233,49 @@ impl ManagementApi for ConnectService {
         let slots = self.connection_tests.clone();
         self.run(Needs::KAFKA_AND_LATEST_STATE, move |context| async move {
             context.replicate(&request, is_dry_run, &slots).await
+        })
+    }
+
+    fn update_copy(&self, name: String, options: CopyOptions, is_dry_run: bool) -> Pending<'_, ReplicationPlan> {
+        let slots = self.connection_tests.clone();
+        self.run(Needs::KAFKA_AND_LATEST_STATE, move |context| async move {
+            context.update_copy(&name, &options, is_dry_run, &slots).await
+        })
+    }
+
+    fn copies(&self) -> Pending<'_, Vec<CopySummary>> {
+        self.run(Needs::LATEST_CONFIG, move |context| async move { Ok(context.list_copies()) })
+    }
+
+    fn copy_details(&self, name: String) -> Pending<'_, CopyDetails> {
+        self.run(Needs::LATEST_CONFIG, move |context| async move { context.copy_details(&name) })
+    }
+
+    fn tables_of_copy(&self, name: String) -> Pending<'_, TableList> {
+        self.run(Needs::LATEST_STATE, move |context| async move { context.tables_of_copy(&name).await })
+    }
+
+    fn dismiss_marks_of_copy(&self, name: String, request: DismissMarksRequest) -> Pending<'_, DismissMarksResponse> {
+        self.run(Needs::KAFKA_AND_LATEST_STATE, move |context| async move {
+            context.dismiss_marks_of_copy(&name, request).await
+        })
+    }
+
+    fn end_copy(&self, name: String, drops_resources: bool, is_dry_run: bool) -> Pending<'_, EndedCopy> {
+        self.run(Needs::KAFKA_AND_LATEST_STATE, move |context| async move {
+            context.end_copy(&name, drops_resources, is_dry_run).await
+        })
+    }
+
+    fn promote(
+        &self,
+        name: String,
+        request: connect_rest_model::PromotionRequest,
+        is_dry_run: bool,
+    ) -> Pending<'_, connect_rest_model::Promotion> {
+        let slots = self.connection_tests.clone();
+        self.run(Needs::KAFKA_AND_LATEST_STATE, move |context| async move {
+            context.promote(&name, &request, is_dry_run, &slots).await
         })
     }
 

@@ -2,10 +2,22 @@
 //! and nothing else is stored.
 
 pub(super) mod connectors;
+mod ending;
+mod explain;
+mod merged_tables;
+mod naming;
+mod options;
+mod own_topics;
 mod plan;
+mod prepare;
+mod promotion;
 mod repeated;
+mod retention;
+pub(super) mod stored;
 #[cfg(test)]
 mod tests;
+mod update;
+mod views;
 
 use connect_access::Role;
 use connect_api::{ConnectionTest, Props};
@@ -15,10 +27,10 @@ use connect_storage::records::{RawConfig, non_null_settings};
 use futures_util::FutureExt;
 use tokio::sync::Semaphore;
 
-use super::errors::offset_read_error;
 use super::{HerderError, HerderResult, RequestContext, TrialConfig};
 use crate::runtime::connector_plugin;
-use plan::{Planner, TABLE_LIST, is_same_connector};
+use options::{CopyConfigs, TABLE_LIST, has_rules};
+use plan::{Planner, is_same_connector};
 
 impl RequestContext {
     /// Creates the connectors that are missing, unless this is a dry run or a check fails.
@@ -32,15 +44,29 @@ impl RequestContext {
             Planner::new(request, &self.deps.registry(), &self.deps.config).map_err(HerderError::BadRequest)?;
         let former = planner.with_former_locations().map_err(HerderError::BadRequest)?;
 
-        let mut plan = match self.find_existing(&planner).or_else(|| self.find_existing(&former)) {
+        let existing = self.find_existing(&planner).or_else(|| self.find_existing(&former));
+        if request.update {
+            return self.update_found(&planner, existing, is_dry_run, test_slots).boxed().await;
+        }
+
+        let mut plan = match existing {
             Some(plan) => plan,
-            None => self.choose_unused(&planner).await?,
+            None => self.choose_name(&planner).boxed().await?,
         };
-        self.adopt_stored(&mut plan.source, planner.source, &planner.source_endpoint, &request.source.settings)?;
-        self.adopt_stored(&mut plan.sink, planner.target, &planner.target_endpoint, &request.target.settings)?;
+        self.require_same_options(&planner, &plan)?;
+        self.adopt_both(&planner, &mut plan)?;
+        planner.mapper().explain(&mut plan, self.deps.config.topic_creation_enable);
 
         self.test_plan(&planner, &mut plan, test_slots).await?;
+        if request.prepare_schema {
+            self.prepare_schema(planner.source, &mut plan, is_dry_run, test_slots).boxed().await?;
+        }
+
         let may_create = !is_dry_run && !plan.has_failure();
+
+        if may_create {
+            self.replace_earlier_copy(&mut plan).boxed().await?;
+        }
 
         // The sink comes first, so that an interruption leaves nothing in the source database.
         for connector in [&mut plan.sink, &mut plan.source] {
@@ -71,43 +97,36 @@ impl RequestContext {
         Some(self.author.caller.can(Role::Edit, &planned.name) && is_same_connector(plugin, &planned.config, &stored))
     }
 
-    /// Returns the first plan whose name has never been used. The offsets and topics of an earlier copy would make a
-    /// new one skip or mix up rows.
-    async fn choose_unused(&self, planner: &Planner<'_>) -> HerderResult<ReplicationPlan> {
-        let caller = &self.author.caller;
-        let names = planner.names();
+    pub(super) fn stored_settings(&self, connector: &str) -> Option<Props> {
+        self.state.connector(connector).map(|entry| non_null_settings(&entry.config))
+    }
 
-        let listing = async { self.deps.backend.admin().list_topics().await };
-        let topics = self.read_topic("the list of topics", listing.boxed()).await?;
+    /// Fails if a connector exists, and does not follow an option of the request.
+    fn require_same_options(&self, planner: &Planner<'_>, plan: &ReplicationPlan) -> HerderResult<()> {
+        let [source, sink] =
+            [&plan.source, &plan.sink].map(|it| self.stored_settings(&it.name).unwrap_or_else(|| it.config.clone()));
 
-        for name in &names {
-            let plan = planner.plan(name);
-            caller.require(Role::Edit, &plan.source.name)?;
-            caller.require(Role::Edit, &plan.sink.name)?;
+        let stored = CopyConfigs { source, sink };
+        let planned = explain::configs_of(plan);
 
-            let prefix = format!("{name}.");
-            let has_topics = topics.keys().any(|topic| topic.starts_with(&prefix));
-            if has_topics
-                || self.matches_stored(planner.source, &plan.source).is_some()
-                || self.matches_stored(planner.target, &plan.sink) == Some(false)
-            {
-                continue;
-            }
+        let difference = if planned.source.get(TABLE_LIST) != stored.source.get(TABLE_LIST) {
+            format!("{} has another {TABLE_LIST}", plan.source.name)
+        } else if let Some(option) = planner.mapper().difference(&planner.request.options(), [&planned, &stored]) {
+            format!("without these {option}")
+        } else {
+            return Ok(());
+        };
 
-            if self.stores.offsets.all(&plan.source.name).await.map_err(|error| offset_read_error(&error))?.is_empty() {
-                return Ok(plan);
-            }
-        }
-
-        let name = names.first().map_or("", String::as_str);
         Err(HerderError::Conflict(format!(
-            "the name {name} is taken by other connectors, or by the topics or offsets of an earlier copy; choose \
-             another name"
+            "this copy exists already, but {difference}; change the copy with `replicate --update`"
         )))
     }
 
-    pub(super) fn stored_settings(&self, connector: &str) -> Option<Props> {
-        self.state.connector(connector).map(|entry| non_null_settings(&entry.config))
+    fn adopt_both(&self, planner: &Planner<'_>, plan: &mut ReplicationPlan) -> HerderResult<()> {
+        let request = planner.request;
+
+        self.adopt_stored(&mut plan.source, planner.source, &planner.source_endpoint, &request.source.settings)?;
+        self.adopt_stored(&mut plan.sink, planner.target, &planner.target_endpoint, &request.target.settings)
     }
 
     /// Keeps the configuration of a connector that exists. Fails if that would ignore a setting of the request, and
@@ -125,8 +144,7 @@ impl RequestContext {
         let rules = self.deps.registry().secret_rules(&stored);
         let [planned, present] = [&connector.config, &stored].map(|config| rules.mask_config(config));
 
-        let mut settings = requested.keys().map(String::as_str).chain([TABLE_LIST]);
-        if let Some(setting) = settings.find(|setting| planned.get(*setting) != present.get(*setting)) {
+        if let Some(setting) = requested.keys().find(|setting| planned.get(*setting) != present.get(*setting)) {
             let name = &connector.name;
             return Err(HerderError::Conflict(format!(
                 "this copy exists already, but {name} has another {setting}; change that setting in the connector"
@@ -146,21 +164,22 @@ impl RequestContext {
         plan: &mut ReplicationPlan,
         slots: &Semaphore,
     ) -> HerderResult<()> {
-        let source_test = ConnectionTest::default();
+        let has_offsets = naming::replaces_earlier_copy(plan).then_some(false);
+        let source_test = ConnectionTest::default().with_offsets(has_offsets);
         self.test_planned(&mut plan.source, planner.source, &source_test, slots).await?;
 
-        let sink_test = ConnectionTest::default();
+        let sink_test = ConnectionTest::default().with_offsets(has_offsets);
         if let Some(tables) = source_test.captured_tables().filter(|_| !plan.source.exists) {
-            if !plan.sink.exists {
+            if !plan.sink.exists && planner.request.target_schema.as_deref().is_none_or(str::is_empty) {
                 planner.target.fit_to_tables(&mut plan.sink, &planner.request.target.settings, &tables);
             }
             sink_test.set_captured_tables(tables);
         }
-        self.test_planned(&mut plan.sink, planner.target, &sink_test, slots).await?;
+        self.test_sink(&mut plan.sink, planner.target, &sink_test, slots).await?;
 
-        // The sink's topics and records do not exist yet.
-        plan.sink.checks.retain(|it| it.outcome != CheckOutcome::Skipped);
-        plan.sink.checks.retain(|it| it.outcome == CheckOutcome::Failure || it.name != "topics");
+        if !plan.source.exists && has_rules(&planner.request.options()) {
+            planner.mapper().reject_ineffective_entries(&mut plan.source, &PlannedConnector::default());
+        }
 
         // A mistyped name would silently leave its table out of a new copy.
         for check in &mut plan.source.checks {
@@ -169,7 +188,26 @@ impl RequestContext {
             }
         }
 
+        if !plan.source.exists {
+            self.check_team_topics(plan, &planner.source_endpoint.database, source_test.captured_tables());
+        }
+
         self.check_workers(planner, plan);
+        Ok(())
+    }
+
+    async fn test_sink(
+        &self,
+        sink: &mut PlannedConnector,
+        plugin: &dyn CopyConnector,
+        test: &ConnectionTest,
+        slots: &Semaphore,
+    ) -> HerderResult<()> {
+        self.test_planned(sink, plugin, test, slots).await?;
+
+        // The topics and records of new tables do not exist yet.
+        sink.checks.retain(|it| it.outcome != CheckOutcome::Skipped);
+        sink.checks.retain(|it| it.outcome == CheckOutcome::Failure || it.name != "topics");
         Ok(())
     }
 

@@ -132,6 +132,22 @@ impl RequestContext {
         self.await_statuses(Instant::now() + START_TIMEOUT, is_finished).await;
     }
 
+    /// Waits for a limited time until a running connector's tasks have started with its changed configuration.
+    pub(super) async fn await_new_tasks(&self, name: &str) {
+        let is_finished = |statuses: &StatusState| {
+            let state = self.stores.config.snapshot();
+            let running = state.connector(name).filter(|_| state.target_state(name) == TargetState::Started);
+
+            let Some(entry) = running else { return true };
+            let Some(tasks) = state.task_set(name).filter(|it| it.commit_offset > entry.offset) else { return false };
+
+            let mut units = (0..tasks.count).map(|task| UnitId::Task(name.to_owned(), task));
+            units.all(|unit| matches!(progress_of(&unit, statuses, tasks.commit_offset), RestartProgress::Finished(_)))
+        };
+
+        self.await_statuses(Instant::now() + START_TIMEOUT, is_finished).await;
+    }
+
     /// Returns the statuses as soon as `condition` holds, or at the deadline.
     async fn await_statuses(&self, deadline: Instant, condition: impl Fn(&StatusState) -> bool) -> StatusState {
         // Also watch the config topic, where deletions appear.

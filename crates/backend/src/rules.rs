@@ -28,6 +28,9 @@ const TOPIC_SETTING_DEFAULTS: &[(&str, &str)] = &[
     ("retention.ms", "-1"),
 ];
 
+/// The age at which the embedded store removes records that their consumers have committed. Kafka has no equivalent.
+pub(super) const CONSUMED_RETENTION_SETTING: &str = "retention.consumed.ms";
+
 /// Returns the current time in milliseconds since the epoch.
 pub(super) fn now_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
@@ -112,16 +115,15 @@ pub(super) fn setting<'a>(config: &'a BTreeMap<String, String>, name: &str) -> &
 
 /// Rejects unsupported settings, such as misspelled ones, which would otherwise be stored but have no effect.
 pub(super) fn check_setting_names(topic: &str, config: &BTreeMap<String, String>) -> Result<()> {
-    let is_known = |name: &str| TOPIC_SETTING_DEFAULTS.iter().any(|(known, _)| *known == name);
-    match config.keys().find(|name| !is_known(name)) {
+    let known: Vec<&str> =
+        TOPIC_SETTING_DEFAULTS.iter().map(|(known, _)| *known).chain([CONSUMED_RETENTION_SETTING]).collect();
+
+    match config.keys().find(|name| !known.contains(&name.as_str())) {
         None => Ok(()),
-        Some(name) => {
-            let known: Vec<&str> = TOPIC_SETTING_DEFAULTS.iter().map(|(known, _)| *known).collect();
-            Err(BackendError::Rejected(format!(
-                "topic {topic}: {name} is not a supported setting without a broker; supported settings: {}",
-                known.join(", ")
-            )))
-        }
+        Some(name) => Err(BackendError::Rejected(format!(
+            "topic {topic}: {name} is not a supported setting without a broker; supported settings: {}",
+            known.join(", ")
+        ))),
     }
 }
 

@@ -3,6 +3,7 @@
 mod environment;
 mod report;
 mod timers;
+mod update;
 mod watch;
 
 use std::path::Path;
@@ -14,7 +15,7 @@ use connect_client::{Client, Error, Request};
 use connect_rest_model::{NOTE_HEADER, PlannedConnector, ReplicationDatabase, ReplicationPlan, ReplicationRequest};
 use serde_json::json;
 
-use crate::format::parse_duration;
+use crate::format::{parse_duration, shell_word};
 use crate::{Connection, Console, Line, ProblemsFound, Style, UsageError, cluster, connection_test, secret_input};
 
 /// Longer than the worker's own limit for a request.
@@ -23,6 +24,9 @@ const PLAN_TIMEOUT: Duration = Duration::from_secs(100);
 const SOURCE_PASSWORD: &str = "CONNECT_NODE_SOURCE_PASSWORD";
 const TARGET_PASSWORD: &str = "CONNECT_NODE_TARGET_PASSWORD";
 
+const MANAGED_BENEFITS: &str =
+    "follows schema changes, takes tables without a key, bounds its topics and repairs itself";
+
 /// Options of `connect-node replicate`.
 #[derive(clap::Args)]
 #[group(skip)]
@@ -30,22 +34,45 @@ pub struct Arguments {
     /// postgres://USER@HOST:PORT/DATABASE, or the same with mysql or mariadb. The password comes from
     /// CONNECT_NODE_SOURCE_PASSWORD, PGPASSWORD or MYSQL_PWD, .pgpass, or a prompt. It may be a config provider
     /// reference.
-    #[arg(value_name = "SOURCE_URL")]
-    source: String,
+    #[arg(value_name = "SOURCE_URL", required_unless_present = "update", requires = "target")]
+    source: Option<String>,
     /// Like the source, with CONNECT_NODE_TARGET_PASSWORD, or sqlite:PATH for a file on the worker.
-    #[arg(value_name = "TARGET_URL")]
-    target: String,
+    #[arg(value_name = "TARGET_URL", required_unless_present = "update")]
+    target: Option<String>,
+    /// Let the copy keep itself equal: it sets replica identities, alters and drops its tables in the target, bounds
+    /// its topics, and verifies and repairs itself.
+    #[arg(long)]
+    managed: bool,
+    /// Change the existing copy that has these URLs or this --name. Options that you omit stay. A list replaces the
+    /// earlier one, and '' removes it.
+    #[arg(long)]
+    update: bool,
     /// Copy only these tables: TABLE or SCHEMA.TABLE, separated by commas. A name may contain *.
     #[arg(long, value_name = "LIST")]
     tables: Option<String>,
+    /// Omit these tables, written as for --tables.
+    #[arg(long, value_name = "LIST")]
+    exclude_tables: Option<String>,
+    /// Omit these columns: TABLE.COLUMN or SCHEMA.TABLE.COLUMN, separated by commas. A name may contain *.
+    #[arg(long, value_name = "LIST")]
+    exclude_columns: Option<String>,
+    /// Replace the values of these text columns with asterisks, written as for --exclude-columns.
+    #[arg(long, value_name = "LIST")]
+    mask_columns: Option<String>,
+    /// Put all tables into this schema of a PostgreSQL target.
+    #[arg(long, value_name = "SCHEMA")]
+    target_schema: Option<String>,
+    /// First create the source's schema in a PostgreSQL target, with pg_dump, so that the application can move there.
+    #[arg(long, conflicts_with_all = ["update", "print"])]
+    prepare_schema: bool,
     /// The prefix of the connectors and topics. Defaults to the name of the source database.
     #[arg(long)]
     name: Option<String>,
     /// Add or override a setting of the source connector. Can be repeated.
-    #[arg(long, value_name = "NAME=VALUE")]
+    #[arg(long, value_name = "NAME=VALUE", requires = "source")]
     source_setting: Vec<String>,
     /// Add or override a setting of the sink connector. Can be repeated.
-    #[arg(long, value_name = "NAME=VALUE")]
+    #[arg(long, value_name = "NAME=VALUE", requires = "source")]
     sink_setting: Vec<String>,
     /// Do not ask for confirmation.
     #[arg(long, short)]
@@ -63,11 +90,26 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
     let client = arguments.connection.client()?;
     let mut request = ReplicationRequest {
-        source: database(&arguments.source, SOURCE_PASSWORD, &arguments.source_setting, console)?,
-        target: database(&arguments.target, TARGET_PASSWORD, &arguments.sink_setting, console)?,
-        tables: arguments.tables.clone(),
         name: arguments.name.clone(),
+        managed: arguments.managed,
+        update: arguments.update,
+        tables: arguments.tables.clone(),
+        exclude_tables: arguments.exclude_tables.clone(),
+        exclude_columns: arguments.exclude_columns.clone(),
+        mask_columns: arguments.mask_columns.clone(),
+        target_schema: arguments.target_schema.clone(),
+        prepare_schema: arguments.prepare_schema,
+        ..ReplicationRequest::default()
     };
+
+    if let (Some(source), Some(target)) = (&arguments.source, &arguments.target) {
+        request.source = database(source, SOURCE_PASSWORD, &arguments.source_setting, console)?;
+        request.target = database(target, TARGET_PASSWORD, &arguments.sink_setting, console)?;
+    }
+
+    if arguments.update {
+        return update::run(&client, console, arguments, &request);
+    }
 
     let mut plan = send(&client, console, &request, true)?;
     if ask_for_passwords(&plan, &mut request, console)? {
@@ -83,6 +125,9 @@ pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
 
     let connectors = format!("the connectors {} and {}", plan.source.name, plan.sink.name);
     if !(plan.source.exists && plan.sink.exists) {
+        if plan.suggests_managed {
+            console.note(format!("With --managed, a copy also {MANAGED_BENEFITS}."));
+        }
         console.confirm(&format!("Create {connectors}?"), arguments.yes)?;
 
         request.name = Some(plan.name.clone());
@@ -95,10 +140,20 @@ pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
         console.line(format!("Created {connectors}. They keep running after this command ends."))?;
     }
 
-    match arguments.wait {
-        Some(Duration::ZERO) => Ok(()),
-        timeout => watch::until_caught_up(&client, console, &plan, timeout),
+    wait(&client, console, &plan, arguments.wait)
+}
+
+fn wait(client: &Client, console: &Console, plan: &ReplicationPlan, timeout: Option<Duration>) -> Result<()> {
+    if timeout == Some(Duration::ZERO) {
+        return Ok(());
     }
+
+    watch::until_caught_up(client, console, plan, timeout).inspect_err(|error| {
+        if plan.suggests_managed && error.is::<ProblemsFound>() {
+            let command = format!("connect-node replicate --update --managed --name={}", shell_word(&plan.name));
+            console.note(format!("After `{command}`, the copy {MANAGED_BENEFITS}."));
+        }
+    })
 }
 
 fn database(url: &str, password_variable: &str, settings: &[String], console: &Console) -> Result<ReplicationDatabase> {
@@ -116,15 +171,19 @@ fn database(url: &str, password_variable: &str, settings: &[String], console: &C
 fn send(client: &Client, console: &Console, body: &ReplicationRequest, is_dry_run: bool) -> Result<ReplicationPlan> {
     let _progress = console.progress(if is_dry_run { "Testing both databases" } else { "Creating the connectors" });
 
-    let request = Request::post(&["replications"]).json(body).timeout(PLAN_TIMEOUT);
+    fetch_plan(client, Request::post(&["replications"]).json(body), "replicate", is_dry_run)
+}
+
+fn fetch_plan(client: &Client, request: Request, command: &str, is_dry_run: bool) -> Result<ReplicationPlan> {
+    let request = request.timeout(PLAN_TIMEOUT);
     let request = match is_dry_run {
         true => request.query("dryRun", true).repeatable(),
-        false => request.text_header(NOTE_HEADER, "replicate"),
+        false => request.text_header(NOTE_HEADER, command),
     };
 
     client.fetch(&request).map_err(|error| match error {
         Error::Status { status: 400, message, .. } if is_dry_run => UsageError(message).into(),
-        error => cluster::explain_missing_extension(client, "replicate", error),
+        error => cluster::explain_missing_extension(client, command, error),
     })
 }
 
@@ -161,13 +220,21 @@ fn plan_lines(plan: &ReplicationPlan) -> Vec<Line> {
         lines.push(Line::new().styled(Style::Bold, format!("{role}: {}", connector.database)));
         lines.extend(connector.checks.iter().map(|check| Line::from("  ").append(connection_test::line(check))));
 
-        if connector.exists {
+        if connector.exists && connector.changes.is_empty() {
             lines.push(format!("  The connector {} exists already, and stays as it is.", connector.name).into());
         } else if !plan.has_failure() {
             lines.extend(connector.creates.iter().map(|object| Line::from(format!("  Will create {object}."))));
+            lines.extend(connector.changes.iter().map(|change| Line::from("  ").styled(Style::Yellow, change)));
+
+            if !connector.permits.is_empty() {
+                lines.push(Line::from("  As a managed copy, it may:"));
+                lines.extend(connector.permits.iter().map(|permit| Line::from(format!("  - {permit}"))));
+            }
         }
         lines.push(Line::new());
     }
+
+    lines.extend(plan.notes.iter().filter(|_| !plan.has_failure()).map(|note| Line::from(note.clone())));
     lines
 }
 

@@ -69,6 +69,13 @@ impl Chain {
     }
 }
 
+/// Returns whether the steps may drop a change of a row that the target has.
+pub fn may_leave_stale_rows(steps: &[ChainStep<'_>]) -> bool {
+    let has = |name: &str| steps.iter().any(|step| step.name() == name);
+
+    keeps_old_rows(steps) || (has("Filter") && !has("RecordIsTombstone") && !has("TopicNameMatches"))
+}
+
 fn keeps_old_rows(steps: &[ChainStep<'_>]) -> bool {
     let has = |name: &str| steps.iter().any(|step| step.name() == name);
     let drops_tombstones = has("Filter") && has("RecordIsTombstone");

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use connect_api::{CapturedTables, Props};
 use connect_rest_model::{ConnectionCheck, PlannedConnector, ReplicationDatabase};
 
-use crate::settings::Recommended;
+use crate::moving::OpenMover;
+use crate::settings::{ManagedSettings, Recommended};
 use crate::{Endpoint, Source, Target, Unapplied, UrlForm};
 
 /// Creates a source's reader from its resolved settings and its memos.
@@ -41,9 +42,29 @@ pub trait CopyConnector: Send + Sync {
     /// Returns the settings that are the same for every database.
     fn recommended(&self) -> Recommended;
 
+    /// Returns `None` if it cannot be part of a managed copy. `is_same_product` compares the copy's two databases.
+    fn managed_settings(&self, _is_same_product: bool) -> Option<ManagedSettings> {
+        None
+    }
+
+    /// Returns whether it does its part in making the target follow the source's schema.
+    fn is_managed(&self, _config: &Props) -> bool {
+        false
+    }
+
+    /// Says what a managed connector may do and what that costs. Each item starts with a verb, as in "Drop tables."
+    fn permits(&self, _config: &Props) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Returns the settings that identify the database, each up to its first `?`. A repeated request finds its copy by
     /// them, so a URL must lead to the same values in every release.
     fn identity_settings(&self) -> &'static [&'static str];
+
+    /// Returns the [`Endpoint::location`] of a stored connector, or an empty string. It must not contain a secret.
+    fn location(&self, _config: &Props) -> String {
+        String::new()
+    }
 
     fn password_setting(&self) -> Option<&'static str> {
         None
@@ -73,8 +94,19 @@ pub trait CopySource: CopyConnector {
     /// Adds the settings that differ between copies of one database, and lists what the connector will create.
     fn plan(&self, _copy: &NewCopy<'_>, _source: &mut PlannedConnector) {}
 
+    /// Returns whether it takes Debezium's exclusions and masks, and its connection test has a warning with the subject
+    /// `settings` that quotes each entry without an effect.
+    fn checks_rules(&self) -> bool {
+        false
+    }
+
     /// Returns whether it sends each table's definition, and markers around a repeated copy.
     fn states_definitions(&self, _config: &Props) -> bool {
+        false
+    }
+
+    /// Returns whether a memo says how to undo a change to the database. It outlives the copy until that is done.
+    fn is_undo_memo(&self, _key: &str) -> bool {
         false
     }
 
@@ -97,12 +129,27 @@ pub trait CopySource: CopyConnector {
     fn reader(&self) -> Option<OpenSource> {
         None
     }
+
+    /// Returns `None` if its targets can be neither prepared nor promoted.
+    fn mover(&self) -> Option<OpenMover> {
+        None
+    }
 }
 
 /// A connector that applies change events to tables.
 pub trait CopyTarget: CopyConnector {
     /// Reads a URL. The error is the rest of a sentence whose subject is the URL, and must not quote it.
     fn endpoint(&self, database: &ReplicationDatabase, source: &dyn CopySource) -> Result<Endpoint, String>;
+
+    /// Returns the schema of all tables, which is empty by default. Returns `None` if a user has chosen their names.
+    fn schema(&self, _config: &Props) -> Option<String> {
+        Some(String::new())
+    }
+
+    /// Changes the result of [`CopyTarget::schema`].
+    fn set_schema(&self, _config: &mut Props, schema: &str) -> Result<(), String> {
+        if schema.is_empty() { Ok(()) } else { Err("the target has no schemas; omit the target schema".to_owned()) }
+    }
 
     /// Adjusts a new sink once the source's connection test has found the tables. `requested` has the user's settings.
     fn fit_to_tables(&self, _sink: &mut PlannedConnector, _requested: &Props, _source: &CapturedTables) {}

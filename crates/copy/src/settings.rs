@@ -88,6 +88,34 @@ impl Recommended {
     }
 }
 
+/// What a connector of a managed copy gets besides the recommended settings.
+pub struct ManagedSettings {
+    /// The settings without which it is not managed. A copy from an earlier release may lack any of them.
+    pub required: Settings<'static>,
+    /// The settings that keep a value which a user has chosen.
+    pub defaults: Props,
+}
+
+impl ManagedSettings {
+    pub fn new(required: Settings<'static>) -> ManagedSettings {
+        ManagedSettings { required, defaults: Props::new() }
+    }
+
+    #[must_use]
+    pub fn with_defaults(mut self, settings: Settings<'_>) -> ManagedSettings {
+        set(&mut self.defaults, settings);
+        self
+    }
+
+    pub fn apply(self, config: &mut Props) {
+        set(config, self.required);
+
+        for (name, value) in self.defaults {
+            config.entry(name).or_insert(value);
+        }
+    }
+}
+
 pub fn set(config: &mut Props, settings: Settings<'_>) {
     config.extend(settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
 }

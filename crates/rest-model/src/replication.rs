@@ -17,6 +17,63 @@ pub struct ReplicationRequest {
     pub tables: Option<String>,
     /// The prefix of the connectors and topics. The default is derived from the source database's name.
     pub name: Option<String>,
+    /// Lets the copy do what the plan lists under `permits`, so that it stays equal without help.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub managed: bool,
+    /// The tables to omit, with the syntax of `tables`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exclude_tables: Option<String>,
+    /// The columns to omit, as `TABLE.COLUMN` or `SCHEMA.TABLE.COLUMN` with the syntax of `tables`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exclude_columns: Option<String>,
+    /// The text columns whose values become asterisks, with the syntax of `exclude_columns`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mask_columns: Option<String>,
+    /// The schema of all tables in the target.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target_schema: Option<String>,
+    /// Creates the source's schema in the target first, with the database's own dump program.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub prepare_schema: bool,
+    /// Finds the existing copy of these databases, and changes it like `PATCH /replications/{name}`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub update: bool,
+}
+
+impl ReplicationRequest {
+    pub fn options(&self) -> CopyOptions {
+        CopyOptions {
+            managed: self.managed.then_some(true),
+            tables: self.tables.clone(),
+            exclude_tables: self.exclude_tables.clone(),
+            exclude_columns: self.exclude_columns.clone(),
+            mask_columns: self.mask_columns.clone(),
+            target_schema: self.target_schema.clone(),
+        }
+    }
+}
+
+/// The options of `POST /replications` that can be changed later, and the body of `PATCH /replications/{name}`.
+///
+/// An empty string means all tables, no rule, or the default schema. In a request, an absent option stays as it is. In
+/// a response, an option is absent if its setting was written by hand and has no equivalent.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub struct CopyOptions {
+    /// It cannot be turned off.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub managed: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tables: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub exclude_tables: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub exclude_columns: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mask_columns: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub target_schema: Option<String>,
 }
 
 /// The source or the target of a copy.
@@ -33,7 +90,7 @@ pub struct ReplicationDatabase {
     pub settings: BTreeMap<String, String>,
 }
 
-/// The response to `POST /replications`.
+/// The response to `POST /replications` and `PATCH /replications/{name}`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ReplicationPlan {
@@ -41,6 +98,12 @@ pub struct ReplicationPlan {
     pub name: String,
     pub source: PlannedConnector,
     pub sink: PlannedConnector,
+    /// Sentences about the copy as a whole.
+    #[serde(default)]
+    pub notes: Vec<String>,
+    /// Whether the copy is not managed, although it could be.
+    #[serde(default)]
+    pub suggests_managed: bool,
 }
 
 impl ReplicationPlan {
@@ -63,6 +126,12 @@ pub struct PlannedConnector {
     pub exists: bool,
     /// What the connector creates in its database and in Kafka.
     pub creates: Vec<String>,
+    /// Sentences that say what a managed copy may do, and what that costs.
+    #[serde(default)]
+    pub permits: Vec<String>,
+    /// Sentences that say what an update changes.
+    #[serde(default)]
+    pub changes: Vec<String>,
     pub checks: Vec<ConnectionCheck>,
     /// Whether the request had no password, and the login failed.
     pub needs_password: bool,
@@ -93,6 +162,9 @@ pub struct CopyPlugin {
     pub copy_effects: Vec<String>,
     /// For a source, the field of an event's `source` that qualifies the table's name: `schema` or `db`.
     pub namespace_field: Option<String>,
+    /// Whether it can be part of a managed copy.
+    #[serde(default)]
+    pub can_be_managed: bool,
 }
 
 /// The response to `GET /connectors/{name}/external-resources`.

@@ -1,7 +1,7 @@
 //! Makes the sink the target of a database copy.
 
 use connect_api::{CapturedTables, Props};
-use connect_copy::settings::{Recommended, Settings, is_enabled};
+use connect_copy::settings::{ManagedSettings, Recommended, Settings, is_enabled};
 use connect_copy::{
     CheckOutcome, CopyConnector, CopySource, CopyTarget, Endpoint, OpenTarget, PlannedConnector, ReplicationDatabase,
     URL_CHECK, Unapplied, UrlForm, check, server,
@@ -15,6 +15,14 @@ const DEFAULT_SCHEMA: &str = "public";
 const URL: &str = "connection.url";
 const SOCKET: &str = "connection.unix.socket";
 const TABLE_NAME_FORMAT: &str = "table.name.format";
+const NORMALIZE: &str = "table.name.normalize";
+const FOLLOW_SCHEMA: &str = "schema.follow";
+const VERIFY_INTERVAL: &str = "verify.interval.ms";
+
+const DAY_MS: &str = "86400000";
+
+/// PostgreSQL shortens longer names.
+const SCHEMA_BYTES_MAX: usize = 63;
 
 const REPLICATION: Settings = &[
     ("insert.mode", "replicate"),
@@ -52,8 +60,40 @@ impl CopyConnector for JdbcTarget {
             .explained("Store the sink's position in a table of the target, in the same transaction as the rows.")
     }
 
+    fn managed_settings(&self, _is_same_product: bool) -> Option<ManagedSettings> {
+        let required = ManagedSettings::new(&[("positions.enable", "true"), (FOLLOW_SCHEMA, "true")]);
+
+        Some(required.with_defaults(&[(VERIFY_INTERVAL, DAY_MS)]))
+    }
+
+    fn is_managed(&self, config: &Props) -> bool {
+        is_enabled(config, FOLLOW_SCHEMA)
+    }
+
+    fn permits(&self, config: &Props) -> Vec<String> {
+        let following = "Alter, rename and drop its own tables and columns to follow the source. What is dropped in \
+                         the source by mistake is lost here too.";
+
+        let interval = config.get(VERIFY_INTERVAL).map(|it| it.trim()).filter(|it| *it != "0");
+        let verifying = interval.map(|interval| {
+            let when = if interval == DAY_MS { "once a day".to_owned() } else { format!("every {interval} ms") };
+            format!("Read each table in both databases {when}, and repair it. That undoes changes made in the target.")
+        });
+
+        [following.to_owned()].into_iter().chain(verifying).collect()
+    }
+
     fn identity_settings(&self) -> &'static [&'static str] {
         &[URL, SOCKET]
+    }
+
+    fn location(&self, config: &Props) -> String {
+        let address = config.get(URL).and_then(|url| url.trim_start_matches("jdbc:").split('?').next());
+
+        // The parser requires a user, which is in another setting.
+        let url = address.and_then(|address| DatabaseUrl::parse(&format!("{address}?user=any")).ok());
+
+        url.map(|url| url.location.to_string()).unwrap_or_default()
     }
 
     fn password_setting(&self) -> Option<&'static str> {
@@ -74,6 +114,42 @@ impl CopyTarget for JdbcTarget {
         server::endpoint(database, |url, endpoint| configure(url, source, endpoint))
     }
 
+    fn schema(&self, config: &Props) -> Option<String> {
+        let Some(format) = config.get(TABLE_NAME_FORMAT) else { return Some(String::new()) };
+        let schema = format.strip_prefix('"')?.rsplit_once('"')?.0.replace("\"\"", "\"");
+
+        (name_format(&schema) == *format && !schema.contains("${")).then_some(schema)
+    }
+
+    fn set_schema(&self, config: &mut Props, schema: &str) -> Result<(), String> {
+        if self.schema(config).is_none() || is_enabled(config, NORMALIZE) {
+            return Err(format!(
+                "the target's table names were set by hand; remove the sink's {TABLE_NAME_FORMAT} and {NORMALIZE}"
+            ));
+        }
+
+        if schema.is_empty() {
+            config.remove(TABLE_NAME_FORMAT);
+            return Ok(());
+        }
+
+        if config.get(URL).and_then(|url| Product::of_url(url)).is_some_and(|it| it != Product::Postgres) {
+            return Err("only a PostgreSQL target has schemas; omit the target schema".to_owned());
+        }
+
+        // `${` would start a placeholder or a config provider reference.
+        let is_plain = !schema.contains("${") && !schema.contains(char::is_control);
+        if !is_plain || schema.len() > SCHEMA_BYTES_MAX || schema.starts_with("pg_") {
+            return Err(format!(
+                "the target schema must have at most {SCHEMA_BYTES_MAX} bytes, no control character or '${{', and not \
+                 start with pg_"
+            ));
+        }
+
+        config.insert(TABLE_NAME_FORMAT.to_owned(), name_format(schema));
+        Ok(())
+    }
+
     /// Withdraws the schema of the URL if it would merge several schemas, or become a part of each name.
     fn fit_to_tables(&self, sink: &mut PlannedConnector, requested: &Props, source: &CapturedTables) {
         if requested.contains_key(TABLE_NAME_FORMAT) {
@@ -82,7 +158,7 @@ impl CopyTarget for JdbcTarget {
 
         let reason = if source.tables.windows(2).any(|pair| pair[0].0 != pair[1].0) {
             "the source's tables are in several schemas"
-        } else if is_enabled(requested, "table.name.normalize") {
+        } else if is_enabled(requested, NORMALIZE) {
             "table.name.normalize is set"
         } else {
             return;
@@ -120,9 +196,12 @@ fn configure(url: &DatabaseUrl, source: &dyn CopySource, endpoint: &mut Endpoint
     // Tables without a schema follow the search path by themselves.
     let schema = options.schema.or(options.current_schema.filter(|_| source.default_schema().is_some()));
     if let Some(schema) = schema.filter(|schema| schema != DEFAULT_SCHEMA) {
-        let format = format!("\"{}\".${{source.table}}", schema.replace('"', "\"\""));
-        endpoint.settings.insert(TABLE_NAME_FORMAT.to_owned(), format);
+        endpoint.settings.insert(TABLE_NAME_FORMAT.to_owned(), name_format(&schema));
     }
+}
+
+fn name_format(schema: &str) -> String {
+    format!("\"{}\".${{source.table}}", schema.replace('"', "\"\""))
 }
 
 fn missing_parameters(planned_url: &str, stored_url: &str) -> Vec<String> {

@@ -1,14 +1,15 @@
 //! Makes the connector the source of a database copy.
 
 use connect_api::Props;
-use connect_copy::settings::{Recommended, Settings, is_enabled, set};
+use connect_copy::moving::OpenMover;
+use connect_copy::settings::{ManagedSettings, Recommended, Settings, is_enabled, set};
 use connect_copy::{
     CopyConnector, CopySource, Endpoint, NewCopy, OpenSource, PlannedConnector, ReplicationDatabase, Unapplied,
     UrlForm, server,
 };
 use connect_database_url::{Client, DatabaseUrl, DriverOptions, Product, TlsMode, UrlProblem};
 
-use crate::connector::{NULL_REMEDY, PLUGIN, verification_source};
+use crate::connector::{NULL_REMEDY, PLUGIN, open_mover, verification_source};
 
 const DEFAULT_SCHEMA: &str = "public";
 
@@ -16,12 +17,19 @@ const SOCKET: &str = "database.unix.socket";
 const DEFINITIONS: &str = "provide.table.definitions";
 const POSITIONS: &str = "provide.positions";
 const AUTOMATIC_COPIES: &str = "snapshot.automatic";
+const SHAPES: &str = "provide.table.shapes";
+const AUTOMATIC_IDENTITIES: &str = "replica.identity.automatic";
+const REPLACE_SLOT: &str = "slot.replace.automatic";
+const SKIP_NULLABLE_KEYS: &str = "message.key.skip.nullable.indexes";
+
+/// Precedes a table's OID. The ledger ignores memos that begin with `__names:`.
+pub(crate) const IDENTITY_MEMO_PREFIX: &str = "__names:identity:";
 
 const GENERAL: Settings = &[
     ("plugin.name", "pgoutput"),
     ("publication.autocreate.mode", "filtered"),
     ("publication.skip.keyless.tables", "true"),
-    ("message.key.skip.nullable.indexes", "true"),
+    (SKIP_NULLABLE_KEYS, "true"),
     ("publish.via.partition.root", "true"),
     ("include.unknown.datatypes", "true"),
     // The default converts months to an average number of days.
@@ -41,6 +49,8 @@ const SELF_REPAIR: Settings = &[
     // An unconvertible value marks its table. By default, it would stop all tables.
     ("event.converting.failure.handling.mode", "warn"),
 ];
+
+const MANAGED: Settings = &[(DEFINITIONS, "true"), (POSITIONS, "true"), (AUTOMATIC_COPIES, "true"), (SHAPES, "true")];
 
 /// Schemas and metadata would otherwise be most of each record.
 const SMALL_RECORDS: Settings = &[
@@ -80,8 +90,32 @@ impl CopyConnector for PostgresSource {
             .explained("Compress JSON schemas and omit some metadata. Kafka's Java converter cannot read such records.")
     }
 
+    fn managed_settings(&self, is_same_product: bool) -> Option<ManagedSettings> {
+        let defaults = [AUTOMATIC_IDENTITIES, REPLACE_SLOT, SKIP_NULLABLE_KEYS].map(|setting| (setting, "true"));
+        let settings = ManagedSettings::new(MANAGED).with_defaults(&defaults);
+
+        Some(if is_same_product { settings.with_defaults(&[("exact.values", "true")]) } else { settings })
+    }
+
+    fn is_managed(&self, config: &Props) -> bool {
+        is_enabled(config, SHAPES)
+    }
+
+    fn permits(&self, config: &Props) -> Vec<String> {
+        let identities = "Set the replica identity of present and future tables. That locks each one briefly, and its \
+                          updates and deletes write more WAL. Ending the copy can undo it.";
+        let slot = "Replace a lost replication slot, and then copy all tables again.";
+
+        let permits = [(AUTOMATIC_IDENTITIES, identities), (REPLACE_SLOT, slot)].into_iter();
+        permits.filter(|(setting, _)| is_enabled(config, setting)).map(|(_, permit)| permit.to_owned()).collect()
+    }
+
     fn identity_settings(&self) -> &'static [&'static str] {
         &["database.hostname", "database.port", "database.dbname", SOCKET]
+    }
+
+    fn location(&self, config: &Props) -> String {
+        server::source_location(Product::Postgres, config, config.get("database.dbname").map_or("", String::as_str))
     }
 
     fn password_setting(&self) -> Option<&'static str> {
@@ -116,11 +150,20 @@ impl CopySource for PostgresSource {
         set(&mut source.config, &[("slot.name", slot), ("publication.name", publication)]);
 
         source.creates.push(format!("the replication slot {slot}, which retains WAL until it is read or dropped"));
-        source.creates.push(format!("the publication {publication}"));
+        let condition = if publication == slot { "" } else { ", unless it exists" };
+        source.creates.push(format!("the publication {publication}{condition}"));
+    }
+
+    fn checks_rules(&self) -> bool {
+        true
     }
 
     fn states_definitions(&self, config: &Props) -> bool {
         is_enabled(config, DEFINITIONS)
+    }
+
+    fn is_undo_memo(&self, key: &str) -> bool {
+        key.starts_with(IDENTITY_MEMO_PREFIX)
     }
 
     fn states_positions(&self, config: &Props) -> bool {
@@ -140,6 +183,10 @@ impl CopySource for PostgresSource {
 
     fn reader(&self) -> Option<OpenSource> {
         Some(verification_source)
+    }
+
+    fn mover(&self) -> Option<OpenMover> {
+        Some(open_mover)
     }
 }
 

@@ -95,5 +95,6 @@ fn describe(connector: &dyn CopyConnector, worker: &WorkerConfig) -> CopyPlugin 
         copy_settings: allowed(recommended.copy_only).collect(),
         copy_effects: recommended.copy_effects.iter().map(ToString::to_string).collect(),
         namespace_field: None,
+        can_be_managed: connector.managed_settings(false).is_some(),
     }
 }

@@ -3,15 +3,15 @@
 use connect_api::Props;
 use connect_config::WorkerConfig;
 use connect_copy::settings::set;
-use connect_copy::table_list::include_list;
+use connect_copy::table_list::ListKind;
 use connect_copy::{CopyConnector, CopySource, CopyTarget, Endpoint, NewCopy, TopicStorage, URL_CHECK, check};
 use connect_rest_model::{CheckOutcome, PlannedConnector, ReplicationPlan, ReplicationRequest};
 use twox_hash::XxHash3_64;
 
 use super::connectors::{source_for, target_for};
+use super::options::{CopyConfigs, LISTS, OptionMapper, TABLE_LIST};
 use crate::plugins::Registry;
 
-pub(super) const TABLE_LIST: &str = "table.include.list";
 const TOPIC_PREFIX: &str = "topic.prefix";
 const TOPICS_REGEX: &str = "topics.regex";
 
@@ -29,7 +29,8 @@ pub(super) struct Planner<'a> {
     pub target: &'static dyn CopyTarget,
     pub source_endpoint: Endpoint,
     pub target_endpoint: Endpoint,
-    include_list: Option<String>,
+    /// The settings that the request's options stand for.
+    chosen: CopyConfigs,
 }
 
 impl<'a> Planner<'a> {
@@ -55,7 +56,8 @@ impl<'a> Planner<'a> {
             return Err(format!("the name must have 1 to {NAME_BYTES_MAX} letters, digits, hyphens and underscores"));
         }
 
-        Planner { request, worker, source, target, source_endpoint, target_endpoint, include_list: None }.with_tables()
+        let chosen = CopyConfigs::default();
+        Planner { request, worker, source, target, source_endpoint, target_endpoint, chosen }.with_options()
     }
 
     /// Returns the planner that finds a copy which an earlier release has created for the same request.
@@ -63,14 +65,49 @@ impl<'a> Planner<'a> {
         let [source_endpoint, target_endpoint] =
             [&self.source_endpoint, &self.target_endpoint].map(|it| it.former.as_deref().unwrap_or(it).clone());
 
-        Planner { source_endpoint, target_endpoint, include_list: None, ..*self }.with_tables()
+        Planner { source_endpoint, target_endpoint, chosen: CopyConfigs::default(), ..*self }.with_options()
     }
 
-    fn with_tables(self) -> Result<Self, String> {
-        let schema = self.source.default_schema().unwrap_or(&self.source_endpoint.database);
-        let include_list = self.request.tables.as_deref().map(|list| include_list(list, schema)).transpose()?;
+    fn with_options(self) -> Result<Self, String> {
+        let request = self.request;
+        let mapper = self.mapper();
+        let options = request.options();
 
-        Ok(Planner { include_list, ..self })
+        if request.update && request.prepare_schema {
+            return Err("only a new copy can prepare the target's schema".to_owned());
+        }
+
+        // An empty list, as from an unset variable, must not make a new copy take all tables.
+        if let Some(list) = request.tables.as_ref().filter(|_| !request.update) {
+            ListKind::Tables.to_expressions(list, &mapper.default_schema)?;
+        }
+
+        let mut chosen = CopyConfigs { source: Props::new(), sink: self.target_endpoint.settings.clone() };
+        chosen.sink.extend(request.target.settings.clone());
+        mapper.apply(&options, &mut chosen)?;
+
+        let is_chosen = |setting: &str| setting != TABLE_LIST && chosen.source.contains_key(setting);
+        if let Some(list) =
+            LISTS.iter().find(|it| is_chosen(it.setting) && request.source.settings.contains_key(it.setting))
+        {
+            return Err(format!("the source setting {} would replace the {}; give only one", list.setting, list.title));
+        }
+
+        // The user's own settings are added last, where the override policy does not remove them.
+        chosen.sink.retain(|setting, _| !request.target.settings.contains_key(setting));
+        Ok(Planner { chosen, ..self })
+    }
+
+    pub(super) fn mapper(&self) -> OptionMapper<'a> {
+        let Planner { request, source, target, .. } = *self;
+
+        OptionMapper {
+            source,
+            target,
+            default_schema: source.default_schema().unwrap_or(&self.source_endpoint.database).to_owned(),
+            is_same_product: source.product_of(&request.source.url) == target.product_of(&request.target.url),
+            topics: topic_storage(self.worker),
+        }
     }
 
     /// Returns the names that the copy may have, the preferred one first.
@@ -91,16 +128,14 @@ impl<'a> Planner<'a> {
         let source = self.finish(self.plan_source(name), &self.request.source.settings);
         let sink = self.finish(self.plan_sink(name, &source.config), &self.request.target.settings);
 
-        ReplicationPlan { name: name.to_owned(), source, sink }
+        ReplicationPlan { name: name.to_owned(), source, sink, ..ReplicationPlan::default() }
     }
 
     fn plan_source(&self, name: &str) -> PlannedConnector {
         let mut source = connector(format!("{name}-source"), self.source, &self.source_endpoint);
 
         set(&mut source.config, &[(TOPIC_PREFIX, name)]);
-        if let Some(list) = &self.include_list {
-            set(&mut source.config, &[(TABLE_LIST, list)]);
-        }
+        source.config.extend(self.chosen.source.clone());
 
         let identity = [&self.worker.group_id, name, &self.source_endpoint.location, &self.target_endpoint.location];
         let copy = NewCopy {
@@ -125,6 +160,7 @@ impl<'a> Planner<'a> {
         let mut sink = connector(format!("{name}-sink"), self.target, &self.target_endpoint);
 
         set(&mut sink.config, &[(TOPICS_REGEX, &format!(r"{name}\..+"))]);
+        sink.config.extend(self.chosen.sink.clone());
 
         let when = if self.source.states_definitions(source_config) { "" } else { ", when its first row arrives" };
         sink.creates.push(format!("each missing table and its primary key{when}"));
@@ -163,7 +199,7 @@ pub(super) fn forbidden_override<'a>(worker: &WorkerConfig, setting: &'a str) ->
     setting.split_once(".override.").filter(|(_, name)| !worker.client_override_policy.allows(name))
 }
 
-fn topic_storage(worker: &WorkerConfig) -> TopicStorage<'_> {
+pub(super) fn topic_storage(worker: &WorkerConfig) -> TopicStorage<'_> {
     let servers = &worker.bootstrap_servers;
     let protocol = worker.client.get("security.protocol");
     let is_secured = protocol.is_some_and(|protocol| !protocol.trim().eq_ignore_ascii_case("plaintext"));

@@ -1,6 +1,6 @@
 use connect_api::testing::props;
 use connect_config::WorkerConfig;
-use connect_copy::table_list::include_list;
+use connect_copy::table_list::ListKind::{Columns, Tables};
 use connect_jdbc::JdbcTarget;
 use connect_rest_model::{ReplicationPlan, ReplicationRequest};
 
@@ -66,11 +66,29 @@ fn invalid_urls_are_rejected_without_being_quoted() {
 
 #[test]
 fn table_names_stay_names() {
-    let list = include_list(r#"orders, sales.log_*,"a.b"."c, ""d*",größe"#, "public").unwrap();
+    let list = Tables.to_expressions(r#"orders, sales.log_*,"a.b"."c, ""d*",größe"#, "public").unwrap();
     assert_eq!(list, r#"a\.b\.c\x2C\x20"d\*,public\.größe,public\.orders,sales\.log_.*"#);
 
     for invalid in ["", "a,,b", "a.b.c", "\"a", "a."] {
-        assert!(include_list(invalid, "public").is_err(), "{invalid}");
+        assert!(Tables.to_expressions(invalid, "public").is_err(), "{invalid}");
+    }
+}
+
+#[test]
+fn lists_are_read_back_from_their_settings() {
+    for (kind, list) in [
+        (Tables, r#""a.b".*,"c, ""d*","e.f",*.log_*,order lines"#),
+        (Tables, r#"".hidden",${a:b},a\x"#),
+        (Columns, "*.email,hr.people.ssn"),
+    ] {
+        let expressions = kind.to_expressions(list, "public").unwrap();
+
+        assert_eq!(kind.to_names(&expressions, "public").as_deref(), Some(list));
+    }
+
+    assert_eq!(Columns.to_names("public.people.ssn", "public").as_deref(), Some("people.ssn"));
+    for by_hand in [".*ssn", r"public\.t\.(a|b)", r"public\.t\.a\d"] {
+        assert_eq!(Columns.to_names(by_hand, "public"), None);
     }
 }
 

@@ -24,7 +24,7 @@ fn valid_body(path: &str) -> &'static str {
         Some("replay" | "topic" | "trial" | "cutover") => "{}",
         Some("comparison") => r#"{"id": 1, "topic": "t", "partition": 0}"#,
         Some("records") => r#"{"records": []}"#,
-        Some("copy") => r#"{"tables": ["t"]}"#,
+        Some("copy") if path.starts_with("/connectors/") => r#"{"tables": ["t"]}"#,
         Some("dismiss") => r#"{"all": true}"#,
         Some("verification") => r#"{"tables": []}"#,
         Some("repair") => r#"{"id": "1"}"#,
@@ -32,6 +32,7 @@ fn valid_body(path: &str) -> &'static str {
         Some("moves") => r#"{"moves": [{"connector": "c", "task": 0, "to": "a"}]}"#,
         Some("replications") => r#"{"source": {"url": ""}, "target": {"url": ""}}"#,
         Some("rollback") => r#"{"version": 1}"#,
+        _ if path.starts_with("/replications/") => "{}",
         _ => r#"{"level": "INFO"}"#,
     }
 }

@@ -118,7 +118,8 @@ impl LogCleaner {
                     max_rows,
                 )
             })?;
-            let expired = &row_infos[..policy.count_expired_rows(&partition, &row_infos, now)];
+            let consumed = if policy.consumed_retention_ms < 0 { 0 } else { consumed_offset(engine, partition_ref) };
+            let expired = &row_infos[..policy.count_expired_rows(&partition, &row_infos, consumed, now)];
             let Some(last_expired) = expired.last() else { return Ok(()) };
             let bytes = expired.iter().map(|info| info.bytes).sum();
             let rows = expired.iter().map(|info| info.base).collect();
@@ -276,6 +277,13 @@ fn all_partitions(engine: &Engine) -> Vec<(PartitionRef, BTreeMap<String, String
 
 fn partition_snapshot(engine: &Engine, partition_ref: &PartitionRef) -> Option<Partition> {
     engine.view().meta.resolve(partition_ref).cloned()
+}
+
+/// Returns the lowest offset that a group has committed in the partition, or 0 if there is none.
+fn consumed_offset(engine: &Engine, partition_ref: &PartitionRef) -> i64 {
+    let name = partition_ref.name();
+
+    engine.view().meta.groups.values().filter_map(|offsets| offsets.get(&name).copied()).min().unwrap_or(0)
 }
 
 fn corrupt_row_error(partition_ref: &PartitionRef, row: &Row, error: &WireError) -> BackendError {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::meta::{NO_TRANSACTION, Partition};
 use super::store::RowInfo;
 use super::wire::{Row, RowBuilder, WireError};
-use crate::rules::setting;
+use crate::rules::{CONSUMED_RETENTION_SETTING, setting};
 use crate::{BackendError, Isolation, Result};
 
 const RETENTION_MS_SETTING: &str = "retention.ms";
@@ -23,6 +23,8 @@ pub(super) struct CleanupPolicy {
     pub compact: bool,
     /// The maximum age of records, or -1 for no limit.
     pub retention_ms: i64,
+    /// The same for records that have been consumed.
+    pub consumed_retention_ms: i64,
     /// The maximum size of a partition, or -1 for no limit.
     pub retention_bytes: i64,
     pub min_compaction_lag_ms: i64,
@@ -49,6 +51,10 @@ impl CleanupPolicy {
             delete,
             compact,
             retention_ms: at_least(RETENTION_MS_SETTING, -1)?,
+            consumed_retention_ms: match config.contains_key(CONSUMED_RETENTION_SETTING) {
+                true => at_least(CONSUMED_RETENTION_SETTING, -1)?,
+                false => -1,
+            },
             retention_bytes: at_least("retention.bytes", -1)?,
             min_compaction_lag_ms: at_least("min.compaction.lag.ms", 0)?,
             delete_retention_ms: at_least("delete.retention.ms", 0)?,
@@ -70,14 +76,23 @@ impl CleanupPolicy {
     }
 
     /// Returns how many of the oldest rows retention removes. `row_infos` must start at the partition's oldest row.
-    pub(super) fn count_expired_rows(&self, partition: &Partition, row_infos: &[RowInfo], now: i64) -> usize {
+    pub(super) fn count_expired_rows(
+        &self,
+        partition: &Partition,
+        row_infos: &[RowInfo],
+        consumed_offset: i64,
+        now: i64,
+    ) -> usize {
         if !self.delete {
             return 0;
         }
         let last_stable_offset = partition.end(Isolation::ReadCommitted);
         let mut remaining_bytes = partition.bytes;
         let is_expired = |info: &&RowInfo| {
-            let too_old = self.retention_ms >= 0 && info.max_timestamp < now.saturating_sub(self.retention_ms);
+            let is_older_than = |limit_ms: i64| limit_ms >= 0 && info.max_timestamp < now.saturating_sub(limit_ms);
+            let is_consumed = info.next_offset <= consumed_offset;
+            let too_old =
+                is_older_than(self.retention_ms) || (is_consumed && is_older_than(self.consumed_retention_ms));
             // As in Kafka, a row is removed only if the remaining rows still hold at least `retention.bytes`.
             let too_large = u64::try_from(self.retention_bytes)
                 .is_ok_and(|max_bytes| remaining_bytes.checked_sub(info.bytes).is_some_and(|rest| rest >= max_bytes));

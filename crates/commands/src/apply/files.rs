@@ -258,6 +258,10 @@ fn parse(content: &[u8], path: &Path) -> Result<Vec<Definition>, String> {
     (1..).zip(&documents).map(parse_numbered).collect()
 }
 
+fn starts_array_of_objects(text: &str) -> bool {
+    text.trim_start().strip_prefix('[').is_some_and(|rest| rest.trim_start().starts_with('{'))
+}
+
 /// Splits JSON into one object for each connector. It accepts a sequence of objects, an array of them, and the response
 /// to `GET /connectors?expand=info`. Returns `None` if the text does not start with a JSON object or array.
 fn json_documents(text: &str) -> Result<Option<Vec<String>>, String> {
@@ -269,6 +273,9 @@ fn json_documents(text: &str) -> Result<Option<Vec<String>>, String> {
     for value in serde_json::Deserializer::from_str(text).into_iter::<Box<RawValue>>() {
         let (value, found): (_, &mut Vec<String>) = match (value, &mut documents) {
             (Ok(value), documents) if value.get().starts_with(['{', '[']) => (value, documents.get_or_insert_default()),
+            (Err(error), None) if starts_array_of_objects(text) => {
+                return Err(format!("invalid JSON: {}{}", text::json_error(&error), text::json_hint(text, &error)));
+            }
             (_, None) => return Ok(None),
             (Ok(_), Some(_)) => return Err("there is text after the JSON object; remove it".into()),
             (Err(error), Some(_)) => return Err(format!("invalid JSON after an object: {}", text::json_error(&error))),
@@ -348,6 +355,7 @@ mod tests {
             ("{\"name\": \"a\"} 7", "text after"),
             ("{\"name\": \"a\",\n}", "line 2"),
             (r#"[{"name": "a"}, {"x": 1}]"#, "connector number 2: the setting `name` is missing"),
+            (r#"[{"name": "a"},]"#, "remove the trailing comma"),
             (r#"{"name": "a", "x": null}"#, "x is null"),
         ] {
             let error = parsed(text).expect_err(text);

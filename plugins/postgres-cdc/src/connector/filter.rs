@@ -4,8 +4,8 @@ use connect_api::ParsedConfig;
 use connect_change_events::is_own_table;
 
 use super::definition::{
-    MESSAGE_PREFIX_EXCLUDE_LIST, MESSAGE_PREFIX_INCLUDE_LIST, SCHEMA_EXCLUDE_LIST, SCHEMA_INCLUDE_LIST,
-    SIGNAL_DATA_COLLECTION, TABLE_EXCLUDE_LIST, TABLE_INCLUDE_LIST,
+    MESSAGE_PREFIX_EXCLUDE_LIST, MESSAGE_PREFIX_INCLUDE_LIST, PROVIDE_TABLE_DEFINITIONS, SCHEMA_EXCLUDE_LIST,
+    SCHEMA_INCLUDE_LIST, SIGNAL_DATA_COLLECTION, TABLE_EXCLUDE_LIST, TABLE_INCLUDE_LIST,
 };
 use super::partitions::TableSelection;
 use crate::records::NamePatterns;
@@ -15,7 +15,7 @@ const TEMP_SCHEMA_PREFIX: &str = "pg_temp";
 /// A table that PostGIS creates in a user schema.
 const POSTGIS_TABLE: &str = "spatial_ref_sys";
 
-/// Accepts the names on an include list, or all names that are not on an exclude list.
+/// Accepts the names that are on the include list, if there is one, and not on the exclude list.
 #[derive(Debug, Clone, Default)]
 pub(super) struct NameFilter {
     included: NamePatterns,
@@ -34,7 +34,10 @@ pub(super) struct TableFilter {
 impl NameFilter {
     fn new(config: &ParsedConfig, included: &str, excluded: &str) -> Result<NameFilter, String> {
         let names = NameFilter { included: patterns(config, included)?, excluded: patterns(config, excluded)? };
-        if !names.included.is_empty() && !names.excluded.is_empty() {
+
+        // Debezium rejects the combination. A copy needs it to select a schema without some of its tables.
+        let allows_both = excluded == TABLE_EXCLUDE_LIST && config.bool(PROVIDE_TABLE_DEFINITIONS);
+        if !allows_both && !names.included.is_empty() && !names.excluded.is_empty() {
             return Err(format!("{excluded}: cannot be combined with {included}; remove one of them"));
         }
         Ok(names)
@@ -46,7 +49,7 @@ impl NameFilter {
     }
 
     pub fn includes(&self, name: &str) -> bool {
-        if self.included.is_empty() { !self.excluded.is_match(name) } else { self.included.is_match(name) }
+        (self.included.is_empty() || self.included.is_match(name)) && !self.excluded.is_match(name)
     }
 }
 

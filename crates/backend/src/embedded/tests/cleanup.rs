@@ -52,6 +52,25 @@ async fn retention_by_time_and_size_removes_oldest_rows() {
     assert_eq!(backend.store.view().meta.partition(&partitions[0]).unwrap().bytes, 0);
 }
 
+#[tokio::test]
+async fn consumed_retention_waits_for_the_slowest_group() {
+    let backend = start(&SimulatedDisk::new()).unwrap();
+    create_topic(&backend, &[("retention.consumed.ms", "1000")]).await;
+    for (value, timestamp) in [("first", 1), ("second", 2), ("young", NOW)] {
+        send(&writer(&backend), &[keyed("k", Some(value), timestamp)]).await;
+    }
+
+    run_cleanup(&backend, NOW).await;
+    assert_eq!(values(&backend, Isolation::ReadCommitted).await.len(), 3);
+
+    for (group, offset, remaining) in [("slow", 1, 2), ("fast", 3, 2), ("slow", 3, 1)] {
+        backend.committed_offsets().commit(group, &[(TopicPartition::new(TOPIC, 0), offset)]).await.unwrap();
+        run_cleanup(&backend, NOW).await;
+
+        assert_eq!(values(&backend, Isolation::ReadCommitted).await.len(), remaining, "{group} at {offset}");
+    }
+}
+
 /// Version 0.1.0 stored `retention.ms` only if it was set explicitly, and treats a missing value as seven days. Storing
 /// -1 keeps the records even if that version opens the store again.
 #[tokio::test]

@@ -54,6 +54,11 @@ impl SinkTest<'_> {
                 self.test.failed(SUBJECT, TABLE_NAME_FORMAT, message, "Change the format, or copy only one of them.");
             }
         }
+
+        for (schema, name) in &source.skipped_tables {
+            let table = SourceTable { connector, database, schema: schema.as_deref(), name };
+            names.remove(&mapper.table_for_source("", table)?);
+        }
         Ok(names)
     }
 

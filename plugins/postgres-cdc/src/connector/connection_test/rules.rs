@@ -16,6 +16,11 @@ impl Checks<'_> {
         let candidates = if is_publication_final { Candidates::Published } else { Candidates::All };
         let audit = rule_check::check(self.session, self.settings, records, candidates).await?;
 
+        self.amend_captured_tables(|captured| {
+            captured.excluded_columns.clone_from(&audit.excluded);
+            captured.masked_columns.clone_from(&audit.masked);
+        });
+
         for (effect, columns) in [("exclude", audit.excluded), ("mask", audit.masked), ("truncate", audit.truncated)] {
             if !columns.is_empty() {
                 self.test.passed(COLUMNS, format!("the rules {effect} {}", first_names(columns.into_iter())));

@@ -1,0 +1,55 @@
+//! `connect-node replicate --update`: shows what would change in a copy, and changes it.
+
+use anyhow::{Result, bail};
+use connect_client::{Client, Request};
+use connect_rest_model::{ReplicationPlan, ReplicationRequest};
+
+use super::{Arguments, fetch_plan, plan_lines, print_configs, require_passed, send, wait};
+use crate::{Console, UsageError};
+
+pub(super) fn run(
+    client: &Client,
+    console: &Console,
+    arguments: &Arguments,
+    request: &ReplicationRequest,
+) -> Result<()> {
+    let patch = |name: &str, is_dry_run: bool| -> Result<ReplicationPlan> {
+        let _progress = console.progress(if is_dry_run { "Testing the change" } else { "Changing the connectors" });
+        let patch = Request::patch(&["replications", name]).json(&request.options());
+
+        fetch_plan(client, patch, "replicate --update", is_dry_run)
+    };
+
+    let mut plan = match (&arguments.source, &arguments.name) {
+        (Some(_), _) => send(client, console, request, true)?,
+        (None, Some(name)) => patch(name, true)?,
+        (None, None) => bail!(UsageError("--update needs the copy's two URLs, or its --name".into())),
+    };
+
+    // The user is asked for the permissions only once.
+    if !arguments.managed {
+        plan.source.permits.clear();
+        plan.sink.permits.clear();
+    }
+
+    if arguments.print {
+        return print_configs(&plan, console);
+    }
+
+    console.lines(&plan_lines(&plan))?;
+    require_passed(&plan, console)?;
+
+    if !plan.source.changes.is_empty() || !plan.sink.changes.is_empty() {
+        console.confirm(&format!("Change the copy {}?", plan.name), arguments.yes)?;
+
+        plan = patch(&plan.name, false)?;
+        if plan.has_failure() {
+            console.lines(&plan_lines(&plan))?;
+        }
+
+        require_passed(&plan, console)?;
+        console.line(format!("Changed the copy {}.", plan.name))?;
+    }
+
+    wait(client, console, &plan, arguments.wait)
+}

@@ -1,0 +1,122 @@
+//! Bounds the topics of a managed copy.
+//!
+//! A sink that misses a record has its table copied again. A size limit would therefore repeat the copy of a large
+//! table for ever, so only the age of records is limited.
+
+use connect_api::Props;
+use connect_backend::TopicDescription;
+use connect_copy::settings::Settings;
+use connect_copy::{CheckOutcome, PlannedConnector, TopicStorage, check};
+use futures_util::FutureExt;
+use futures_util::future::try_join_all;
+
+use super::plan::topic_storage;
+use super::stored::StoredCopy;
+use crate::service::{HerderError, HerderResult, RequestContext};
+
+const CREATION_PREFIX: &str = "topic.creation.default.";
+
+const RETENTION: &str = "retention.ms";
+const SIZE_RETENTION: &str = "retention.bytes";
+const CONSUMED_RETENTION: &str = "retention.consumed.ms";
+
+const UNLIMITED: &str = "-1";
+const WEEK_MS: &str = "604800000";
+
+/// Lets a target that fails over get its last changes again.
+const HOUR_MS: &str = "3600000";
+
+/// The number of topics that are described or changed at once.
+const REQUESTS_MAX: usize = 32;
+
+fn limits(topics: TopicStorage<'_>) -> Settings<'static> {
+    match topics {
+        TopicStorage::Directory(_) => &[(RETENTION, WEEK_MS), (CONSUMED_RETENTION, HOUR_MS)],
+        _ => &[(RETENTION, WEEK_MS), (SIZE_RETENTION, UNLIMITED)],
+    }
+}
+
+/// Returns the settings with which a source creates bounded topics.
+pub(super) fn source_settings(topics: TopicStorage<'_>) -> Props {
+    limits(topics).iter().map(|(name, value)| (format!("{CREATION_PREFIX}{name}"), (*value).to_owned())).collect()
+}
+
+fn created_with<'a>(source: &'a Props, setting: &str) -> Option<&'a str> {
+    source.get(&format!("{CREATION_PREFIX}{setting}")).map(|value| value.trim())
+}
+
+/// Explains the limits, unless the user has chosen others.
+pub(super) fn permit(topics: TopicStorage<'_>, source: &Props) -> Option<String> {
+    let when = match topics {
+        TopicStorage::Directory(_) => "after an hour if the sink has written them, and otherwise after 7 days",
+        _ => "after 7 days, whatever their size",
+    };
+
+    let has_limits = limits(topics).iter().all(|(name, value)| created_with(source, name) == Some(*value));
+    has_limits.then(|| format!("Remove changes from its topics {when}. A table that misses some is copied again."))
+}
+
+/// Returns whether the source fills an embedded store without limit.
+pub(super) fn fills_store(topics: TopicStorage<'_>, source: &Props) -> bool {
+    let is_unlimited = |setting: &str| created_with(source, setting).is_none_or(|value| value == UNLIMITED);
+
+    matches!(topics, TopicStorage::Directory(_))
+        && [RETENTION, SIZE_RETENTION, CONSUMED_RETENTION].into_iter().all(is_unlimited)
+}
+
+/// Returns the limits that an existing topic lacks. Those that a user has chosen, for it or for the source, stay.
+fn missing_limits(topics: TopicStorage<'_>, source: &Props, topic: &TopicDescription) -> Props {
+    let is_missing = |name: &str, value: &str| {
+        let is_planned = value != UNLIMITED && created_with(source, name) == Some(value);
+
+        is_planned && topic.settings.is_some() && topic.setting(name).is_none_or(|present| present == UNLIMITED)
+    };
+
+    let missing = limits(topics).iter().filter(|(name, value)| is_missing(name, value));
+    missing.map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+}
+
+impl RequestContext {
+    /// Bounds the existing topics that belong to the copy alone, and adds the result to the source's plan.
+    pub(super) async fn bound_topics(
+        &self,
+        copy: &StoredCopy,
+        source: &mut PlannedConnector,
+        is_dry_run: bool,
+    ) -> HerderResult<()> {
+        let admin = self.admin_of(copy)?;
+        let topics = self.topics_of_copy(copy).await?;
+
+        for obstacle in &topics.obstacles {
+            let message = format!("some topics keep their retention, because {obstacle}");
+            source.checks.push(check(CheckOutcome::Warning, "topics", &message, "Set retention.ms on them."));
+        }
+
+        let mut count = 0;
+        for chunk in topics.deletable.chunks(REQUESTS_MAX) {
+            let lookups = Vec::from_iter(chunk.iter().map(|name| admin.describe_topic(name)));
+            let described = self.read_topic("the settings of the topics", try_join_all(lookups).boxed()).await?;
+
+            let mut changes = Vec::new();
+            for topic in described.into_iter().flatten() {
+                let missing = missing_limits(topic_storage(&self.deps.config), &source.config, &topic);
+                changes.extend((!missing.is_empty()).then_some((topic.name, missing)));
+            }
+            count += changes.len();
+
+            if !is_dry_run {
+                let requests = Vec::from_iter(changes.iter().map(|it| admin.alter_topic(&it.0, None, &it.1)));
+
+                try_join_all(requests).await.map_err(|error| {
+                    HerderError::Conflict(format!(
+                        "the copy is managed, but its existing topics cannot be bounded: {error}; repeat the update, \
+                         or set {RETENTION} on them"
+                    ))
+                })?;
+            }
+        }
+
+        source.changes.extend((count > 0).then(|| format!("Bounds {count} of the existing topics.")));
+        Ok(())
+    }
+}
