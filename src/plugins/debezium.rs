@@ -1,5 +1,6 @@
 //! Makes Debezium's JARs for MySQL and MariaDB sources of a database copy.
 
+use connect_api::Props;
 use connect_copy::settings::{Recommended, Settings, set};
 use connect_copy::table_list::literal;
 use connect_copy::{CopyConnector, CopySource, Endpoint, NewCopy, TopicStorage, UrlForm, check, server};
@@ -78,6 +79,10 @@ impl CopyConnector for BinlogSource {
 
     fn identity_settings(&self) -> &'static [&'static str] {
         &[HOST, "database.port", DATABASES]
+    }
+
+    fn location(&self, config: &Props) -> String {
+        server::source_location(self.product, config, config.get(DATABASES).map_or("", String::as_str))
     }
 
     fn password_setting(&self) -> Option<&'static str> {

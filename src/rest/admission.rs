@@ -12,7 +12,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use connect_access::{Caller, Requirement};
+use connect_access::{Caller, Requirement, Role};
 use http_body_util::BodyExt;
 use parking_lot::Mutex;
 use warp::http::StatusCode;
@@ -52,7 +52,8 @@ impl Demand {
 
         match route.rsplit('/').next() {
             Some("trial") => Demand::Trial,
-            Some("tap" | "connection-test" | "replications") => Demand::Wait,
+            Some("tap" | "connection-test" | "promotion") => Demand::Wait,
+            Some("replications" | "{copy}") if requirement == Requirement::Role(Role::Edit) => Demand::Wait,
             _ if query.all("wait").any(|milliseconds| !matches!(milliseconds, "" | "0")) => Demand::Wait,
             _ => Demand::Ordinary,
         }

@@ -18,10 +18,12 @@ use super::admission::{Admission, Demand};
 use super::audit::AuditLine;
 use super::body::BodyBudget;
 use super::call::ApiCall;
+use super::copies;
 use super::error::{ApiError, ApiResult};
 use super::health;
 use super::migration;
 use super::placement;
+use super::promotion;
 use super::replication;
 use super::slots::Slot;
 use super::state::RestState;
@@ -166,9 +168,17 @@ routes! {
     "/connectors/{connector}/tasks"                => GET(View) tasks::list;
     "/connectors/{connector}/tasks/{task}/status"  => GET(View) tasks::status;
     "/connectors/{connector}/tasks/{task}/restart" => POST(Operate) tasks::restart [no_dry_run];
-    "/replications"                                => POST(Edit) replication::create
+    "/replications"                                => GET(View) copies::list,
+                                                      POST(Edit) replication::create
                                                           [dry_run replication::dry_run_create];
     "/replications/plugins"                        => GET(View) replication::plugins;
+    "/replications/{copy}/promotion"               => POST(Edit) promotion::promote [dry_run promotion::dry_run];
+    "/replications/{copy}"                         => GET(View) copies::details,
+                                                      PATCH(Edit) replication::update
+                                                          [dry_run replication::dry_run_update],
+                                                      DELETE(Edit) copies::end [dry_run copies::dry_run_end];
+    "/replications/{copy}/tables"                  => GET(View) copies::tables;
+    "/replications/{copy}/tables/dismiss"          => POST(Edit) copies::dismiss_marks [no_dry_run];
     "/activity"                                    => GET(View) history::activity;
     "/connector-plugins"                           => GET(View) plugins::list;
     "/connector-plugins/{plugin}/config"           => GET(View) plugins::config;

@@ -88,7 +88,7 @@ impl ValidConfig {
 
 impl RequestContext {
     /// Tests a configuration once one of the `slots` is free. `findings` also takes the captured tables to the plugin
-    /// and back.
+    /// and back. If it says that there are no offsets, the stored offsets and records are about to be deleted.
     pub(super) async fn test_connection(
         &self,
         name: &str,
@@ -122,7 +122,7 @@ impl RequestContext {
 
         let (of_plugin, of_converters) = match valid {
             Some(mut valid) => {
-                valid.has_offsets = run.has_offsets(&valid).await;
+                valid.has_offsets = run.findings.has_offsets().or(run.has_offsets(&valid).await);
                 let (of_plugin, of_converters) =
                     tokio::try_join!(run.test_plugin(&valid), run.test_converters(&valid))?;
 
@@ -211,7 +211,7 @@ impl TestRun<'_> {
     }
 
     async fn test_plugin(&self, config: &ValidConfig) -> HerderResult<Vec<TestFinding>> {
-        let test = match config.is_sink() {
+        let test = match config.is_sink() && config.has_offsets != Some(false) {
             true => self.sink_input(config).await?,
             false => config.new_test(Vec::new(), Vec::new()),
         };

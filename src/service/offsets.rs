@@ -148,7 +148,11 @@ impl RequestContext {
 
     /// Returns the offset store for an unresolved configuration. The credentials for a connector's own topic may be
     /// config provider references, so they are resolved if needed.
-    async fn resolve_store(&self, name: &str, unresolved_config: &Props) -> HerderResult<Arc<dyn OffsetStore>> {
+    pub(super) async fn resolve_store(
+        &self,
+        name: &str,
+        unresolved_config: &Props,
+    ) -> HerderResult<Arc<dyn OffsetStore>> {
         if !connector_offsets::has_own_topic(&self.deps, unresolved_config) {
             return Ok(self.stores.offsets.clone());
         }

@@ -3,6 +3,8 @@
 
 mod marks;
 mod pipeline;
+mod round;
+mod sent;
 mod setup;
 
 use std::time::Duration;
@@ -17,6 +19,7 @@ use super::errors::connector_not_found;
 use super::observe::Observation;
 use super::{HerderError, HerderResult, RequestContext};
 pub(super) use pipeline::CommitQuery;
+pub(super) use round::Round;
 pub(super) use setup::SinkTopics;
 
 /// What to do with the verification of a sink.
@@ -42,6 +45,7 @@ enum JobCommand {
     Read,
     ReadRepairs,
     Cancel { id: String },
+    Forget,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -68,6 +72,7 @@ impl Observation for JobQuery {
                 answer.conflict = context.spawn_verification(id, source, self.sink.clone(), tables).err();
             }
             JobCommand::Cancel { id } => with_id(&id).iter().for_each(|job| job.cancel()),
+            JobCommand::Forget => jobs.remove(&self.sink),
             JobCommand::ReadRepairs => {
                 answer.repairs = jobs.get(&self.sink).map(|job| job.repairs()).unwrap_or_default()
             }
@@ -113,14 +118,18 @@ impl RequestContext {
             return Err(HerderError::Conflict(message.to_owned()));
         }
 
-        for Repair { table, keys, needs_copy } in repairs {
-            let requests = [(!keys.is_empty()).then_some(Some(keys)), needs_copy.then_some(None)];
-            for keys in requests.into_iter().flatten() {
-                self.request_repair(&status.source, &table, keys).await?;
+        for repair in repairs {
+            for keys in repair.selections() {
+                self.request_repair(&status.source, &repair.table, keys).await?;
             }
         }
 
         Ok(status)
+    }
+
+    /// Makes all reachable workers cancel and forget their jobs for a sink.
+    pub(super) async fn forget_verification(&self, sink: &str) {
+        self.gather_from(|_| Some(JobQuery { sink: sink.to_owned(), command: JobCommand::Forget })).await;
     }
 
     /// Sends a command to one worker or to all, and returns the newest job if the caller has `role` on its source.

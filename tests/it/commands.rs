@@ -7,8 +7,12 @@ mod copy_faults;
 mod java_worker;
 mod masks;
 mod placement;
+#[cfg(feature = "slow-tests")]
+mod promote;
 mod replicate;
 mod replicate_age;
+#[cfg(feature = "slow-tests")]
+mod replicate_update;
 mod replicate_urls;
 #[cfg(feature = "slow-tests")]
 mod source_failover;
@@ -16,6 +20,8 @@ mod terminal;
 #[cfg(feature = "slow-tests")]
 mod tour;
 mod verify;
+#[cfg(feature = "slow-tests")]
+mod whole_copy;
 
 use std::io::{BufRead, BufReader, Write, pipe};
 use std::net::TcpListener;

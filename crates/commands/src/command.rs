@@ -23,11 +23,11 @@ pub enum Command {
     Top(top::Arguments),
     /// List the workers with their state, CPU load and labels.
     Workers(workers::Arguments),
-    /// Show a connector's health, pipeline, tasks, errors and settings, with secrets hidden.
+    /// Show a connector's health, pipeline, tasks, errors and settings, with secrets hidden, or a database copy.
     Describe(describe::Arguments),
-    /// List a connector's tables with their state, progress and problems, or dismiss their marks.
+    /// List the tables of a connector or copy with their state, progress and problems, or dismiss their marks.
     Tables(tables::Arguments),
-    /// Compare a JDBC sink's tables with their PostgreSQL source, and repair them. Exits with 3 unless they are equal.
+    /// Compare a copy or a JDBC sink with its PostgreSQL source, and repair it. Exits with 3 unless they are equal.
     Verify(crate::verify::Arguments),
     /// Print a connector's log lines from all workers.
     Logs(logs::Arguments),
@@ -37,15 +37,15 @@ pub enum Command {
     History(history::Arguments),
     /// Restore an earlier configuration of a connector. It keeps its offsets and secrets.
     Rollback(rollback::Arguments),
-    /// Pause connectors. Their tasks stay assigned, but process no records.
+    /// Pause connectors or copies. Their tasks stay assigned, but process no records.
     Pause(lifecycle::Arguments),
-    /// Resume paused or stopped connectors.
+    /// Resume paused or stopped connectors or copies.
     Resume(lifecycle::Arguments),
     /// Stop connectors and shut down their tasks. Their configurations and offsets are kept.
     Stop(lifecycle::Arguments),
     /// Restart connectors and their tasks.
     Restart(lifecycle::RestartArguments),
-    /// Delete connectors. Their offsets are kept.
+    /// Delete connectors and keep their offsets, or end a copy and delete its topics and offsets.
     Delete(lifecycle::DeleteArguments),
     /// Show how connector files differ from the cluster, and validate and test them. Exits with 3 if they differ.
     Diff(apply::DiffArguments),
@@ -53,7 +53,9 @@ pub enum Command {
     Apply(apply::Arguments),
     /// Copy a database and keep the copy up to date. Exits with 3 if a check fails or a table is not copied.
     Replicate(replicate::Arguments),
-    /// Copy tables of a source again, while it keeps streaming changes.
+    /// Hand the target of a copy over to the application, and stop the copy. Exits with 3 if it cannot move yet.
+    Promote(crate::promote::Arguments),
+    /// Copy tables of a source or a copy again, while it keeps streaming changes.
     Snapshot(snapshot::Arguments),
     /// Change or remove single settings of a connector.
     Set(set::Arguments),
@@ -113,6 +115,7 @@ impl Command {
             Command::Diff(arguments) => apply::run_diff(&arguments, console),
             Command::Apply(arguments) => apply::run(&arguments, console),
             Command::Replicate(arguments) => replicate::run(&arguments, console),
+            Command::Promote(arguments) => crate::promote::run(&arguments, console),
             Command::Snapshot(arguments) => snapshot::run(&arguments, console),
             Command::Set(arguments) => set::run(&arguments, console),
             Command::Edit(arguments) => edit::run(&arguments, console),

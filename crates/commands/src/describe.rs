@@ -1,4 +1,6 @@
-//! `connect-node describe`: everything about one connector on one screen.
+//! `connect-node describe`: everything about one connector or copy on one screen.
+
+mod copy;
 
 use std::collections::BTreeMap;
 
@@ -11,7 +13,8 @@ use connect_rest_model::{
 use serde::Serialize;
 
 use crate::format::{age, count, plural, rate};
-use crate::{Connection, Console, Line, Style, Table, advice, cluster, list, tables, view};
+use crate::{Connection, Console, Line, Style, Table, advice, cluster, copies, list, tables, view};
+use copy::CopyDescription;
 
 /// The number of tables that are shown without `--json`.
 const TABLES_MAX: usize = 20;
@@ -19,13 +22,13 @@ const TABLES_MAX: usize = 20;
 /// Options of `connect-node describe`.
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// The connectors. A name may contain * and ?.
+    /// The connectors or copies. The name of a connector may contain * and ?.
     #[arg(value_name = "CONNECTOR", required = true)]
     connectors: Vec<String>,
     /// Also print the full errors of failed tasks.
     #[arg(long)]
     trace: bool,
-    /// Print one JSON object for each connector.
+    /// Print one JSON object for each connector or copy.
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -46,7 +49,20 @@ struct Description {
 pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
     let client = arguments.connection.client()?;
     let (progress, mut missing) = (console.progress("Reading the connectors"), view::MissingWorkers::default());
-    for (index, name) in cluster::select(&client, &arguments.connectors)?.iter().enumerate() {
+    let (copies, connectors) = copies::select(&client, &arguments.connectors)?;
+
+    for (index, copy) in copies.iter().enumerate() {
+        let description = CopyDescription::fetch(&client, &copy.name)?;
+        description.connectors.iter().for_each(|health| missing.report(console, "rates or lag", &health.missing));
+
+        if arguments.json {
+            console.json(&description)?;
+        } else {
+            console.lines(&description.lines(arguments.trace)[usize::from(index == 0)..])?;
+        }
+    }
+
+    for (index, name) in (copies.len()..).zip(&connectors) {
         progress.set(format!("Reading {name}"));
         let (health, config) = cluster::connector(&client, name)?;
         missing.report(console, "rates or lag", &health.missing);
@@ -87,18 +103,25 @@ fn copy_line(copy: &CopyAge) -> Line {
     }
 }
 
-/// Returns the sections, each of which starts with an empty line.
 fn lines(Description { health, config, tables, copy }: &Description, with_traces: bool) -> Vec<Line> {
     let mut head = vec![title(health), facts(&health.summary).into()];
     head.extend(copy.as_ref().map(copy_line));
     head.extend((!health.pipeline.is_empty()).then(|| pipeline(&health.pipeline)));
-    head.extend(health.problem.as_ref().and_then(advice::next_step).map(|step| format!("Next: {step}").into()));
+    head.extend(next_step(health));
     let mut settings = Table::new(&["SETTING", "VALUE"]);
     config.iter().filter(|(name, _)| *name != "name").for_each(|(name, value)| settings.row([name, value]));
     let traces = if with_traces { traces(health) } else { Vec::new() };
     let tables = tables::lines(&health.summary.name, tables, health.time_ms, TABLES_MAX);
-    let sections =
-        [head, conditions(health), unit_table(health).lines(), tables, rejections(health), traces, settings.lines()];
+    let units = unit_table(health).lines();
+    sections(vec![head, conditions(health), units, tables, rejections(health), traces, settings.lines()])
+}
+
+fn next_step(health: &ConnectorHealth) -> Option<Line> {
+    health.problem.as_ref().and_then(advice::next_step).map(|step| format!("Next: {step}").into())
+}
+
+/// Starts each section with an empty line.
+fn sections(sections: Vec<Vec<Line>>) -> Vec<Line> {
     let sections = sections.into_iter().filter(|section| !section.is_empty());
     sections.flat_map(|section| std::iter::once(Line::new()).chain(section)).collect()
 }

@@ -12,6 +12,7 @@ mod completions;
 mod connection;
 mod connection_test;
 mod contexts;
+mod copies;
 mod describe;
 pub mod doctor;
 mod edit;
@@ -30,6 +31,7 @@ mod output;
 mod parallel;
 mod placement;
 mod private_file;
+mod promote;
 mod replicate;
 mod rollback;
 #[cfg(test)]

@@ -6,21 +6,25 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use connect_client::{Client, Error, Request};
-use connect_rest_model::{ConnectorStatus, ExternalResources, NOTE_HEADER};
+use connect_health::checks::list;
+use connect_rest_model::{ConnectorStatus, EndedCopy, ExternalResources, NOTE_HEADER};
 use serde::Serialize;
 
 use crate::format::{parse_duration, plural};
 use crate::wait::{self, Goal, Settled};
-use crate::{Connection, Console, Line, ProblemsFound, Style, Table, cluster};
+use crate::{Connection, Console, Line, ProblemsFound, Style, Table, cluster, copies};
 
 /// How long to repeat a request that a Java worker rejects during a rebalance.
 const MAX_REBALANCE: Duration = Duration::from_secs(60);
 const REBALANCE_DELAY: Duration = Duration::from_millis(500);
 
+/// Longer than the worker's own limit for a request.
+const END_TIMEOUT: Duration = Duration::from_secs(100);
+
 /// The options that all five commands have.
 #[derive(clap::Args)]
 pub struct Selection {
-    /// The connectors. A name may contain * and ?.
+    /// The connectors or copies. The name of a connector may contain * and ?.
     #[arg(value_name = "CONNECTOR", required = true)]
     connectors: Vec<String>,
     /// The reason, for the history.
@@ -131,7 +135,7 @@ impl Action {
     }
 }
 
-/// What happened to one connector.
+/// What happened to one connector, or to a copy that is deleted.
 #[derive(Default, Serialize)]
 struct Outcome {
     name: String,
@@ -142,6 +146,9 @@ struct Outcome {
     tasks: Vec<u32>,
     /// The status after the wait.
     status: Option<ConnectorStatus>,
+    /// What deleting a copy removes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    copy: Option<EndedCopy>,
     /// What the connector keeps in its external system, if that matters to the action.
     #[serde(skip)]
     resources: Option<String>,
@@ -169,17 +176,24 @@ fn execute(action: Action, selection: &Selection, timeout: Duration, console: &C
         find_resources(&client, console, drop_resources, &mut outcomes)?;
     }
     if selection.dry_run {
+        note_copies(console, &outcomes, "Would delete");
         note_resources(console, &outcomes, true);
         let lines: Vec<Line> = outcomes.iter().map(|it| format!("Would {verb} {}", it.name).into()).collect();
         return Ok(if selection.json { console.json(&outcomes) } else { console.lines(&lines) }?);
     }
     if matches!(action, Action::Delete { .. }) {
         outcomes.iter().filter(|_| !selection.yes && outcomes.len() > 1).for_each(|it| console.note(&it.name));
+        if !selection.yes {
+            note_copies(console, &outcomes, "This deletes");
+        }
         console.confirm(&format!("Delete {}?", subject(&outcomes.iter().collect::<Vec<_>>())), selection.yes)?;
 
         for outcome in outcomes.iter_mut().filter(|it| !selection.yes && !it.drops_resources) {
             let Some(resources) = &outcome.resources else { continue };
-            let question = format!("Also drop {resources}? Then {} cannot resume later.", outcome.name);
+            let question = match outcome.copy {
+                Some(_) => format!("Also drop {resources}? The ended copy has no use for that."),
+                None => format!("Also drop {resources}? Then {} cannot resume later.", outcome.name),
+            };
             outcome.drops_resources = console.ask(&question)?;
         }
     }
@@ -198,6 +212,7 @@ fn execute(action: Action, selection: &Selection, timeout: Duration, console: &C
         console.lines(summary(action, &outcomes).map(Line::from).as_slice())?;
         console.lines(&settled.as_ref().map(trouble).unwrap_or_default())?;
     }
+    note_copies(console, outcomes.iter().filter(|it| it.done), "Deleted");
     note_resources(console, &outcomes, false);
     report_errors(console, verb, &outcomes)?;
     let settled = settled.context("the requests were accepted, but their effect could not be checked")?;
@@ -206,20 +221,58 @@ fn execute(action: Action, selection: &Selection, timeout: Duration, console: &C
     if is_fine { Ok(()) } else { Err(ProblemsFound.into()) }
 }
 
-/// Returns the connectors to act on.
+/// Returns what to act on. A copy is deleted as a whole, and otherwise stands for its connectors.
 fn plan(client: &Client, console: &Console, action: Action, patterns: &[String]) -> Result<Vec<Outcome>> {
     let _progress = console.progress("Reading the connectors");
-    let names = cluster::select(client, patterns)?;
+    let (copies, mut names) = copies::select(client, patterns)?;
+    let mut ended = Vec::new();
+
+    for copy in copies {
+        names.retain(|name| copy.connectors().all(|own| own != name));
+
+        if let Action::Delete { drop_resources } = action {
+            ended.push(plan_end(client, copy.name, drop_resources)?);
+        } else {
+            copies::incompleteness(&copy).into_iter().for_each(|problem| console.warn(problem));
+            names.extend(copy.connectors().cloned());
+        }
+    }
+
     let statuses = wait::read_statuses(client, &names)?;
     let outcome =
         |name: String| Some(Outcome { tasks: action.tasks(statuses.get(&name))?, name, ..Outcome::default() });
-    Ok(names.into_iter().filter_map(outcome).collect())
+    Ok(names.into_iter().filter_map(outcome).chain(ended).collect())
+}
+
+fn end_request(copy: &str) -> Request {
+    Request::delete(&["replications", copy]).timeout(END_TIMEOUT)
+}
+
+fn plan_end(client: &Client, name: String, drops_resources: bool) -> Result<Outcome> {
+    let request = end_request(&name).query("dryRun", true).repeatable();
+    let copy: EndedCopy = client.fetch(&request).with_context(|| format!("cannot delete {name}"))?;
+    let resources = (!copy.resources.is_empty()).then(|| copy.resources.join(" and "));
+
+    Ok(Outcome { name, copy: Some(copy), resources, drops_resources, ..Outcome::default() })
+}
+
+fn note_copies<'a>(console: &Console, outcomes: impl IntoIterator<Item = &'a Outcome>, verb: &str) {
+    for copy in outcomes.into_iter().filter_map(|outcome| outcome.copy.as_ref()) {
+        let state = if copy.warnings.is_empty() { ", with the copy's offsets and marks" } else { "" };
+        console.note(format!("{verb} {}{state}. The target keeps its tables.", copy.connectors.join(" and ")));
+
+        if !copy.topics.is_empty() {
+            let count = plural(copy.topics.len(), "topic");
+            console.note(format!("{verb} {count}, with any changes that the target lacks: {}.", list(&copy.topics)));
+        }
+        copy.warnings.iter().for_each(|warning| console.warn(warning));
+    }
 }
 
 fn find_resources(client: &Client, console: &Console, drop_resources: bool, outcomes: &mut [Outcome]) -> Result<()> {
     let _progress = console.progress("Looking for replication slots");
 
-    for outcome in outcomes {
+    for outcome in outcomes.iter_mut().filter(|it| it.copy.is_none()) {
         let request = Request::get(&["connectors", &outcome.name, "external-resources"]);
         let found: ExternalResources = match client.fetch(&request) {
             Ok(found) => found,
@@ -258,9 +311,15 @@ fn send_all(client: &Client, console: &Console, action: Action, note: Option<&st
     let (progress, total) = (console.progress("Sending the requests"), outcomes.len());
     for (index, outcome) in outcomes.iter_mut().enumerate() {
         progress.set(format!("Asking to {} {} ({} of {total})", action.words().0, outcome.name, index + 1));
-        let request = note.iter().fold(action.request(&outcome.name), |it, note| it.text_header(NOTE_HEADER, note));
+        let request = if outcome.copy.is_some() { end_request(&outcome.name) } else { action.request(&outcome.name) };
+        let request = note.iter().fold(request, |it, note| it.text_header(NOTE_HEADER, note));
         let request = request.optional_query("dropResources", outcome.drops_resources.then_some(true));
-        match send_between_rebalances(client, &request) {
+
+        let result = match &mut outcome.copy {
+            Some(copy) => client.fetch(&request).map(|ended| *copy = ended),
+            None => send_between_rebalances(client, &request),
+        };
+        match result {
             Ok(()) => outcome.done = true,
             Err(error) => {
                 outcome.error = Some(error.to_string());
@@ -300,9 +359,12 @@ fn report_errors(console: &Console, verb: &str, outcomes: &[Outcome]) -> Result<
 }
 
 fn subject(outcomes: &[&Outcome]) -> String {
+    let connectors = outcomes.iter().map(|it| it.copy.as_ref().map_or(1, |copy| copy.connectors.len()));
+
     match outcomes {
+        [only] if only.copy.is_some() => format!("the copy {}", only.name),
         [only] => only.name.clone(),
-        _ => plural(outcomes.len(), "connector"),
+        _ => plural(connectors.sum(), "connector"),
     }
 }
 

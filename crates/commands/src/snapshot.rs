@@ -5,12 +5,12 @@ use connect_client::Request;
 use connect_rest_model::{CopyTablesRequest, CopyTablesResponse};
 
 use crate::format::{plural, shell_word};
-use crate::{Connection, Console, cluster};
+use crate::{Connection, Console, cluster, copies};
 
 /// Options of `connect-node snapshot`.
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// The source connector.
+    /// The source connector, or a copy.
     connector: String,
     /// The tables, named as by `tables`. Every consumer of their topics receives the rows again.
     #[arg(value_name = "TABLE", required_unless_present = "all")]
@@ -27,10 +27,11 @@ pub struct Arguments {
 
 pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
     let client = arguments.connection.client()?;
-    let name = cluster::select_existing(&client, &arguments.connector)?;
+    let selected = copies::select_one(&client, &arguments.connector)?;
+    let source = selected.connector(|copy| &copy.source)?;
 
     let body = CopyTablesRequest { tables: (!arguments.all).then(|| arguments.tables.clone()) };
-    let request = Request::post(&["connectors", &name, "tables", "copy"]).json(&body);
+    let request = Request::post(&["connectors", source, "tables", "copy"]).json(&body);
     let response: CopyTablesResponse = cluster::fetch_extension(&client, "snapshot", &request)?;
 
     if arguments.json {
@@ -39,7 +40,8 @@ pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
     }
 
     let subject = response.tables.map_or_else(|| "all tables".to_owned(), |tables| plural(tables.len(), "table"));
-    console.line(format!("Requested a copy of {subject}. To follow it: connect-node tables {}", shell_word(&name)))?;
+    let name = shell_word(selected.name());
+    console.line(format!("Requested a copy of {subject}. To follow it: connect-node tables {name}"))?;
 
     if let Some(waiting) = response.waiting {
         console.note(format!("Before it starts, {waiting}."));

@@ -1,16 +1,17 @@
-//! `connect-node tables`: the tables that a connector reads or writes.
+//! `connect-node tables`: the tables that a connector or a copy reads or writes.
 
 use anyhow::{Result, bail};
 use connect_client::{Client, Request};
 use connect_rest_model::{DismissMarksRequest, DismissMarksResponse, LastVerification, TableList, TableView};
 
+use crate::copies::{self, Subject};
 use crate::format::{age, count, plural, shell_word};
 use crate::{Connection, Console, Line, Style, Table, cluster, snapshot, view};
 
 /// Options of `connect-node tables`.
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// The connector.
+    /// The connector or copy.
     connector: String,
     /// Remove the marks of this table, once its copy is repaired or may stay different. Can be repeated.
     #[arg(long, value_name = "TABLE")]
@@ -27,13 +28,15 @@ pub struct Arguments {
 
 pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
     let client = arguments.connection.client()?;
-    let name = cluster::select_existing(&client, &arguments.connector)?;
+    let subject = copies::select_one(&client, &arguments.connector)?;
+    let name = subject.name();
 
     if arguments.dismiss_all || !arguments.dismiss.is_empty() {
-        return dismiss(&client, &name, arguments, console);
+        return dismiss(&client, &subject, arguments, console);
     }
 
-    let list: TableList = cluster::fetch_extension(&client, "tables", &Request::get(&["connectors", &name, "tables"]))?;
+    let request = Request::get(&[subject.collection(), name, "tables"]);
+    let list: TableList = cluster::fetch_extension(&client, "tables", &request)?;
     view::MissingWorkers::default().report(console, "tables", &list.missing);
 
     if arguments.json {
@@ -43,19 +46,20 @@ pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
     } else if list.tables.is_empty() {
         console.note(format!("{name} reports no tables."));
     } else {
-        console.lines(&lines(&name, &list.tables, list.time_ms, usize::MAX))?;
+        console.lines(&lines(name, &list.tables, list.time_ms, usize::MAX))?;
 
         if list.can_copy && list.tables.iter().any(|table| !table.marks.is_empty()) {
-            console.note(format!("To copy a table again: {}", snapshot::command_line(&name, &["TABLE".to_owned()])));
+            console.note(format!("To copy a table again: {}", snapshot::command_line(name, &["TABLE".to_owned()])));
         }
     }
 
     Ok(())
 }
 
-fn dismiss(client: &Client, name: &str, arguments: &Arguments, console: &Console) -> Result<()> {
+fn dismiss(client: &Client, subject: &Subject, arguments: &Arguments, console: &Console) -> Result<()> {
+    let name = subject.name();
     let body = DismissMarksRequest { tables: arguments.dismiss.clone(), all: arguments.dismiss_all };
-    let request = Request::post(&["connectors", name, "tables", "dismiss"]).json(&body);
+    let request = Request::post(&[subject.collection(), name, "tables", "dismiss"]).json(&body);
     let response: DismissMarksResponse = cluster::fetch_extension(client, "tables", &request)?;
 
     if arguments.json {
@@ -113,7 +117,7 @@ pub(crate) fn lines(connector: &str, tables: &[TableView], now_ms: i64, limit: u
         lines.push(format!("and {}: {command}", plural(tables.len() - shown.len(), "more table")).into());
     }
 
-    for table in shown.into_iter().filter(|table| table.needs_attention()) {
+    for table in shown.into_iter().filter(|table| table.needs_attention() || table.problem.is_some()) {
         lines.extend([Line::new(), Line::new().styled(Style::Bold, format!("{}:", table.name))]);
         lines.extend(view::indented(findings(table, &command).join("\n").lines()));
     }

@@ -12,8 +12,8 @@ use connect_client::{Client, Request};
 use connect_rest_model::{RepairRequest, Verification, VerificationRequest, VerifiedTable};
 use signal_hook::consts::{SIGINT, SIGTERM};
 
-use crate::cluster::{fetch_extension, select_existing};
-use crate::{Connection, Console, ProblemsFound};
+use crate::cluster::fetch_extension;
+use crate::{Connection, Console, ProblemsFound, copies};
 
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
@@ -27,7 +27,7 @@ const REPAIRS_MAX: usize = 20;
 /// Options of `connect-node verify`.
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// The sink connector.
+    /// The sink connector, or a copy.
     sink: String,
     /// Compare only these tables, by their names in the source or the target.
     #[arg(value_name = "TABLE")]
@@ -59,17 +59,12 @@ struct Session<'a> {
 
 pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
     let client = arguments.connection.client()?;
-    let sink = select_existing(&client, &arguments.sink)?;
-    let session = Session { client, console, sink, is_idle: Arc::new(true.into()), is_signalled: Arc::default() };
+    let subject = copies::select_one(&client, &arguments.sink)?;
+    let sink = subject.connector(|copy| &copy.sink)?.to_owned();
+    let session = Session::new(client, console, sink)?;
 
     if arguments.cancel {
         return Ok(console.line(format!("The verification has ended: {}.", session.cancel()?.state))?);
-    }
-
-    for signal in [SIGINT, SIGTERM] {
-        signal_hook::flag::register_conditional_default(signal, session.is_idle.clone())?;
-        signal_hook::flag::register(signal, session.is_signalled.clone())?;
-        signal_hook::flag::register(signal, session.is_idle.clone())?;
     }
 
     let mut result = session.verify(arguments.tables.clone())?;
@@ -86,13 +81,29 @@ pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
         console.json(&json)?;
     } else {
         console.lines(&report::lines(&result))?;
-        console.line(report::conclusion(&result, arguments.repair))?;
+        console.line(report::conclusion(&result, subject.name(), arguments.repair))?;
     }
 
     if result.equal { Ok(()) } else { bail!(ProblemsFound) }
 }
 
-impl Session<'_> {
+/// Runs a verification for another command.
+pub(crate) fn all_tables(client: Client, console: &Console, sink: String) -> Result<Verification> {
+    Session::new(client, console, sink)?.verify(Vec::new())
+}
+
+impl<'a> Session<'a> {
+    fn new(client: Client, console: &'a Console, sink: String) -> Result<Self> {
+        let session = Session { client, console, sink, is_idle: Arc::new(true.into()), is_signalled: Arc::default() };
+
+        for signal in [SIGINT, SIGTERM] {
+            signal_hook::flag::register_conditional_default(signal, session.is_idle.clone())?;
+            signal_hook::flag::register(signal, session.is_signalled.clone())?;
+            signal_hook::flag::register(signal, session.is_idle.clone())?;
+        }
+        Ok(session)
+    }
+
     fn path(&self) -> [&str; 3] {
         ["connectors", &self.sink, "verification"]
     }

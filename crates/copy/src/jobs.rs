@@ -35,6 +35,11 @@ struct State {
 }
 
 impl Jobs {
+    /// Cancels and forgets the job of a sink.
+    pub fn remove(&self, sink: &str) {
+        self.0.lock().extract_if(.., |job| job.is_for(sink)).for_each(|job| job.cancel());
+    }
+
     pub fn get(&self, sink: &str) -> Option<Arc<Job>> {
         self.0.lock().iter().find(|job| job.is_for(sink)).cloned()
     }
@@ -57,9 +62,7 @@ impl Jobs {
             jobs.remove(oldest);
         }
 
-        let status = Verification { state: Verification::RUNNING.to_owned(), ..status };
-        let job =
-            Arc::new(Job { state: Mutex::new(State { status, ..State::default() }), cancelled: Notify::new(), redact });
+        let job = Job::new(status, redact);
         jobs.push(job.clone());
         Ok(job)
     }
@@ -75,6 +78,12 @@ impl Drop for EndOnDrop<'_> {
 }
 
 impl Job {
+    pub fn new(status: Verification, redact: Box<Redact>) -> Arc<Job> {
+        let status = Verification { state: Verification::RUNNING.to_owned(), ..status };
+
+        Arc::new(Job { state: Mutex::new(State { status, ..State::default() }), cancelled: Notify::new(), redact })
+    }
+
     /// Runs `work` until it ends or the job is cancelled.
     pub async fn run(&self, work: impl Future<Output = connect_api::Result<()>>) {
         let _guard = EndOnDrop(self);
@@ -134,7 +143,7 @@ impl Job {
         self.state.lock().status.sink == sink
     }
 
-    fn is_running(&self) -> bool {
+    pub fn is_running(&self) -> bool {
         self.state.lock().status.is_running()
     }
 

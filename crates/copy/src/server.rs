@@ -55,3 +55,14 @@ pub fn source_connection(url: &DatabaseUrl) -> Props {
 
     settings
 }
+
+/// Returns the URL of a source with the settings of [`source_connection`], without its login.
+pub fn source_location(product: Product, config: &Props, database: &str) -> String {
+    let hosts = config.get("database.hostname").map_or("localhost", String::as_str);
+
+    // Each host of a list has its own port.
+    let port = config.get("database.port").filter(|_| !hosts.contains(','));
+    let port = port.map(|port| format!(":{port}")).unwrap_or_default();
+
+    format!("{}://{hosts}{port}/{database}", product.scheme())
+}

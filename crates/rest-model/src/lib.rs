@@ -11,6 +11,7 @@ mod checks;
 mod cluster;
 mod connection_test;
 mod connector;
+mod copies;
 mod dead_letters;
 mod failure;
 mod health;
@@ -20,6 +21,7 @@ mod migration;
 mod offsets;
 mod placement;
 mod plugin;
+mod promotion;
 mod rebalance;
 mod record;
 mod replication;
@@ -38,6 +40,7 @@ pub use connector::{
     ActiveTopics, ConnectorInfo, ConnectorTaskId, ConnectorType, CreateConnectorRequest, DryRunAction, DryRunResponse,
     ExpandedConnector, TaskInfo,
 };
+pub use copies::{CopyDetails, CopySummary, EndedCopy};
 pub use dead_letters::{
     DeadLetter, DeadLetterCause, DeadLetterPage, DeadLetterSummary, ReplayRequest, ReplayResponse, ReplayState,
     ReplayStatus, SourcePosition, TopicPosition,
@@ -66,10 +69,11 @@ pub use placement::{
     TaskPlacement, WorkerPlacement,
 };
 pub use plugin::{ConfigKeyInfo, ConfigValueInfo, PluginInfo, ValidatedSetting, ValidationResponse, ValidationWarning};
+pub use promotion::{Promotion, PromotionFinding, PromotionRequest};
 pub use rebalance::{PlannedMove, PlannedWorker, RebalancePlan};
 pub use record::{HeaderView, RecordData, RecordView};
 pub use replication::{
-    CopyPlugin, CopyPlugins, ExternalResources, PlannedConnector, ReplicationDatabase, ReplicationPlan,
+    CopyOptions, CopyPlugin, CopyPlugins, ExternalResources, PlannedConnector, ReplicationDatabase, ReplicationPlan,
     ReplicationRequest,
 };
 pub use status::{ConnectorStatus, RestartView, SkippedView, StallView, TaskStatus, UnitStatus};

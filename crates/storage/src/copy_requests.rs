@@ -82,7 +82,7 @@ pub(super) async fn remove(store: &dyn OffsetStore, connector: &str, ids: &[Stri
     write(store, &stored_name(connector), &entries).await
 }
 
-fn stored_name(connector: &str) -> String {
+pub(super) fn stored_name(connector: &str) -> String {
     format!("{connector}\ntable-copies")
 }
 

@@ -64,6 +64,11 @@ pub fn cached_memos(store: &dyn OffsetStore, connector: &str) -> Notes {
     decode_all(&store.cached(&memos_name(connector)))
 }
 
+/// Returns a connector's memos, reflecting all earlier writes.
+pub async fn memos(store: &dyn OffsetStore, connector: &str) -> Result<Notes, OffsetError> {
+    Ok(decode_all(&store.all(&memos_name(connector)).await?))
+}
+
 /// Returns the last verification of each of a connector's tables, as far as this worker has read them.
 pub fn cached_verifications(store: &dyn OffsetStore, connector: &str) -> Notes {
     decode_all(&store.cached(&verifications_name(connector)))
@@ -78,6 +83,36 @@ pub async fn set_verification(
     let key = NoteKey { table: table.to_owned(), difference: None };
 
     write(store, &verifications_name(connector), &[encode(&key, Some(result))]).await
+}
+
+/// Returns whether a connector has a note or a copy request for one of the selected tables, as far as this worker has
+/// read them.
+pub fn has_any(store: &dyn OffsetStore, connector: &str, is_selected: impl Fn(&str) -> bool) -> bool {
+    all_names(connector).iter().flat_map(|name| store.cached(name)).any(|(key, _)| is_selected(table_of(&key)))
+}
+
+/// Removes the notes and copy requests for the selected tables.
+pub async fn clear(
+    store: &dyn OffsetStore,
+    connector: &str,
+    is_selected: &(dyn Fn(&str) -> bool + Sync),
+) -> Result<(), OffsetError> {
+    for name in all_names(connector) {
+        let mut removals: Vec<OffsetEntry> = store.all(&name).await?.into_iter().map(|(key, _)| (key, None)).collect();
+        removals.retain(|(key, _)| is_selected(table_of(key)));
+
+        write(store, &name, &removals).await?;
+    }
+    Ok(())
+}
+
+fn all_names(connector: &str) -> [String; 4] {
+    [copy_requests::stored_name(connector), verifications_name(connector), marks_name(connector), memos_name(connector)]
+}
+
+/// Returns an empty string for the key of a copy request.
+fn table_of(key: &FieldMap) -> &str {
+    key.get(TABLE).and_then(|table| table.as_str()).unwrap_or_default()
 }
 
 /// Queues and writes the notes of one task, and removes the copy requests that it has finished.
@@ -149,7 +184,7 @@ impl NoteWriter {
 
     /// Returns the stored memos of the connector.
     pub async fn memos(&self) -> Result<Notes, OffsetError> {
-        Ok(decode_all(&self.store.all(&memos_name(&self.connector)).await?))
+        memos(&*self.store, &self.connector).await
     }
 
     pub(super) async fn flush(&self, offsets: &ConnectorOffsets) -> Result<(), OffsetError> {

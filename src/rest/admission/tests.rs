@@ -1,4 +1,3 @@
-use connect_access::Role;
 use futures_util::FutureExt;
 use tokio::time::Instant;
 
@@ -28,6 +27,8 @@ fn requests_are_classified_by_route_and_query() {
         ("/topics/{topic}/records", viewer, "wait=8000", Demand::Wait),
         ("/connectors/{connector}/tap", viewer, "since=a", Demand::Wait),
         ("/connectors/{connector}/connection-test", viewer, "", Demand::Wait),
+        ("/replications", viewer, "", Demand::Ordinary),
+        ("/replications", Requirement::Role(Role::Edit), "", Demand::Wait),
         ("/connectors/{connector}/trial", viewer, "", Demand::Trial),
     ] {
         assert_eq!(Demand::of(route, requirement, &Query::parse(query)), demand, "{route}?{query}");

@@ -102,6 +102,7 @@ fn access_sentence(path: &str, requirement: Requirement) -> String {
 fn path_parameter(name: &str) -> Value {
     let description = match name {
         "connector" => "The connector's name.",
+        "copy" => "The name of a database copy.",
         "logger" => "A logger name: a Kafka Connect class or package, a Rust module path, or `root`.",
         "member" => "A worker id, which is its advertised `host:port`.",
         "name" => "The savepoint's name.",

@@ -1,7 +1,7 @@
 //! Collects the descriptions of the operations from the handler modules, and groups them by resource.
 
 use super::operation::Operation;
-use crate::rest::{cluster, connectors, dead_letters, health, history, loggers, metrics, migration};
+use crate::rest::{cluster, connectors, copies, dead_letters, health, history, loggers, metrics, migration};
 use crate::rest::{offsets, placement, plugins, replication, root, tap, tasks, topics, whoami};
 
 /// A group of operations on one kind of resource.
@@ -26,7 +26,7 @@ pub const TAGS: &[Tag] = &[
     Tag {
         name: "Connectors",
         description: "Create, read, change and delete connectors.",
-        sources: &[connectors::openapi::configuration, replication::openapi::replication],
+        sources: &[connectors::openapi::configuration, replication::openapi::replication, copies::openapi::copies],
     },
     Tag {
         name: "Lifecycle",
@@ -67,7 +67,7 @@ pub const TAGS: &[Tag] = &[
     Tag {
         name: "Verification",
         description: "Compare a JDBC sink's tables with their PostgreSQL source, and repair them.",
-        sources: &[crate::rest::verification::openapi::verification],
+        sources: &[crate::rest::verification::openapi::verification, crate::rest::promotion::openapi::promotion],
     },
     Tag {
         name: "Migration",

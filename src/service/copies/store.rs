@@ -47,6 +47,19 @@ impl RequestContext {
 
         StoredProgress(stored)
     }
+
+    /// Removes the progress, the probes and the receipts of a connector that has no tasks.
+    pub(in crate::service) async fn clear_copy_progress(&self, connector: &str) -> Result<(), OffsetError> {
+        let mut tasks = read::<TaskKey, TaskProgress>(self, PROGRESS);
+        tasks.retain(|task, _| task.0 == connector);
+
+        for task in tasks.keys() {
+            remove_progress(self, task).await?;
+        }
+
+        let removals: Vec<_> = receipts(self, connector).keys().map(|key| entry(key, None::<()>)).collect();
+        self.stores.offsets.write(&receipts_name(connector), &removals, WRITE_TIMEOUT).await
+    }
 }
 
 /// Makes the following reads reflect all earlier writes.
@@ -90,10 +103,15 @@ pub(super) async fn prune(context: &RequestContext) -> Result<(), OffsetError> {
         });
 
         if is_obsolete && progress.time_ms < wall_clock_ms() - REMOVAL_AGE_MS {
-            for name in [PROBES, PROGRESS] {
-                context.stores.offsets.write(name, &[entry(&task, None::<()>)], WRITE_TIMEOUT).await?;
-            }
+            remove_progress(context, &task).await?;
         }
+    }
+    Ok(())
+}
+
+async fn remove_progress(context: &RequestContext, task: &TaskKey) -> Result<(), OffsetError> {
+    for name in [PROBES, PROGRESS] {
+        context.stores.offsets.write(name, &[entry(task, None::<()>)], WRITE_TIMEOUT).await?;
     }
     Ok(())
 }

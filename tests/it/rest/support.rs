@@ -462,6 +462,54 @@ impl ManagementApi for FakeService {
         })
     }
 
+    fn update_copy(
+        &self,
+        _: String,
+        _: connect_rest_model::CopyOptions,
+        is_dry_run: bool,
+    ) -> Pending<'_, connect_rest_model::ReplicationPlan> {
+        self.replicate(Default::default(), is_dry_run)
+    }
+
+    fn copies(&self) -> Pending<'_, Vec<connect_rest_model::CopySummary>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
+    fn copy_details(&self, name: String) -> Pending<'_, connect_rest_model::CopyDetails> {
+        Box::pin(async move { result_for(&name, Default::default()) })
+    }
+
+    fn tables_of_copy(&self, name: String) -> Pending<'_, connect_rest_model::TableList> {
+        self.tables(name)
+    }
+
+    fn dismiss_marks_of_copy(
+        &self,
+        name: String,
+        request: connect_rest_model::DismissMarksRequest,
+    ) -> Pending<'_, connect_rest_model::DismissMarksResponse> {
+        self.dismiss_marks(name, request)
+    }
+
+    fn end_copy(&self, name: String, _: bool, is_dry_run: bool) -> Pending<'_, connect_rest_model::EndedCopy> {
+        Box::pin(async move {
+            self.record_call(format!("{}end {name:?}", if is_dry_run { "dry run " } else { "" }));
+            result_for(&name, Default::default())
+        })
+    }
+
+    fn promote(
+        &self,
+        name: String,
+        _: connect_rest_model::PromotionRequest,
+        is_dry_run: bool,
+    ) -> Pending<'_, connect_rest_model::Promotion> {
+        Box::pin(async move {
+            self.record_call(format!("{}promote {name}", if is_dry_run { "dry run " } else { "" }));
+            Ok(Default::default())
+        })
+    }
+
     fn copy_plugins(&self) -> Pending<'_, connect_rest_model::CopyPlugins> {
         Box::pin(async { Ok(Default::default()) })
     }

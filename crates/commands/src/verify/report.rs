@@ -46,7 +46,11 @@ fn details(table: &VerifiedTable) -> Vec<String> {
     let mut details = Vec::from_iter(table.reason.iter().map(|reason| format!("Cannot be compared: {reason}")));
     details.extend(table.examples.iter().map(example));
 
-    for (label, columns) in [("that differ", &table.changed_columns), ("not compared", &table.ignored_columns)] {
+    for (label, columns) in [
+        ("that differ", &table.changed_columns),
+        ("that are missing or have another type", &table.mismatched_columns),
+        ("not compared", &table.ignored_columns),
+    ] {
         if !columns.is_empty() {
             details.push(format!("Columns {label}: {}", columns.join(", ")));
         }
@@ -68,7 +72,7 @@ fn example(row: &DifferingRow) -> String {
     format!("{}: {}", row.difference, cells.collect::<Vec<_>>().join(", "))
 }
 
-pub(super) fn conclusion(result: &Verification, was_repaired: bool) -> String {
+pub(super) fn conclusion(result: &Verification, name: &str, was_repaired: bool) -> String {
     let tables = |outcome: &str| result.tables.iter().filter(|table| table.outcome == outcome).count();
 
     match (tables(VerifiedTable::DIFFERS), tables(VerifiedTable::SKIPPED)) {
@@ -82,7 +86,7 @@ pub(super) fn conclusion(result: &Verification, was_repaired: bool) -> String {
         (differing, _) => format!(
             "The copy of {} differs. To repair it: connect-node verify {} --repair",
             plural(differing, "table"),
-            shell_word(&result.sink)
+            shell_word(name)
         ),
     }
 }

@@ -95,7 +95,8 @@ impl SinkTest<'_> {
 
         for (state, tables) in [("already have rows", filled), ("were not checked for rows in time", names)] {
             if !tables.is_empty() {
-                let remedy = "Empty them first. Otherwise rows with the same key are overwritten, and the others stay.";
+                let remedy = "Empty them first. Otherwise rows with the same key are overwritten. The others stay, \
+                              but are deleted if the copy is managed or an ended copy of this name wrote the table.";
                 self.test.warning(SUBJECT, JDBC_LOGIN.address, format!("these {state}: {}", list(&tables)), remedy);
             }
         }

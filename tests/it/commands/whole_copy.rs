@@ -1,0 +1,243 @@
+//! Tests the commands that take a copy's name, and the reuse of an ended copy's name.
+
+use std::fs;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::json;
+
+use super::{Finished, run};
+use crate::scenarios::client::call;
+use crate::support::broker::{Broker, BrokerOptions, broker};
+use crate::support::postgres::{Postgres, postgres};
+use crate::support::process::Worker;
+use crate::support::unique;
+
+const ROWS: &str = "SELECT string_agg(id || note, ',' ORDER BY id) FROM orders";
+
+/// A worker, a source database, and the targets `a` and `b`. The default name of a copy is the source's name.
+struct Fixture {
+    worker: Worker,
+    /// The URL for commands.
+    url: String,
+    server: &'static Postgres,
+    name: String,
+}
+
+impl Fixture {
+    async fn start(bootstrap: &str, settings: &[(&str, &str)]) -> Fixture {
+        let server = tokio::task::spawn_blocking(postgres).await.unwrap();
+        let name = unique("w").replace('-', "_");
+        for suffix in ["", "a", "b"] {
+            server.run(&format!("CREATE DATABASE {name}{suffix}"));
+        }
+        server.run_in(
+            &name,
+            "CREATE TABLE orders (id int PRIMARY KEY, note text); CREATE TABLE \"no rows\" (id int PRIMARY KEY); \
+             INSERT INTO orders SELECT generate_series(1, 9), 'x'",
+        );
+
+        let mut worker = Worker::new(bootstrap, settings);
+        worker.start();
+        worker.ready().await;
+        Fixture { url: worker.url().to_owned(), worker, server, name }
+    }
+
+    /// Runs a command line in which `@` stands for the default name.
+    async fn run(&self, line: &str) -> Finished {
+        run(&self.url, &line.replace('@', &self.name).split(' ').collect::<Vec<_>>()).await
+    }
+
+    async fn replicate(&self, target: &str, option: &str) -> Finished {
+        let source = format!("postgres://postgres:hunter2@127.0.0.1:{}/{}", self.server.port, self.name);
+        let option = option.replace('@', &self.name);
+
+        run(&self.url, &["replicate", &source, &format!("{source}{target}"), "--yes", &option]).await
+    }
+
+    /// Changes the source, and checks that a new copy has exactly its rows.
+    async fn copy_anew(&self, target: &str, option: &str) -> Finished {
+        self.sql(
+            "",
+            "DELETE FROM orders WHERE id = (SELECT min(id) FROM orders); UPDATE orders SET note = note || 'y'",
+        );
+
+        let finished = self.replicate(target, option).await.expect(0, &["Created the connectors", "has caught up"]);
+        assert_eq!(self.sql(target, ROWS), self.sql("", ROWS));
+        finished
+    }
+
+    fn sql(&self, target: &str, statement: &str) -> String {
+        self.server.run_in(&format!("{}{target}", self.name), statement).trim().to_owned()
+    }
+
+    fn slots(&self) -> String {
+        self.sql("", "SELECT count(*) FROM pg_replication_slots WHERE database = current_database()")
+    }
+
+    async fn has_topic(&self, suffix: &str) -> bool {
+        self.worker.get(&format!("/topics/{}.{suffix}", self.name)).await.status == 200
+    }
+}
+
+fn embedded(directory: &tempfile::TempDir) -> String {
+    format!("embedded:{}/data", directory.path().display())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn commands_take_the_name_of_a_copy_unless_a_connector_has_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let copy = Fixture::start(&embedded(&directory), &[]).await;
+    copy.copy_anew("a", "--name=shop").await;
+
+    let described = copy.run("describe shop").await.expect(0, &[&format!("/{}a\n", copy.name), "public.orders"]);
+    assert!(!described.stdout.contains("hunter2"), "{described:#?}");
+    assert_eq!(copy.run("describe shop --json").await.json()["tables"].as_array().unwrap().len(), 2);
+    copy.run("describe sho").await.expect(1, &["no connector is named sho;"]);
+
+    copy.sql("a", "DELETE FROM orders WHERE id = 5");
+    copy.run("verify shop").await.expect(3, &["connect-node verify shop --repair"]);
+    copy.run("tables shop").await.expect(0, &["tables shop --dismiss=public.orders"]);
+    copy.run("tables shop --dismiss=public.orders").await.expect(0, &["the marks of 1 table"]);
+    copy.run("tables shop --dismiss=public.orders").await.expect(1, &["no marked table"]);
+
+    copy.run("snapshot shop public.orders").await.expect(0, &["connect-node tables shop\n"]);
+    copy.worker.eventually("the row is back", async || copy.sql("a", ROWS) == copy.sql("", ROWS)).await;
+
+    copy.run("pause shop shop-sink").await.expect(0, &["Paused 2 connectors."]);
+    assert_eq!(copy.run("describe shop --json").await.json()["health"], "paused");
+    copy.run("resume shop").await.expect(0, &["2 tasks running"]);
+
+    let namesake = [("connector.class", "DatagenSource"), ("template", "orders"), ("topic", "t"), ("count", "1")];
+    copy.worker.put_config("shop", &namesake).await;
+    copy.run("delete shop --yes").await.expect(0, &["Deleted shop.\n"]);
+
+    copy.run("delete shop").await.expect(2, &["This deletes 2 topics", "--yes"]);
+    copy.run("delete shop --dry-run").await.expect(0, &["Would delete 2 topics", "Would keep the replication slot"]);
+
+    copy.run("delete shop-sink --yes").await.expect(0, &[]);
+    copy.run("verify shop").await.expect(1, &["lacks its connector shop-sink"]);
+    copy.run("describe shop").await.expect(0, &["shop: failed"]);
+
+    let ended = copy.run("delete shop --yes --drop-resources --json").await.expect(0, &["Dropped"]).json();
+    assert_eq!(ended[0]["copy"]["topics"], json!(["shop.public.no_rows", "shop.public.orders"]));
+    assert_eq!(copy.slots(), "0");
+    assert_eq!(copy.sql("a", ROWS), copy.sql("", ROWS));
+}
+
+async fn check_reuse(bootstrap: &str) {
+    let copy = Fixture::start(bootstrap, &[]).await;
+    copy.copy_anew("a", "--name=@").await;
+
+    // This leaves a mark and a result, and then a slot.
+    copy.sql("a", "DELETE FROM orders WHERE id = 9");
+    copy.run("verify @").await.expect(3, &[]);
+    copy.run("delete @ --yes").await.expect(0, &["has left the replication slot"]);
+    assert!(!copy.has_topic("public.orders").await);
+
+    assert!(!copy.copy_anew("a", "--tables=orders").await.stdout.contains("ended copy"));
+    let tables = copy.run("tables @ --json").await.json()["tables"].take();
+    assert!(tables[1].is_null() && tables[0]["verification"].is_null() && tables[0]["marks"] == json!([]), "{tables}");
+    assert_eq!(copy.worker.get(&format!("/connectors/{}-sink/verification", copy.name)).await.status, 404);
+
+    copy.run("delete @-source @-sink --yes --drop-resources").await.expect(0, &[]);
+    assert_eq!(copy.replicate("b", "--print").await.json()[0]["name"], format!("{}_2-source", copy.name));
+    copy.copy_anew("b", "--name=@").await.expect(0, &["deletes the offsets and marks of the ended copy"]);
+
+    copy.run("delete @-source --yes --drop-resources").await.expect(0, &[]);
+    copy.replicate("b", "--name=@").await.expect(1, &["end that copy"]);
+    copy.run("delete @ --yes").await.expect(0, &["Deleted 2 topics"]);
+    assert_eq!(copy.slots(), "0");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn name_is_reused_in_the_embedded_store() {
+    check_reuse(&embedded(&tempfile::tempdir().unwrap())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn name_is_reused_on_kafka() {
+    check_reuse(broker().await.bootstrap()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn name_stays_taken_if_kafka_forbids_deleting_topics() {
+    let properties = vec!["delete.topic.enable=false".to_owned()];
+    let broker = Broker::start_with(BrokerOptions { properties, ..BrokerOptions::default() }).await;
+    let copy = Fixture::start(broker.bootstrap(), &[]).await;
+    copy.copy_anew("a", "--name=@").await;
+
+    copy.run("delete @ --yes --drop-resources").await.expect(0, &["Topics remain", "delete.topic.enable"]);
+    copy.replicate("b", "--name=@").await.expect(1, &["is taken", "delete.topic.enable"]);
+
+    assert_eq!(*copy.worker.get("/connectors").await.body.json(), json!([]));
+    assert_eq!(copy.slots(), "0");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn foreign_and_shared_topics_remain() {
+    let directory = tempfile::tempdir().unwrap();
+    let copy = Fixture::start(&embedded(&directory), &[]).await;
+    copy.copy_anew("a", "--name=@").await;
+
+    let orders = format!("{}.public.orders", copy.name);
+    let file = directory.path().join("out").display().to_string();
+    copy.worker.put_config("out", &[("connector.class", "FileStreamSink"), ("topics", &orders), ("file", &file)]).await;
+
+    let path = format!("/topics/{}.web.clicks/records", copy.name);
+    copy.worker.call("POST", &path, Some(&json!({"records": [{"value": "{}"}]}))).await.unwrap();
+
+    let causes = ["another connector uses", "is not known to have created"];
+    copy.run("delete @ --yes --drop-resources").await.expect(0, &causes);
+    copy.replicate("b", "--name=@").await.expect(1, &causes);
+
+    for (topic, remains) in [("public.orders", true), ("web.clicks", true), ("public.no_rows", false)] {
+        assert_eq!(copy.has_topic(topic).await, remains, "{topic}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn team_reuses_its_name_and_others_need_the_role_on_both_connectors() {
+    let directory = tempfile::tempdir().unwrap();
+    let [access, users] = ["access", "users"].map(|name| directory.path().join(name).display().to_string());
+    fs::write(&access, "anonymous=probe\nann=edit shop-*\nhalf=edit shop-sink\n").unwrap();
+    fs::write(&users, "ann=secret\nhalf=secret\n").unwrap();
+
+    let settings = [
+        ("access.file", &*access),
+        ("access.users.file", &*users),
+        ("access.team.shop.connectors", "shop-*"),
+        ("access.team.shop.topics", "shop.*"),
+    ];
+    let mut copy = Fixture::start(&embedded(&directory), &settings).await;
+    copy.url = copy.url.replace("://", "://ann:secret@");
+
+    copy.replicate("a", "--name=shop-2").await.expect(3, &["access.team.shop.topics", "Nothing was changed"]);
+    assert_eq!(copy.slots(), "0");
+
+    copy.copy_anew("a", "--name=shop").await;
+    copy.run("delete shop-* --yes --drop-resources").await.expect(0, &[]);
+    copy.copy_anew("b", "--name=shop").await;
+
+    let headers = [
+        ("Authorization".to_owned(), format!("Basic {}", STANDARD.encode("half:secret"))),
+        ("Content-Type".to_owned(), "application/json".to_owned()),
+    ];
+    for (method, path) in [("GET", ""), ("GET", "/tables"), ("POST", "/tables/dismiss"), ("DELETE", "")] {
+        let body = (method == "POST").then(|| r#"{"all": true}"#.to_owned());
+        let reply = call(copy.worker.url(), method, &format!("/replications/shop{path}"), &headers, body).await;
+        assert_eq!(reply.unwrap().status, 403, "{method} {path}");
+    }
+    assert_eq!(*call(copy.worker.url(), "GET", "/replications", &headers, None).await.unwrap().body.json(), json!([]));
+
+    copy.run("delete shop --yes --drop-resources").await.expect(0, &["Deleted the copy shop."]);
+    let parts = [" audit: ", "ann", "DELETE", "/replications/shop"];
+    let is_audited = |line: &str| parts.iter().all(|part| line.contains(part)) && !line.contains("dry_run");
+    copy.worker.eventually("the end is audited", async || copy.worker.log().lines().any(is_audited)).await;
+}
