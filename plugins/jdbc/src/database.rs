@@ -16,7 +16,7 @@ use crate::url::JdbcUrl;
 use crate::write::{Prelude, TransactionEnd, Write, WriteAction};
 
 /// Users set the level of this logger to see what the sink changes in their schemas.
-const DDL_LOGGER: &str = "connect_jdbc::sink::tables";
+pub(crate) const DDL_LOGGER: &str = "connect_jdbc::sink::tables";
 
 /// How long a connection test waits for a table lock.
 const TEST_LOCK_TIMEOUT: Duration = Duration::from_secs(1);

@@ -137,6 +137,11 @@ impl SqlError {
         self.sqlstate() == "23502" || matches!(self.number, Some(1048 | 1364))
     }
 
+    /// Returns true if PostgreSQL has found no partition for a row, which violates a check without a name.
+    pub(crate) fn is_missing_partition(&self) -> bool {
+        self.sqlstate() == "23514" && self.constraint_removal.is_none()
+    }
+
     /// Returns true if MySQL has rejected a table or a row for its size.
     pub(crate) fn is_row_too_large(&self) -> bool {
         self.number == Some(1118)

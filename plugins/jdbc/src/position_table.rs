@@ -130,6 +130,16 @@ impl PositionTable {
         Guard { sql, rows: rows.len() as u64, selection: format!("{table} WHERE id IN ({})", ids.join(",")) }
     }
 
+    /// Returns a prelude that locks a row and checks its token, but leaves it unchanged.
+    pub fn hold(&self, dialect: Dialect, id: &str, token: i64) -> Prelude {
+        let table = dialect.quote_table(&self.name);
+        let filter = format!("WHERE id = {}", literal(id));
+        let replace = |old: i64, new: i64| format!("UPDATE {table} SET token = {new} {filter} AND token = {old}");
+
+        let guard = Guard { sql: replace(token, !token), rows: 1, selection: format!("{table} {filter}") };
+        Prelude { guard: Some(guard), statements: vec![replace(!token, token)] }
+    }
+
     async fn select(&self, database: &Database, filter: &str) -> Result<Vec<Row>> {
         let sql = format!("SELECT {COLUMNS} FROM {} {filter}", database.dialect().quote_table(&self.name));
         let rows = Box::pin(database.fetch_all(&Select { sql, ..Select::default() })).await;

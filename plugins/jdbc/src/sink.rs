@@ -10,6 +10,7 @@
 //!   that are too narrow or too strict for change events.
 //! * `statement` and `cells` convert values for their columns, and `moved_rows` follows a changed key.
 //! * `replicator` chooses between `positions` and `unpositioned` for replicate mode. Both use `claims`.
+//! * `shapes` makes a table match the shape that its source states. Without one, `type_drift` names differing types.
 //! * `grouping` reorders change events into few statements, and `work_table` removes stale rows after a repeated copy.
 //! * `reports` tells the worker about each table.
 //! * `writer` writes rows, with one statement for consecutive rows that have the same table and columns.
@@ -35,9 +36,11 @@ mod connection_test;
 mod evolution;
 mod generated;
 mod grouping;
+mod json_numbers;
 mod layout;
 mod memos;
 mod moved_rows;
+mod moving;
 mod names;
 mod positions;
 mod replicator;
@@ -45,12 +48,14 @@ mod reports;
 mod retries;
 mod search;
 mod settings;
+mod shapes;
 mod statement;
 mod table_cache;
 mod tables;
 mod targets;
 #[cfg(all(test, feature = "sqlite"))]
 mod tests;
+mod type_drift;
 mod unpositioned;
 mod verification;
 mod work_table;
@@ -70,6 +75,7 @@ use crate::health::{outage, waiting_for_response};
 use crate::login::explain_denial;
 use crate::url::JdbcUrl;
 use batch::{Batch, BatchRows};
+pub use moving::MoveTarget;
 use replicator::Replicator;
 use retries::RetryBudget;
 use search::BatchSplitter;
@@ -153,10 +159,16 @@ impl SinkTask for JdbcSinkTask {
     }
 
     async fn start(&mut self, props: Props) -> Result<()> {
+        moving::reject_promoted(&props)?;
+
         let mut settings = SinkSettings::parse(&props)?;
         settings.database.health = self.context.health().clone();
         let (writer, retries) = (BatchWriter::new(&settings), RetryBudget::new(&settings));
         writer.connect().await?;
+
+        if let Some(requirement) = settings.unmet_for_shapes {
+            replicator::report_unfollowed(self.context.health(), requirement);
+        }
 
         if settings.replicates() {
             self.replication = Some(Replicator::start(self.context.clone(), settings, writer).await?);

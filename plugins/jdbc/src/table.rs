@@ -57,12 +57,13 @@ pub(crate) struct TableFacts {
     pub identity: String,
     /// Whether row security applies to the user.
     pub has_row_security: bool,
+    pub is_partition: bool,
 }
 
 impl TableFacts {
     /// Describes a table of a database that has neither identities nor row security.
     pub fn named(name: TableName) -> TableFacts {
-        TableFacts { name, identity: String::new(), has_row_security: false }
+        TableFacts { name, identity: String::new(), has_row_security: false, is_partition: false }
     }
 }
 

@@ -35,7 +35,7 @@ impl Guard {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Prelude {
     pub guard: Option<Guard>,
-    /// Single DML statements without parameters. PostgreSQL also allows `ANALYZE`.
+    /// Statements without parameters. On MySQL, each must be a single one, and DDL commits what precedes it.
     pub statements: Vec<String>,
 }
 

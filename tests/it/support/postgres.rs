@@ -120,12 +120,22 @@ impl Postgres {
 
     /// Like `try_run`, in another database.
     pub fn psql(&self, database: &str, sql: &str) -> Result<String, String> {
+        self.psql_with(database, sql.split_inclusive(';').flat_map(|statement| ["-c", statement]))
+    }
+
+    /// Like `psql`, for a script that may have psql's own commands and quoted semicolons.
+    #[cfg(feature = "slow-tests")]
+    pub fn run_script(&self, database: &str, script: &str) -> Result<String, String> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, script).unwrap();
+
+        self.psql_with(database, ["-f", file.path().to_str().unwrap()])
+    }
+
+    fn psql_with<'a>(&self, database: &str, arguments: impl IntoIterator<Item = &'a str>) -> Result<String, String> {
         let mut psql = Command::new(self.bin_dir.join("psql"));
         psql.args(["-h", "127.0.0.1", "-p", &self.port.to_string(), "-U", USER, "-d", database]);
-        psql.args(["-v", "ON_ERROR_STOP=1", "-qAtX"]).stdin(Stdio::null());
-        for statement in sql.split_inclusive(';') {
-            psql.args(["-c", statement]);
-        }
+        psql.args(["-v", "ON_ERROR_STOP=1", "-qAtX"]).args(arguments).stdin(Stdio::null());
         let output = psql.output().map_err(|error| format!("psql: {error}"))?;
         if output.status.success() {
             Ok(String::from_utf8_lossy(&output.stdout).trim_end().to_owned())

@@ -43,6 +43,10 @@ async fn check_guard(database: &Database) {
     assert!(database.write_after(&expecting(6), &[write]).await.unwrap_err().is_fenced());
     assert_eq!(database.has_rows(&name).await, Ok(false));
 
+    let holding = |token: i64| positions.hold(database.dialect(), &row(2, 7).id, token);
+    assert!(database.write_after(&holding(6), &[]).await.unwrap_err().is_fenced());
+    database.write_after(&holding(7), &[]).await.unwrap();
+
     database.write_after(&expecting(7), &[write]).await.unwrap();
     assert!(database.write_after(&expecting(7), &[]).await.unwrap_err().is_fenced());
     assert_eq!(database.has_rows(&name).await, Ok(true));

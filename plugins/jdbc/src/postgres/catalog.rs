@@ -72,7 +72,7 @@ const FACTS: &str = "\
     WITH path AS (SELECT n.oid, p.rank \
     FROM unnest(string_to_array(current_setting('search_path'), ',')) WITH ORDINALITY p(name, rank) \
     JOIN pg_catalog.pg_namespace n ON n.nspname = replace(btrim(p.name, ' \"'), '$user', current_user::text)::name) \
-    SELECT n.nspname::text, c.relname::text, c.oid::text, pg_catalog.row_security_active(c.oid) \
+    SELECT n.nspname::text, c.relname::text, c.oid::text, pg_catalog.row_security_active(c.oid), c.relispartition \
     FROM unnest((SELECT $1)) WITH ORDINALITY t(name, rank) CROSS JOIN pg_catalog.parse_ident(t.name) parts \
     LEFT JOIN pg_catalog.pg_class c ON c.oid = CASE WHEN parts[2] IS NULL \
     THEN coalesce(pg_catalog.to_regclass(t.name)::oid, (SELECT r.oid FROM pg_catalog.pg_class r \
@@ -170,7 +170,7 @@ fn facts(row: &Row) -> Result<Option<TableFacts>> {
     let Some(identity) = get(row, 2)? else { return Ok(None) };
     let name = TableName { schema: get(row, 0)?, name: get(row, 1)? };
 
-    Ok(Some(TableFacts { name, identity, has_row_security: get(row, 3)? }))
+    Ok(Some(TableFacts { name, identity, has_row_security: get(row, 3)?, is_partition: get(row, 4)? }))
 }
 
 /// Converts a row of the [`COLUMNS`] query.

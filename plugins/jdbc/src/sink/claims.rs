@@ -96,6 +96,16 @@ impl Claims {
         }
     }
 
+    pub fn contains(&self, target: &str) -> bool {
+        self.claims.contains_key(&self.key(target))
+    }
+
+    pub fn release(&mut self, target: &TableName) {
+        if let Some(claim) = self.claims.remove(&self.key(&target.to_string())) {
+            self.context.health().tables().set_memo(&claim.target, None);
+        }
+    }
+
     fn insert(&mut self, claim: Claim) {
         self.claims.insert(self.key(&claim.target), claim);
     }

@@ -1,13 +1,14 @@
 //! Decides how a table has to change so that it stores the rows of change events exactly.
 
 use connect_api::Value;
-use connect_change_events::{FieldType, SourceColumn};
+use connect_change_events::{FieldType, SourceColumn, server_text};
 
 use super::capacity::Capacity;
 use super::cells::Binding;
+use super::layout::ColumnField;
 use super::statement::StatementRows;
 use super::targets::SinkTarget;
-use crate::dialect::{Alteration, Dialect, NativeTypes, NewColumn, Origin};
+use crate::dialect::{Alteration, Dialect, NativeTypes, NewColumn, Origin, server_types};
 use crate::error::Result;
 use crate::table::{Table, TableDetails, is_same_key};
 use crate::{Column, Product, WriteAction, Zone};
@@ -21,7 +22,7 @@ pub(super) struct Evolution<'a> {
 }
 
 impl Evolution<'_> {
-    fn types(&self) -> NativeTypes<'_> {
+    pub fn types(&self) -> NativeTypes<'_> {
         let origin = self.target.change.origin.unwrap_or(Origin::Other);
 
         NativeTypes::new(self.dialect.product, origin, self.key_collation, &self.target.layout.new_columns())
@@ -47,32 +48,38 @@ impl Evolution<'_> {
 
     /// Returns the statement that adds a column with a native type. Its default fills the existing rows.
     pub fn add_column(&self, column: &NewColumn) -> Result<String> {
-        let product = self.dialect.product;
         let type_name = self.types().for_schema(&column.schema, column.is_key);
         let table = self.dialect.quote_table(&self.target.table);
         let statement = format!("ALTER TABLE {table} ADD {} {type_name}", self.dialect.quote(&column.name));
 
         let field = self.target.layout.fields.iter().find(|field| field.name == column.name);
-        let default = column.schema.default_value().filter(|default| !default.is_null());
-        let Some((field, default)) = field.filter(|field| !field.has_computed_default()).zip(default) else {
-            return Ok(statement);
-        };
+        match field.map(|field| self.default_expression(field, &type_name)).transpose()?.flatten() {
+            Some(default) => Ok(format!("{statement} DEFAULT {default}")),
+            None => Ok(statement),
+        }
+    }
+
+    /// Returns a field's default for a column of this type, if it is a constant.
+    pub fn default_expression(&self, field: &ColumnField, type_name: &str) -> Result<Option<String>> {
+        let product = self.dialect.product;
+        let default = field.schema.default_value().filter(|default| !default.is_null());
+        let Some(default) = default.filter(|_| !field.has_computed_default()) else { return Ok(None) };
 
         let base_type = type_name.to_ascii_lowercase();
-        let planned = Column { name: column.name.clone(), type_name, base_type, ..Column::default() };
+        let planned = Column { name: field.name.clone(), type_name: type_name.into(), base_type, ..Column::default() };
         let default = Binding::new(product, field, &planned).convert(default)?;
         let literal = self.dialect.literal(&default, &Zone::UTC)?;
 
-        Ok(match (product, planned.type_word()) {
+        Ok(Some(match (product, planned.type_word()) {
             // For these types, MySQL accepts only an expression. MariaDB loses the escapes of a string in it.
             (Product::MySql, "longtext" | "json") => {
                 let digits: String = default.to_string().bytes().map(|byte| format!("{byte:02x}")).collect();
-                format!("{statement} DEFAULT (CONVERT(UNHEX('{digits}') USING utf8mb4))")
+                format!("(CONVERT(UNHEX('{digits}') USING utf8mb4))")
             }
-            (Product::MySql, "longblob") => format!("{statement} DEFAULT ({literal})"),
-            (Product::Sqlite, "text") if !literal.ends_with('\'') => format!("{statement} DEFAULT '{literal}'"),
-            _ => format!("{statement} DEFAULT {literal}"),
-        })
+            (Product::MySql, "longblob") => format!("({literal})"),
+            (Product::Sqlite, "text") if !literal.ends_with('\'') => format!("'{literal}'"),
+            _ => literal,
+        }))
     }
 
     /// Returns the alterations that the rows need. Constraints are only relaxed if a write `has_failed` for a null,
@@ -90,9 +97,15 @@ impl Evolution<'_> {
         for (position, binding) in rows.bindings(self.dialect.product) {
             let cells = || values.iter().copied().skip(position).step_by(rows.columns.len());
 
-            let unfit = cells().find(|value| !self.fits(&binding, value));
-            let unfit = unfit.or_else(|| self.is_unfit_key(&binding, new_key.is_some()).then_some(&Value::Null));
-            alterations.extend(unfit.and_then(|value| self.widen(&rows.table, &binding, value)));
+            if let (FieldType::ServerText(source_type), Product::Postgres) =
+                (&binding.field.field_type, binding.product)
+            {
+                alterations.extend(widen_for_server_text(&binding, source_type, cells()));
+            } else {
+                let unfit = cells().find(|value| !self.fits(&binding, value));
+                let unfit = unfit.or_else(|| self.is_unfit_key(&binding, new_key.is_some()).then_some(&Value::Null));
+                alterations.extend(unfit.and_then(|value| self.widen(&rows.table, &binding, value)));
+            }
 
             if let Some(labels) = details.enum_labels.get(&binding.column.name) {
                 alterations.extend(cells().find_map(|value| new_label(binding.column, labels, value)));
@@ -212,8 +225,33 @@ impl Evolution<'_> {
     }
 }
 
+/// Compares the types. Only a column with a modifier needs a check of the values.
+fn widen_for_server_text<'a>(
+    binding: &Binding<'_>,
+    source_type: &str,
+    mut values: impl Iterator<Item = &'a Value>,
+) -> Option<Alteration> {
+    let Binding { product, capacity, column, .. } = *binding;
+
+    let fits = |value: &Value| match value.as_str().filter(|_| column.is_array()) {
+        Some(array) => elements(array).all(|element| capacity.holds(product, &element.into())),
+        None => capacity.holds(product, value),
+    };
+
+    // A capacity cannot express a negative scale.
+    let is_limited = column.type_name.contains('(') && !column.type_name.contains(",-");
+    let unlimited = || (is_limited && !values.all(fits)).then(|| column.base_type.clone());
+
+    let type_name = server_types::wider(&column.base_type, source_type).or_else(unlimited)?;
+    Some(Alteration::Widen { column: column.clone(), type_name })
+}
+
+fn elements(array: &str) -> impl Iterator<Item = String> {
+    server_text::array_elements(array).map(server_text::unescape)
+}
+
 /// Returns whether the source's column is known to be a string, and not a type that is only sent as one.
-fn is_free_text(binding: &Binding<'_>) -> bool {
+pub(super) fn is_free_text(binding: &Binding<'_>) -> bool {
     let field = binding.field;
 
     field.field_type == FieldType::Text
@@ -225,9 +263,16 @@ fn new_label(column: &Column, labels: &[String], value: &Value) -> Option<Altera
         return elements.iter().find_map(|element| new_label(column, labels, element));
     }
 
-    let is_array_text = |text: &str| column.is_array() && text.starts_with('{');
-    let label = value.as_str().filter(|label| !is_array_text(label) && labels.iter().all(|known| known != label))?;
+    let text = value.as_str()?;
+    let is_new = |label: &str| labels.iter().all(|known| known != label);
+    let is_array_text = column.is_array() && text.starts_with(['{', '[']) && text.ends_with('}');
+
+    let label = match text {
+        _ if !is_new(text) => return None,
+        array if is_array_text => elements(array).find(|label| is_new(label))?,
+        label => label.to_owned(),
+    };
     let type_name = column.base_type.trim_end_matches("[]").to_owned();
 
-    Some(Alteration::AddLabel { type_name, label: label.to_owned() })
+    Some(Alteration::AddLabel { type_name, label })
 }

@@ -17,6 +17,7 @@ use crate::{Table, TableName};
 pub(super) struct GeneratedColumns {
     tables: TableReporter,
     mapping: RecordMapping,
+    follows_shapes: bool,
     /// The columns that each table does not compute, separated by commas.
     missing: HashMap<String, String>,
 }
@@ -25,7 +26,12 @@ impl GeneratedColumns {
     pub fn new(settings: &SinkSettings) -> Self {
         let tables = settings.database.health.tables();
 
-        GeneratedColumns { tables, mapping: settings.mapping.clone(), missing: HashMap::new() }
+        GeneratedColumns {
+            tables,
+            mapping: settings.mapping.clone(),
+            follows_shapes: settings.follows_shapes,
+            missing: HashMap::new(),
+        }
     }
 
     /// Reads what earlier runs and other tasks have found.
@@ -58,8 +64,26 @@ impl GeneratedColumns {
             !table.columns.iter().any(|column| column.is_generated && column.name.eq_ignore_ascii_case(expected))
         });
 
+        self.set_missing(name, columns);
+    }
+
+    pub fn set_missing(&mut self, name: &TableName, mut columns: Vec<String>) {
+        columns.retain(|column| self.mapping.includes(column));
+
+        self.store(name, (!columns.is_empty()).then(|| columns.join(", ")));
+    }
+
+    /// Forgets a table, or gives it another name.
+    pub fn remove(&mut self, name: &TableName, new_name: Option<&TableName>) {
+        if let Some(new_name) = new_name {
+            self.store(new_name, self.missing.get(&name.to_string()).cloned());
+        }
+
+        self.store(name, None);
+    }
+
+    fn store(&mut self, name: &TableName, memo: Option<String>) {
         let name = name.to_string();
-        let memo = (!columns.is_empty()).then(|| columns.join(", "));
 
         if self.missing.remove(&name) != memo {
             self.tables.set_memo(&format!("{GENERATED_PREFIX}{name}"), memo.clone());
@@ -75,9 +99,17 @@ impl GeneratedColumns {
     fn with_problem(&self, name: &str, status: TableStatus) -> TableStatus {
         let Some(columns) = self.missing.get(name) else { return status };
 
+        let remedy = match self.follows_shapes {
+            true => {
+                "Give a PostgreSQL target the functions that they use, and another target the generated columns. \
+                     Then copy the table again"
+            }
+            false => "Add them to it as generated columns and restart the source's task",
+        };
+
         status.with_problem(format!(
-            "it lacks generated columns, which PostgreSQL does not publish: {columns}. Add them to it as generated \
-             columns and restart the source's task, or add them to the source's column.exclude.list"
+            "it lacks generated columns, which PostgreSQL does not publish: {columns}. {remedy}, or add them to the \
+             source's column.exclude.list"
         ))
     }
 }

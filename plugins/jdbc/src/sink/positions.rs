@@ -1,5 +1,6 @@
 //! Implements the [`Store`] of a sink that keeps its positions in the target.
 
+mod alter;
 mod recopy;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -30,6 +31,7 @@ const NAMED_TABLES_MAX: usize = 100;
 
 pub(super) struct SqlStore {
     connector: String,
+    follows_shapes: bool,
     targets: TargetCache,
     writer: BatchWriter,
     claims: Claims,
@@ -66,6 +68,7 @@ impl SqlStore {
     pub fn new(settings: &SinkSettings, writer: BatchWriter, claims: Claims) -> Self {
         SqlStore {
             connector: settings.name.clone(),
+            follows_shapes: settings.follows_shapes,
             targets: TargetCache::new(settings),
             writer,
             written_topics: claims.topics().map(|(_, topic)| topic.to_owned()).collect(),
@@ -116,6 +119,7 @@ impl SqlStore {
         batch.rows.tables().filter(|name| !existing.contains(name)).for_each(|name| tables.forget(name));
 
         tables.required = existing;
+        tables.has_shapes = work.has_shapes;
         self.writer.reports.may_repeat = work.may_repeat;
 
         self.writer.prepare_guarded(batch).await.map_err(|(error, split)| match split {
@@ -223,7 +227,7 @@ impl Store for SqlStore {
 
     async fn inspect(&mut self, tables: &[TargetName]) -> Result<Vec<Option<Facts>>, Failure> {
         let names: Vec<TableName> = tables.iter().map(table_name).collect();
-        let found = self.writer.database.inspect(&names).await?;
+        let found = self.find_tables(&names).await?;
 
         for (name, facts) in names.iter().zip(&found) {
             match facts {
@@ -251,6 +255,10 @@ impl Store for SqlStore {
     }
 
     async fn commit(&mut self, works: &[Work<'_>]) -> Result<(), Failure> {
+        if let [work @ Work { alteration: Some(alteration), .. }] = works {
+            return Box::pin(self.alter(work, alteration)).await;
+        }
+
         let mut rows = Vec::new();
         for (index, work) in works.iter().enumerate() {
             rows.push(self.rows(work).map_err(|error| in_work(error.into(), Some(index)))?);
@@ -258,12 +266,18 @@ impl Store for SqlStore {
 
         self.writer.start_put();
         while let Err(stop) = Box::pin(self.try_commit(works, &rows)).await {
-            let failure = match (stop, works) {
+            let mut failure = match (stop, works) {
                 (Stop::Error(error, _), [_]) if self.refresh_tables(&error, &rows[0]) => continue,
                 (Stop::Error(error, _), [work]) => Box::pin(self.explain(error, work, &rows[0])).await.into(),
                 (Stop::Error(error, index), _) => in_work(error.into(), index),
                 (Stop::Failure(failure), _) => failure,
             };
+
+            // Without a remedy, the cause is a row that does not suit the shape. The next copy states both again.
+            if let FailureKind::Recopy { is_lost } = &mut failure.kind {
+                let has_remedy = failure.status.statement.is_some() || failure.status.setting.is_some();
+                *is_lost |= !has_remedy && works.iter().all(|work| work.has_shapes);
+            }
 
             // The target may come back without the last changes of its schema.
             if failure.kind == FailureKind::Unreachable {

@@ -1,12 +1,12 @@
 //! Runs a task in replicate mode, with positions in the target if it can.
 
 use connect_api::sink::Offsets;
-use connect_api::{Condition, Result, SinkRecord, SinkTaskContext, TopicPartition};
+use connect_api::{Condition, HealthReporter, Result, SinkRecord, SinkTaskContext, TopicPartition};
 use connect_positions::Replica;
 
 use super::claims::{Claims, share_destination};
 use super::positions::SqlStore;
-use super::settings::{POSITIONS_ENABLE, SinkSettings};
+use super::settings::{POSITIONS_ENABLE, SCHEMA_FOLLOW, SinkSettings};
 use super::unpositioned::{Replication, forget_recopies};
 use super::writer::BatchWriter;
 use crate::Database;
@@ -27,6 +27,10 @@ impl Replicator {
         if !settings.stores_positions || Box::pin(lacks_privilege(&writer.database, &settings.name)).await? {
             connect_positions::turn_off(&context.health().tables()).await?;
 
+            if settings.follows_shapes {
+                report_unfollowed(context.health(), "a table for the sink's positions");
+            }
+
             return Ok(Replicator::Unpositioned(Box::new(Replication::new(context, &settings, writer, claims))));
         }
 
@@ -35,6 +39,7 @@ impl Replicator {
         let store = SqlStore::new(&settings, writer, claims);
         let settings = connect_positions::Settings {
             deletes_stale_rows: settings.deletes_stale_rows,
+            follows_shapes: settings.follows_shapes,
             may_miss_records: settings.may_miss_records,
             checks_while_idle: settings.checks_health,
             placeholder: settings.placeholder,
@@ -77,6 +82,12 @@ impl Replicator {
             Replicator::Unpositioned(replication) => replication.close(partitions),
         }
     }
+}
+
+pub(super) fn report_unfollowed(health: &HealthReporter, requirement: &str) {
+    let message = format!("the tables do not follow the source's schema, because {SCHEMA_FOLLOW} needs {requirement}");
+
+    health.set(SCHEMA_FOLLOW, Condition::warning(message).with_setting(SCHEMA_FOLLOW));
 }
 
 /// Returns whether the sink has to do without positions, and reports that. A sink that has had them waits instead.

@@ -7,15 +7,17 @@ use std::time::SystemTime;
 
 use connect_api::tables::{Difference, TableReporter, TableState, TableStatus};
 use connect_api::{Condition, HealthReporter, SchemaType, SinkRecord};
-use connect_change_events::{ChangeEvent, FieldType, SourceColumn, TimeUnit};
+use connect_change_events::{ChangeEvent, FieldType, ShapeEvent, SourceColumn, TimeUnit};
 
 use super::batch::Batch;
-use super::capacity::is_numeric_code;
+use super::capacity::{Capacity, is_numeric_code};
 use super::generated::GeneratedColumns;
+use super::json_numbers::has_rounded_number;
 use super::layout::ColumnField;
-use super::settings::{EVOLVE_EXISTING, INSERT_MODE, SinkSettings};
+use super::settings::{EVOLVE_EXISTING, INSERT_MODE, POSITIONS_ENABLE, SinkSettings};
 use super::statement::StatementRows;
 use super::targets::SinkTarget;
+use super::type_drift::TypeDrift;
 use crate::dialect::{Alteration, NewColumn, Origin};
 use crate::{Product, SqlError, TableName, WriteAction};
 
@@ -33,6 +35,7 @@ pub(super) struct Reports {
     health: HealthReporter,
     tables: TableReporter,
     pub generated: GeneratedColumns,
+    pub types: TypeDrift,
     /// Whether the rows that are being written may be written a second time.
     pub may_repeat: bool,
     /// See [`SinkSettings::null_replacing_setting`].
@@ -55,6 +58,7 @@ impl Reports {
 
         Reports {
             tables: health.tables(),
+            types: TypeDrift::new(health.clone()),
             health,
             generated: GeneratedColumns::new(settings),
             null_replacing_setting: settings.null_replacing_setting,
@@ -94,6 +98,34 @@ impl Reports {
     pub fn truncated(&mut self, table: &TableName) {
         self.last_targets.remove(table);
         self.replaced(table, &[]);
+    }
+
+    /// Forgets a table that was dropped or renamed.
+    pub fn removed(&mut self, table: &TableName, new_name: Option<&TableName>) {
+        self.keyless.remove(table);
+        self.last_targets.remove(table);
+        self.generated.remove(table, new_name);
+        self.types.forget(table);
+        self.tables.remove(&table.to_string());
+    }
+
+    /// Reports what a sink without positions misses, because the source expects it to follow an event.
+    pub fn ignored_shape(&mut self, table: &TableName, event: &ShapeEvent) {
+        let message = "the source states table shapes, so it sends no rows again after a rename or a dropped \
+                       partition. Let the sink store positions, or set provide.table.shapes=false on the source";
+        self.health.set("shapes", Condition::warning(message).with_setting(POSITIONS_ENABLE));
+
+        match event {
+            ShapeEvent::Stated { renamed: None, .. } => {}
+            ShapeEvent::Stated { renamed: Some(rename), .. } => {
+                let message = format!("it lacks the rows that it had as {}. Copy it again", rename.from.name);
+                self.mark(table, Difference::MissingRows, message);
+            }
+            _ => {
+                let message = "the source has dropped, renamed or deselected it. Drop it, and dismiss this mark";
+                self.mark(table, Difference::ExtraRows, message.to_owned());
+            }
+        }
     }
 
     /// Reports that a table has been written, up to this record.
@@ -168,6 +200,7 @@ impl Reports {
         }
         if target.change.origin.is_some() {
             self.check_replica(target);
+            self.check_json_numbers(&target.table, statement, product);
         }
 
         if self.last_targets.get(&target.table).is_none_or(|last| !Arc::ptr_eq(last, target)) {
@@ -203,6 +236,26 @@ impl Reports {
 
         tracing::warn!("{message}");
         self.health.set("numeric codes", Condition::info(message).with_setting(INSERT_MODE));
+    }
+
+    fn check_json_numbers(&mut self, table: &TableName, statement: &StatementRows<'_>, product: Product) {
+        if product != Product::MySql || self.accepts_rounding {
+            return;
+        }
+
+        for (position, binding) in statement.bindings(product).filter(|(_, it)| it.capacity == Capacity::Json) {
+            let values = statement.values();
+            let mut documents = values.chunks(statement.columns.len()).filter_map(|row| row[position].as_str());
+
+            if documents.any(has_rounded_number) {
+                let message = format!(
+                    "MySQL has rounded a long number in the JSON column {}. Change its type to LONGTEXT, and copy the \
+                     table again",
+                    binding.column.name
+                );
+                self.mark(table, Difference::WrongValues, message);
+            }
+        }
     }
 
     fn check_layout(&mut self, target: &SinkTarget, statement: &StatementRows<'_>, product: Product) {

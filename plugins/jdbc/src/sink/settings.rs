@@ -43,6 +43,7 @@ const TIMESTAMP_FIELDS: &str = "timestamp.fields.list";
 pub(super) const AUTO_CREATE: &str = "auto.create";
 pub(super) const AUTO_EVOLVE: &str = "auto.evolve";
 pub(super) const EVOLVE_EXISTING: &str = "auto.evolve.existing.columns";
+pub(super) const SCHEMA_FOLLOW: &str = "schema.follow";
 const MAX_RETRIES: &str = "max.retries";
 const RETRY_BACKOFF_MS: &str = "retry.backoff.ms";
 const PLACEHOLDER: &str = "unavailable.value.placeholder";
@@ -84,6 +85,10 @@ pub(super) struct SinkSettings {
     pub deletes_stale_rows: bool,
     /// `positions.enable`, which only applies in replicate mode.
     pub stores_positions: bool,
+    /// `schema.follow`, if the other settings allow it.
+    pub follows_shapes: bool,
+    /// The setting that `schema.follow` lacks.
+    pub unmet_for_shapes: Option<&'static str>,
     /// The name of the connector.
     pub name: String,
     /// `health.checks.enabled`
@@ -153,6 +158,8 @@ impl SinkSettings {
             false => skips_rows.then_some("errors.tolerance=all"),
         };
 
+        let unmet_for_shapes = unmet_for_shapes(&config, &database).filter(|_| config.bool(SCHEMA_FOLLOW));
+
         Ok(SinkSettings {
             database,
             action: action(&config),
@@ -170,6 +177,8 @@ impl SinkSettings {
                 .get(HEALTH_CHECKS_ENABLED)
                 .is_none_or(|value| !value.trim().eq_ignore_ascii_case("false")),
             stores_positions: config.bool(POSITIONS_ENABLE),
+            follows_shapes: config.bool(SCHEMA_FOLLOW) && unmet_for_shapes.is_none(),
+            unmet_for_shapes,
             columns_fixed_by,
             accepts_rounding,
             may_miss_records: skips_rows || has_transforms || tolerates("errors.put.tolerance"),
@@ -190,6 +199,21 @@ pub(super) fn validate(props: &Props) -> Vec<ConfigValue> {
 
 fn replicates(props: &Props) -> bool {
     props.get(INSERT_MODE).is_some_and(|mode| mode.trim().eq_ignore_ascii_case("replicate"))
+}
+
+fn unmet_for_shapes(config: &ParsedConfig, database: &Settings) -> Option<&'static str> {
+    let requirements = [
+        (database.is_replica, "insert.mode=replicate"),
+        (config.bool(POSITIONS_ENABLE), "positions.enable=true"),
+        (config.bool(AUTO_CREATE) && config.bool(AUTO_EVOLVE), "auto.create=true and auto.evolve=true"),
+        (
+            config.bool(DELETE_ENABLED) && config.bool(DELETE_STALE_ROWS),
+            "delete.enabled=true and delete.stale.rows=true",
+        ),
+        (database.quote_identifiers, "quote.sql.identifiers=always"),
+    ];
+
+    requirements.into_iter().find(|(is_met, _)| !is_met).map(|(_, requirement)| requirement)
 }
 
 fn parse_config(props: &Props) -> connect_api::Result<ParsedConfig> {
@@ -376,6 +400,12 @@ fn write_keys() -> Vec<ConfigKey> {
             "With insert.mode=replicate, whether the target stores its position with the rows, so that each change is \
              applied once. The sink creates a table for that.",
         ),
+        bool_key(
+            connect_copy::moving::PROMOTED_SETTING,
+            false,
+            Importance::Low,
+            "Set by connect-node promote once the application uses the target. The sink's tasks then do not start.",
+        ),
     ]
 }
 
@@ -471,6 +501,13 @@ fn table_keys() -> Vec<ConfigKey> {
             Importance::Low,
             "Whether existing columns should hold the values of change events exactly. If false, auto.evolve only adds \
              columns, and values that a column rounds are not reported.",
+        ),
+        bool_key(
+            SCHEMA_FOLLOW,
+            false,
+            Importance::Medium,
+            "With insert.mode=replicate and positions.enable, whether the sink alters, renames and drops its tables as a \
+             source with provide.table.shapes states.",
         ),
     ]
 }

@@ -12,7 +12,7 @@ use super::settings::AUTO_EVOLVE;
 use super::statement::StatementRows;
 use super::tables::{DdlPolicy, PrepareStep, plan_step};
 use super::targets::SinkTarget;
-use crate::dialect::{Alteration, NewColumn, mysql_size};
+use crate::dialect::{Alteration, NewColumn, Origin, mysql_size};
 use crate::error::{ErrorReason, Result, SqlError};
 use crate::table::{Table, TableDetails, TableName};
 use crate::{Database, Product, WriteAction, grants};
@@ -44,6 +44,8 @@ pub(super) struct TableCache {
     rejections: Vec<Rejection>,
     /// The tables that the stored position says exist. Creating one of them would hide its loss.
     pub required: Vec<TableName>,
+    /// Whether stated shapes decide the structure of the tables that are being written.
+    pub has_shapes: bool,
 }
 
 struct CachedTable {
@@ -94,6 +96,7 @@ impl TableCache {
             key_collation: None,
             rejections: vec![],
             required: vec![],
+            has_shapes: false,
         }
     }
 
@@ -214,6 +217,27 @@ impl TableCache {
         self.cached.remove(name);
     }
 
+    /// Also forgets the alterations that the table has rejected.
+    pub fn reset(&mut self, name: &TableName) {
+        self.forget(name);
+        self.rejections.retain(|rejection| rejection.table != *name);
+    }
+
+    /// Returns the statement that adds a key which stale rows may have prevented, if the table has none.
+    pub async fn missing_key(&self, database: &Database, table: &Table, key: Vec<String>) -> Result<Option<String>> {
+        if !table.primary_key.is_empty() || !self.ddl_policy.auto_evolve {
+            return Ok(None);
+        }
+
+        let dialect = database.dialect();
+        let details = database.table_details(table).await?;
+        let is_missing = !details.has_unique_key(&key);
+
+        let alteration = Alteration::SetKey(key);
+        Ok((is_missing && dialect.alters_safely(&details, &alteration))
+            .then(|| dialect.alter(table, &details, &alteration)))
+    }
+
     async fn load(&mut self, database: &Database, target: &SinkTarget) -> Result<()> {
         let name = &target.table;
         let is_captured = target.change.is_captured;
@@ -248,10 +272,17 @@ impl TableCache {
         let product = database.dialect().product;
         let table = self.cached.get(&target.table).map(|cached| &cached.table);
 
+        if self.has_shapes && table.is_some() && target.change.is_definition {
+            return Ok(Plan::Ready(None));
+        }
+
         let rows = match plan_step(product, table, target, self.ddl_policy)? {
             PrepareStep::Write(resolved) => StatementRows::new(product, action, target, resolved, values)?,
             PrepareStep::Skip => return Ok(Plan::Ready(None)),
             PrepareStep::CreateTable(columns) => return Ok(Plan::CreateTable(columns)),
+            PrepareStep::AddColumns(columns) if self.has_shapes => {
+                return Err(SqlError::data(format!("it has no column {}", columns[0].name)));
+            }
             PrepareStep::AddColumns(columns) => return Ok(Plan::AddColumns(columns)),
         };
 
@@ -267,6 +298,10 @@ impl TableCache {
         let details = self.details(&target.table);
         let mut unmet = vec![];
         for alteration in self.evolution(database, target).alterations(&rows, details, self.has_rejected_null) {
+            if self.has_shapes && is_decided_by_shape(product, target, &alteration) {
+                continue;
+            }
+
             let is_same =
                 |rejection: &&Rejection| rejection.table == target.table && rejection.alteration == alteration;
             match self.rejections.iter().find(is_same) {
@@ -405,6 +440,15 @@ impl TableCache {
             }
             .with_context(alteration.reason())
         })
+    }
+}
+
+/// A stated `NOT NULL` may be ahead of the rows, and a type of another database may not hold all values.
+fn is_decided_by_shape(product: Product, target: &SinkTarget, alteration: &Alteration) -> bool {
+    match alteration {
+        Alteration::SetKey(_) | Alteration::AddLabel { .. } => true,
+        Alteration::Widen { .. } => product == Product::Postgres && target.change.origin == Some(Origin::Postgres),
+        Alteration::DropNotNull(_) | Alteration::ShortenRows(_) => false,
     }
 }
 

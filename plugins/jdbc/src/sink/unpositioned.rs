@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use connect_api::sink::Offsets;
 use connect_api::tables::{Difference, TableState};
 use connect_api::{SinkRecord, SinkTaskContext, TopicPartition};
-use connect_change_events::{ChangeEvent, CopyMarker, Operation, Stamp, is_own_table};
+use connect_change_events::{ChangeEvent, CopyMarker, Operation, ShapeEvent, Stamp, is_own_table};
 use connect_positions::{retry_delay, supersede};
 
 pub(super) use self::recopy::forget_recopies;
@@ -399,6 +399,17 @@ impl Replication {
 
             if claimed.replace(event.table) != Some(event.table) {
                 self.claim(record, &event).map_err(stop)?;
+            }
+
+            if event.operation == Operation::Define
+                && let Ok(Some(subject)) = ShapeEvent::of(record)
+                && let Some(table) = self.targets.table_of_event(record)
+            {
+                self.writer.reports.ignored_shape(&table, &subject);
+
+                if !matches!(subject, ShapeEvent::Stated { .. }) {
+                    continue;
+                }
             }
 
             let is_new = matches!(event.operation, Operation::Read | Operation::Create) && !is_recopying;

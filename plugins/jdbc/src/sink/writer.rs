@@ -18,7 +18,7 @@ use super::settings::SinkSettings;
 use super::statement::{Frame, StatementRows, run_all};
 use super::table_cache::{ReadyRows, Run, TableCache};
 use super::targets::SinkTarget;
-use crate::dialect::{Alteration, dml};
+use crate::dialect::{Alteration, Origin, dml};
 use crate::error::{ErrorReason, Result, SqlError};
 use crate::grants::{self, Privilege};
 use crate::login::JDBC_LOGIN;
@@ -248,6 +248,12 @@ impl BatchWriter {
         };
         let Some(ReadyRows { mut rows, unmet }) = ready else { return Ok(()) };
 
+        let product = self.database.dialect().product;
+        let shares_types = product == Product::Postgres && target.change.origin == Some(Origin::Postgres);
+        if shares_types && !self.tables.has_shapes && !target.is_delete && target.change.omitted.is_empty() {
+            self.reports.types.check(batch.shared_target(run.start), &rows);
+        }
+
         if let Some(columns) = generated {
             self.reports.generated.check(&target.table, &rows.table, columns);
             return Ok(());
@@ -258,7 +264,6 @@ impl BatchWriter {
             Box::pin(self.move_row(batch, run.start, &mut rows)).await?;
         }
 
-        let product = self.database.dialect().product;
         let replicates = target.change.origin.is_some();
         let is_partial = !target.change.moves_row && target.omitted_fields().next().is_some();
         rows.choose_upsert(product, self.tables.details(&target.table), replicates, is_partial);
@@ -342,6 +347,13 @@ impl BatchWriter {
     pub async fn explain_wait(&self, table: &TableName, error: SqlError) -> SqlError {
         if let Some(removal) = error.constraint_removal().map(str::to_owned) {
             return error.with_statement(removal);
+        }
+        if error.is_missing_partition() && !self.tables.has_shapes {
+            let remedy = ". Create the partition as in the source. After connect-node replicate --update --managed, the \
+                          sink creates later ones";
+            let summary = format!("{}{remedy}", error.summary());
+
+            return error.with_suffix(remedy).with_summary(summary);
         }
         if error.reason() == ErrorReason::Contention {
             return error.with_context("waiting for another session to release its lock");

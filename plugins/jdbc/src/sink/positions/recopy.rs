@@ -9,6 +9,7 @@ use super::{SqlStore, table_name};
 use crate::error::{ErrorReason, SqlError};
 use crate::sink::batch::{Batch, BatchRows};
 use crate::sink::claims::check_sole_writer;
+use crate::sink::reports::waiting_status;
 use crate::sink::settings::DELETE_STALE_ROWS;
 use crate::sink::targets::read_event;
 use crate::sink::work_table::{self, Sweep, copied_columns, copied_fields, existing_table, names, read_table};
@@ -121,12 +122,16 @@ impl SqlStore {
             work_table::sweep(database, &target, &table, recopy.has_key).await.map_err(recopy_failure)?;
         tracing::info!(table = %recopy.table, "removing the rows that the repeated copy did not send");
 
+        let key = work_table::stored_columns(&table);
+        let add_key = if recopy.has_key { self.writer.tables.missing_key(database, &target, key).await? } else { None };
+        self.writer.tables.reset(&table_name(&recopy.table));
+
         if !Sweep::is_worthwhile(database, row.next_offset - recopy.begin) {
-            return database.write_after(&prelude, &[]).await.map_err(recopy_failure);
+            return finish(database, prelude, add_key).await.map_err(recopy_failure);
         }
 
         let database = Database::new(database.settings().clone());
-        self.sweeps.insert(row.id.clone(), Sweep::start(async move { database.write_after(&prelude, &[]).await }));
+        self.sweeps.insert(row.id.clone(), Sweep::start(async move { finish(&database, prelude, add_key).await }));
         Err(SqlError::fenced().into())
     }
 
@@ -164,6 +169,17 @@ impl SqlStore {
     }
 }
 
+async fn finish(database: &Database, sweep: Prelude, add_key: Option<String>) -> crate::Result<()> {
+    database.write_after(&sweep, &[]).await?;
+
+    if let Some(statement) = add_key
+        && let Err(error) = Box::pin(database.change_schema(&statement)).await
+    {
+        tracing::warn!(%error, statement, "cannot add the primary key; the table's next row tries again");
+    }
+    Ok(())
+}
+
 fn altered() -> SqlError {
     SqlError::data("the source table was altered or truncated during the copy")
 }
@@ -183,5 +199,8 @@ pub(super) fn recopy_failure(error: SqlError) -> Failure {
     };
 
     let cause = SqlError::data(format!("{}. {remedy}", error.summary()));
-    Failure::new(FailureKind::Recopy { is_lost: false }, cause.into())
+    let mut failure = Failure::new(FailureKind::Recopy { is_lost: false }, cause.clone().into());
+
+    *failure.status = waiting_status(&cause.with_fix_of(&error));
+    failure
 }

@@ -1,0 +1,179 @@
+//! Matches the columns and the key of a shape with those of the target's table.
+
+use connect_change_events::shape::{ColumnShape, Generation};
+
+use super::{Conversion, Script, ShapeChange};
+use crate::Dialect;
+use crate::error::Result;
+use crate::sink::layout::ColumnField;
+use crate::sink::tables::comparable_name;
+use crate::table::is_same_key;
+
+/// A column that the table should have.
+pub(super) struct PlannedColumn<'a> {
+    pub name: &'a str,
+    /// `None` if a transformation has added the field.
+    pub stated: Option<&'a ColumnShape>,
+    pub field: Option<&'a ColumnField>,
+    /// Its index in the previous shape.
+    pub previous: Option<usize>,
+    /// Its present name in the table.
+    pub existing: Option<&'a str>,
+}
+
+impl<'a> PlannedColumn<'a> {
+    pub fn is_key(&self) -> bool {
+        self.field.is_some_and(|field| field.is_key)
+    }
+
+    /// The sink always writes the key, so the target must not compute it.
+    pub fn generation(&self) -> Option<&'a Generation> {
+        self.stated?.generation.as_ref().filter(|_| !self.is_key())
+    }
+
+    fn number(&self) -> Option<i32> {
+        self.stated?.number
+    }
+}
+
+pub(super) struct ColumnMatch<'a> {
+    pub columns: Vec<PlannedColumn<'a>>,
+    /// The copy's columns that have no successor.
+    pub dropped: Vec<&'a str>,
+}
+
+/// What happens to the primary key.
+#[derive(Clone, Copy)]
+pub(super) struct KeyPlan {
+    pub drops: bool,
+    pub adds: bool,
+}
+
+impl<'a> ShapeChange<'a> {
+    /// Returns the columns of a new table.
+    pub(super) fn columns(&self) -> Vec<PlannedColumn<'a>> {
+        let fields = &self.evolution.target.layout.fields;
+        let planned = |name: &'a str, stated| {
+            let field = fields.iter().find(|field| field.name == name);
+            PlannedColumn { name, stated, field, previous: None, existing: None }
+        };
+
+        let stated = self.shape.columns.iter().map(|column| planned(&column.name, Some(column)));
+        let unstated = fields.iter().filter(|field| self.shape.columns.iter().all(|it| it.name != field.name));
+
+        stated.chain(unstated.map(|field| planned(&field.name, None))).collect()
+    }
+
+    pub(super) fn match_columns(&self, existing: &[&'a str], script: &mut Script) -> ColumnMatch<'a> {
+        let product = self.evolution.dialect.product;
+        let comparable: Vec<String> = existing.iter().map(|name| comparable_name(product, name)).collect();
+        let find = |name: &str| {
+            let name = comparable_name(product, name);
+            comparable.iter().position(|it| *it == name).map(|index| existing[index])
+        };
+
+        let previous = self.previous.map_or(&[][..], |previous| &previous.columns);
+        let mut owned: Vec<&str> = previous.iter().filter_map(|(_, name)| find(name)).collect();
+
+        let mut columns = self.columns();
+        let numbers: Vec<i32> = columns.iter().filter_map(PlannedColumn::number).collect();
+
+        let is_same_table = self.previous.is_some_and(|previous| previous.id == self.shape.id);
+        let mut last_index = None;
+
+        for column in &mut columns {
+            column.previous = previous.iter().position(|(number, name)| match (*number, column.number()) {
+                (Some(old), Some(new)) => old == new,
+                (old, _) => name == column.name && old.is_none_or(|old| !numbers.contains(&old)),
+            });
+
+            // Columns keep their order, so one that has moved was dropped and added again.
+            let is_unnumbered = is_same_table && column.stated.is_some_and(|stated| stated.number.is_none());
+            column.previous.take_if(|index| is_unnumbered && Some(*index) < last_index);
+            last_index = last_index.max(column.previous);
+
+            let adopted = find(column.name).filter(|name| !owned.contains(name));
+            column.existing = adopted.or_else(|| find(&previous[column.previous?].1));
+
+            if adopted.is_some() && self.previous.is_some() && column.stated.is_some() && column.field.is_some() {
+                script.doubt(format!("the target already had a column {}", column.name));
+            }
+        }
+
+        owned.retain(|name| columns.iter().all(|column| column.existing != Some(name)));
+        ColumnMatch { columns, dropped: owned }
+    }
+
+    /// Returns the expression that gives a new column its value in the existing rows.
+    pub(super) fn initial_value(
+        &self,
+        column: &PlannedColumn<'_>,
+        type_name: &str,
+        conversion: Conversion,
+        script: &mut Script,
+    ) -> Result<Option<String>> {
+        let default = match column.field.filter(|_| !conversion.loses_values()) {
+            Some(field) => self.evolution.default_expression(field, type_name)?,
+            None => None,
+        };
+
+        if column.previous.is_some() || column.generation().is_some() || (column.is_key() && default.is_none()) {
+            script.doubt(format!("its rows lack the values of the column {}", column.name));
+        }
+        Ok(default)
+    }
+
+    /// Takes the table's primary key and the unique keys that remain, with the present names of their columns.
+    pub(super) fn plan_key(&self, matched: &ColumnMatch<'_>, primary: &[String], unique: &[Vec<String>]) -> KeyPlan {
+        let key = self.key();
+        let serves = |columns: &[String]| {
+            let renamed: Option<Vec<String>> = columns.iter().map(|it| Some(matched.new_name(it)?.into())).collect();
+            renamed.is_some_and(|renamed| !key.is_empty() && is_same_key(&renamed, &key))
+        };
+
+        let is_dropped = |name: &String| matched.dropped.contains(&name.as_str());
+        let adds = !key.is_empty() && !serves(primary) && !unique.iter().any(|columns| serves(columns));
+        let is_obsolete = adds
+            || primary.iter().any(is_dropped)
+            || self.previous.is_some_and(|previous| is_same_key(&previous.key, primary))
+            || (key.is_empty() && primary.iter().all(|name| matched.new_name(name).is_some()));
+
+        KeyPlan { drops: !primary.is_empty() && !serves(primary) && is_obsolete, adds }
+    }
+}
+
+impl<'a> ColumnMatch<'a> {
+    pub fn new_name(&self, existing: &str) -> Option<&'a str> {
+        self.columns.iter().find(|column| column.existing == Some(existing)).map(|column| column.name)
+    }
+
+    /// Returns the old and the new name of each renamed column.
+    pub fn renames(&self) -> Vec<(&'a str, &'a str)> {
+        let pairs = self.columns.iter().filter_map(|column| Some((column.existing?, column.name)));
+
+        pairs.filter(|(old, new)| old != new).collect()
+    }
+}
+
+/// Returns the clauses that rename columns one at a time. Temporary names let them swap names.
+pub(super) fn rename_clauses(dialect: Dialect, renames: &[(&str, &str)]) -> Vec<String> {
+    let clause = |old: &str, new: &str| format!("RENAME COLUMN {} TO {}", dialect.quote(old), dialect.quote(new));
+    let mut first = Vec::new();
+    let mut second = Vec::new();
+
+    for (index, (old, new)) in renames.iter().enumerate() {
+        if renames.iter().any(|(taken, _)| taken.eq_ignore_ascii_case(new)) {
+            let temporary = format!("__connect_renamed_{index}");
+            first.push(clause(old, &temporary));
+            second.push(clause(&temporary, new));
+        } else {
+            first.push(clause(old, new));
+        }
+    }
+
+    [first, second].concat()
+}
+
+pub(super) fn default_clause(expression: Option<&str>) -> String {
+    expression.map(|sql| format!(" DEFAULT {sql}")).unwrap_or_default()
+}
