@@ -11,6 +11,7 @@ test('a connector name survives the round trip through a link', () => {
       tab: 'history',
     });
     assert.deepEqual(parseRoute(href.edit(name)), { view: 'edit', name });
+    assert.deepEqual(parseRoute(href.copy(name)), { view: 'copy', name });
     assert.equal(splitFragment(href.overview({ q: name }))[1].get('q'), name);
   }
 });

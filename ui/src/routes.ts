@@ -16,7 +16,7 @@ export type ConnectorTab = (typeof CONNECTOR_TABS)[number];
 export type Route =
   | { view: 'overview' | 'create' | 'replicate' | 'workers' | 'activity' | 'not-found' }
   | { view: 'connector'; name: string; tab: ConnectorTab }
-  | { view: 'edit'; name: string }
+  | { view: 'edit' | 'copy'; name: string }
   | { view: 'plugins'; plugin: string | null };
 
 function link(segments: string[], query?: Query): string {
@@ -30,6 +30,7 @@ export const href = {
   edit: (name: string, query?: Query) => link(['connectors', name, 'edit'], query),
   create: (query?: Query) => link(['new'], query),
   replicate: () => link(['replicate']),
+  copy: (name: string) => link(['copies', name]),
   workers: () => link(['workers']),
   activity: (query?: Query) => link(['activity'], query),
   plugins: (plugin?: string) => link(plugin ? ['plugins', plugin] : ['plugins']),
@@ -59,6 +60,7 @@ export function parseRoute(fragment: string): Route {
     const tab = CONNECTOR_TABS.find((candidate) => candidate === (part ?? 'overview'));
     return tab ? { view: 'connector', name, tab } : { view: 'not-found' };
   }
+  if (section === 'copies' && name !== undefined && part === undefined) return { view: 'copy', name };
   if (section === 'plugins' && part === undefined) return { view: 'plugins', plugin: name ?? null };
   if (name !== undefined) return { view: 'not-found' };
   if (section === undefined || section === 'connectors') return { view: 'overview' };

@@ -21,7 +21,7 @@ type Load<T> = (signal: AbortSignal, previous: T | undefined) => Promise<T>;
  */
 export function usePoll<T>(
   load: Load<T>,
-  intervalMs: number | null,
+  intervalMs: number | null | ((data: T | undefined) => number | null),
   deps: readonly unknown[],
   { enabled = true } = {},
 ): Resource<T> {
@@ -35,7 +35,10 @@ export function usePoll<T>(
     if (!enabled) return;
     poller.current = startPolling<T>({
       load: (signal) => latest.current.load(signal, result.data),
-      pauseMs: () => latest.current.intervalMs,
+      pauseMs(data) {
+        const interval = latest.current.intervalMs;
+        return typeof interval === 'function' ? interval(data) : interval;
+      },
       onResult(data, error) {
         Object.assign(result, error ? { error } : { data, error });
         setRevision((revision) => revision + 1);

@@ -2,17 +2,50 @@
 
 import type { Config, ConnectionCheck, MissingWorker } from './types';
 
-export interface ReplicationRequest {
+/** In a request, an absent option stays as it is. In a response, it stands for a setting that was written by hand. */
+export interface CopyOptions {
+  managed?: boolean;
+  tables?: string;
+  exclude_tables?: string;
+  exclude_columns?: string;
+  mask_columns?: string;
+  target_schema?: string;
+}
+
+export interface CopySummary {
+  name: string;
+  source: string;
+  sink: string;
+  is_managed: boolean;
+  missing_connector: string | null;
+}
+
+export interface CopyDetails extends CopySummary {
+  source_database: string;
+  target_database: string;
+  options: CopyOptions;
+}
+
+export interface EndedCopy {
+  connectors: string[];
+  topics: string[];
+  resources: string[];
+  warnings: string[];
+}
+
+export interface ReplicationRequest extends CopyOptions {
   source: { url: string; password?: string };
   target: { url: string; password?: string };
-  tables?: string;
   name?: string;
+  prepare_schema?: boolean;
 }
 
 export interface ReplicationPlan {
   name: string;
   source: PlannedConnector;
   sink: PlannedConnector;
+  notes: string[];
+  suggests_managed: boolean;
 }
 
 export interface PlannedConnector {
@@ -21,6 +54,8 @@ export interface PlannedConnector {
   config: Config;
   exists: boolean;
   creates: string[];
+  permits: string[];
+  changes: string[];
   checks: ConnectionCheck[];
   needs_password: boolean;
 }
@@ -38,6 +73,7 @@ export interface CopyPlugin {
   copy_settings: Config;
   copy_effects: string[];
   namespace_field: string | null;
+  can_be_managed: boolean;
 }
 
 export interface ExternalResources {
@@ -54,7 +90,7 @@ export interface TableList {
 export interface TableView {
   name: string;
   topic: string | null;
-  state: 'pending' | 'copying' | 'streaming' | 'waiting' | 'not_captured' | 'inactive';
+  state: 'pending' | 'copying' | 'streaming' | 'waiting' | 'not_captured' | 'unsupported' | 'inactive';
   rows_done: number | null;
   /** An estimate. */
   rows_total: number | null;
@@ -87,6 +123,10 @@ export interface LastVerification {
   extra: number;
   changed: number;
   undecided: number;
+  is_scheduled?: boolean;
+  /** The automatic repairs that have not removed the difference yet. */
+  repairs?: number;
+  repaired_ms?: number;
 }
 
 export interface CopyTablesRequest {
@@ -97,4 +137,60 @@ export interface CopyTablesRequest {
 export interface CopyTablesResponse {
   tables: string[] | null;
   waiting: string | null;
+}
+
+export type CopyState = 'caught_up' | 'behind' | 'copying' | 'needs_copy' | 'waiting' | 'not_running' | 'unknown';
+
+export interface CopyAge {
+  has_positions: boolean;
+  state: CopyState;
+  age_ms: number | null;
+  complete_through_ms: number | null;
+  time_ms: number;
+}
+
+export interface VerificationRequest {
+  /** Absent for all tables. */
+  tables?: string[];
+}
+
+export interface RepairRequest {
+  id: string;
+}
+
+export interface Verification {
+  id: string;
+  sink: string;
+  source: string;
+  worker_id: string;
+  state: 'running' | 'finished' | 'failed' | 'cancelled';
+  equal: boolean;
+  started_ms: number;
+  activity: string | null;
+  error: string | null;
+  tables: VerifiedTable[];
+}
+
+export interface VerifiedTable {
+  name: string;
+  target: string | null;
+  outcome: 'pending' | 'equal' | 'differs' | 'skipped';
+  reason: string | null;
+  rows: number;
+  target_rows: number;
+  missing: number;
+  extra: number;
+  changed: number;
+  busy: number;
+  /** Whether the counts are lower bounds. */
+  partial: boolean;
+  changed_columns: string[];
+  mismatched_columns?: string[];
+  ignored_columns: string[];
+  examples: DifferingRow[];
+}
+
+export interface DifferingRow {
+  difference: 'missing' | 'extra' | 'changed';
+  key: Record<string, string | null>;
 }

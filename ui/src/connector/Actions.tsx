@@ -6,7 +6,7 @@ import { useAction } from '../api/hooks';
 import { Button, ConfirmDialog, type Effect, Menu, type MenuItem, Segmented, toast } from '../components';
 import { plural } from '../format';
 import { href } from '../router';
-import type { ConnectorProps, DialogProps } from './connector';
+import { type ConnectorProps, type DialogProps, isIdle } from './connector';
 import { useDropResources } from './DropResources';
 
 export function Actions({ connector }: ConnectorProps) {
@@ -20,10 +20,10 @@ export function Actions({ connector }: ConnectorProps) {
   if (!connector.canOperate) return null;
 
   const { state } = health.connector;
-  const isIdle = state === 'STOPPED' || [health.connector, ...health.tasks].some((unit) => unit.state === 'PAUSED');
+  const canResume = isIdle(connector);
   const items: MenuItem[] = [];
   // The status of a failed connector does not say whether it should be running.
-  if (state === 'FAILED' && !isIdle)
+  if (state === 'FAILED' && !canResume)
     items.push({ label: 'Resume', icon: 'play', write: true, onSelect: () => setState.run('resume') });
   if (state === 'STOPPED')
     items.push({ label: 'Pause', icon: 'pause', write: true, onSelect: () => setState.run('pause') });
@@ -37,11 +37,11 @@ export function Actions({ connector }: ConnectorProps) {
     <>
       <Button
         write
-        icon={isIdle ? 'play' : 'pause'}
+        icon={canResume ? 'play' : 'pause'}
         busy={setState.busy}
-        onClick={() => setState.run(isIdle ? 'resume' : 'pause')}
+        onClick={() => setState.run(canResume ? 'resume' : 'pause')}
       >
-        {isIdle ? 'Resume' : 'Pause'}
+        {canResume ? 'Resume' : 'Pause'}
       </Button>
       <Button write icon="restart" disabled={state === 'STOPPED'} onClick={() => setDialog('restart')}>
         Restart

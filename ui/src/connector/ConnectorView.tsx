@@ -4,13 +4,14 @@ import type { ConnectorHealth } from '../api/types';
 import { useCluster } from '../cluster/cluster';
 import { Banner, Card, ErrorState, HEALTH, HealthBadge, Loading, PageHeader, Tabs, Tag } from '../components';
 import { formatCause, formatCount, formatTime, pluginLabel, plural } from '../format';
+import { CopyLink } from '../replicate/CopyList';
 import { type ConnectorTab, href, useTitle } from '../router';
 import { CONNECTOR_TABS } from '../routes';
 import { useSession } from '../session/session';
 import { visible } from '../visible';
 import { Actions } from './Actions';
 import { ConfigurationTab } from './ConfigurationTab';
-import type { Connector, ConnectorProps } from './connector';
+import { type ConnectorProps, toConnector } from './connector';
 import { DeadLettersTab } from './dead-letters/DeadLettersTab';
 import { HistoryTab } from './history/HistoryTab';
 import { LogsTab } from './logs/LogsTab';
@@ -35,7 +36,7 @@ const TAB_LABELS: Record<ConnectorTab, string> = {
 
 export function ConnectorView({ name, tab }: { name: string; tab: ConnectorTab }) {
   useTitle(tab === 'overview' ? visible(name) : `${TAB_LABELS[tab]} · ${visible(name)}`);
-  const { can, canSeeRecords } = useSession();
+  const session = useSession();
   const cluster = useCluster();
   const health = usePoll((signal) => api.get<ConnectorHealth>(path`connectors/${name}/health`, { signal }), POLL_MS, [
     name,
@@ -54,14 +55,7 @@ export function ConnectorView({ name, tab }: { name: string; tab: ConnectorTab }
       </>
     );
   }
-  const connector: Connector = {
-    name,
-    health: health.data,
-    canOperate: can('operate', name),
-    canEdit: can('edit', name),
-    canSeeRecords: canSeeRecords(name),
-    reload,
-  };
+  const connector = toConnector(health.data, session, reload);
   return (
     <>
       <Header connector={connector} tab={tab} />
@@ -98,6 +92,7 @@ function Header({ connector, tab }: ConnectorProps & { tab: ConnectorTab }) {
           <HealthBadge health={summary.health} />
         </span>
         <span class="muted">{facts.join(' · ')}</span>
+        <CopyLink connector={connector.name} />
         {!hasBanner && summary.reason && (
           <a class={`clip header-reason ${HEALTH[summary.health].tone}`} href={href.connector(connector.name)}>
             {visible(formatCause(summary.reason))}

@@ -17,7 +17,7 @@ const KEEP_NULL = { 'value.converter.replace.null.with.default': 'false' };
 
 function served(className: string, fields: Partial<CopyPlugin>): CopyPlugin {
   const empty = { products: [], url_forms: [], settings: {}, copy_settings: {}, copy_effects: [] };
-  return { classes: [className], namespace_field: null, ...empty, ...fields };
+  return { classes: [className], namespace_field: null, can_be_managed: false, ...empty, ...fields };
 }
 
 const copies = {

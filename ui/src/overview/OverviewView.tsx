@@ -4,6 +4,7 @@ import type { ConnectorSummary, Overview } from '../api/types';
 import { useCluster } from '../cluster/cluster';
 import { Button, Card, ErrorState, Loading, PageHeader } from '../components';
 import { plural } from '../format';
+import { CopyList } from '../replicate/CopyList';
 import { href, useTitle } from '../router';
 import { useSession } from '../session/session';
 import { ConnectorList } from './ConnectorList';
@@ -37,6 +38,7 @@ function Dashboard({ overview, connectors }: { overview: Overview; connectors: C
       <Panels overview={overview} connectors={connectors} series={series} />
       <div class="stack overview-lists" {...pointerHandlers}>
         {problems.length > 0 && <ProblemList problems={problems} />}
+        <CopyList connectors={connectors} />
         <ConnectorList overview={overview} connectors={connectors} series={series} onVisible={watch} />
       </div>
     </>

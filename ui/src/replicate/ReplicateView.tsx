@@ -1,179 +1,172 @@
 // The form that sets up a copy of a database. The worker plans, tests and creates both connectors.
 
-import { useId, useState } from 'preact/hooks';
-import { api, errorMessage } from '../api/client';
+import { useState } from 'preact/hooks';
+import { api } from '../api/client';
 import { useLoad } from '../api/hooks';
-import type { CopyPlugin, PlannedConnector, ReplicationPlan, ReplicationRequest } from '../api/types';
-import { Button, Card, Effects, ErrorMessage, PageHeader, toast } from '../components';
+import type { CopyPlugin, CopyPlugins, ReplicationPlan, ReplicationRequest } from '../api/types';
+import { Button, Card, Empty, ErrorMessage, Loaded, PageHeader, toast } from '../components';
 import { loadCopyPlugins } from '../form/requests';
-import { Checks } from '../form/TestResults';
 import { href, navigateLater, useTitle } from '../router';
-import { visible, visibleLines } from '../visible';
+import { useSession } from '../session/session';
+import { Checkbox, Input, ManagedField, RuleFields } from './fields';
+import { canBeManaged, changedOptions, toValues } from './options';
+import { Plan } from './Plan';
+import { hasFailure, usePlan } from './use-plan';
 import './replicate.css';
 
-const EMPTY = { sourceUrl: '', sourcePassword: '', tables: '', targetUrl: '', targetPassword: '', name: '' };
-type Values = typeof EMPTY;
+const NO_LOGIN = { url: '', password: '' };
+type Login = typeof NO_LOGIN;
 
-const PASSWORD_HELP = 'A password, or a config provider reference.';
+const INITIAL = { ...toValues({ managed: true }), source: NO_LOGIN, target: NO_LOGIN, name: '', preparesSchema: false };
+type Values = typeof INITIAL;
 
-function toRequest(values: Values): ReplicationRequest {
+const PREPARE_HELP =
+  'First copies the indexes, defaults and functions, so that an application can move to the target. Only for a ' +
+  'whole database without exclusions or masks, from PostgreSQL to PostgreSQL. The worker needs pg_dump.';
+
+function toRequest(values: Values, isManageable: boolean): ReplicationRequest {
   return {
-    source: { url: values.sourceUrl, password: values.sourcePassword },
-    target: { url: values.targetUrl, password: values.targetPassword },
-    tables: values.tables.trim() || undefined,
+    ...changedOptions(toValues({}), values),
+    source: values.source,
+    target: values.target,
     name: values.name.trim() || undefined,
+    managed: (values.managed && isManageable) || undefined,
+    prepare_schema: values.preparesSchema || undefined,
   };
-}
-
-function hasFailure({ source, sink }: ReplicationPlan): boolean {
-  return [...source.checks, ...sink.checks].some((check) => check.outcome === 'failure');
-}
-
-function alternatives(plugins: CopyPlugin[] | undefined, field: 'products' | 'url_forms'): string {
-  const items = plugins?.flatMap((plugin) => plugin[field]) ?? [];
-  return new Intl.ListFormat('en-GB', { type: 'disjunction' }).format(items);
 }
 
 export function ReplicateView() {
   useTitle('Copy a database');
-  const { data: copies } = useLoad(loadCopyPlugins, []);
-  const [values, setValues] = useState(EMPTY);
-  const [result, setResult] = useState<{ values: Values; plan?: ReplicationPlan; error?: string }>();
-  const [busy, setBusy] = useState<'test' | 'create'>();
+  const { can } = useSession();
+  const plugins = useLoad(loadCopyPlugins, []);
 
-  // The findings stay while the user works through them, but only tested values can be submitted.
-  const plan = result?.plan;
-  const isReady = plan !== undefined && result?.values === values && !hasFailure(plan);
-
-  async function send(action: 'test' | 'create') {
-    const navigate = navigateLater();
-    const dryRun = action === 'test';
-    const body = dryRun ? toRequest(values) : { ...toRequest(values), name: plan?.name };
-
-    setBusy(action);
-    try {
-      const response = await api.post<ReplicationPlan>('replications', { body, dryRun });
-      setResult({ values, plan: response });
-      if (dryRun || hasFailure(response)) return;
-
-      toast(`${response.source.name} and ${response.sink.name} are copying the database.`);
-      navigate(href.connector(response.source.name));
-    } catch (error) {
-      setResult({ values, error: errorMessage(error) });
-    } finally {
-      setBusy(undefined);
-    }
-  }
-
-  const bind = (key: keyof Values) => ({
-    value: values[key],
-    onInput: (value: string) => setValues((former) => ({ ...former, [key]: value })),
-  });
-  const test = (event: Event) => {
-    event.preventDefault();
-    void send('test');
-  };
   return (
     <>
       <PageHeader title="Copy a database" crumbs={[{ label: 'Connectors', href: href.overview() }]}>
         <span class="muted">Copies the existing rows, and then every change</span>
       </PageHeader>
-      <form class="stack" onSubmit={test}>
-        <div class="replication-ends">
-          <Card title="Source" subtitle={alternatives(copies?.sources, 'products')}>
-            <div class="fields">
-              <Input
-                label="Source URL"
-                help={alternatives(copies?.sources, 'url_forms')}
-                kind="url"
-                {...bind('sourceUrl')}
-              />
-              <Input label="Source password" help={PASSWORD_HELP} kind="password" {...bind('sourcePassword')} />
-              <Input label="Tables" help="For example: orders, sales.*. All by default." {...bind('tables')} />
-            </div>
-            {plan && <Plan connector={plan.source} />}
-          </Card>
-          <Card title="Target" subtitle={alternatives(copies?.targets, 'products')}>
-            <div class="fields">
-              <Input
-                label="Target URL"
-                help={`${alternatives(copies?.targets, 'url_forms')}. A path is on the worker.`}
-                kind="url"
-                {...bind('targetUrl')}
-              />
-              <Input label="Target password" help={PASSWORD_HELP} kind="password" {...bind('targetPassword')} />
-              <Input label="Name" help="Optional prefix of the connectors and topics." {...bind('name')} />
-            </div>
-            {plan && <Plan connector={plan.sink} />}
-          </Card>
-        </div>
-        <ErrorMessage message={result?.error} />
-        <div class="row">
-          <Button type="submit" variant={isReady ? undefined : 'primary'} busy={busy === 'test'}>
-            Test both databases
-          </Button>
-          <Button
-            write
-            variant={isReady ? 'primary' : undefined}
-            disabled={!isReady}
-            busy={busy === 'create'}
-            onClick={() => send('create')}
-          >
-            Start the copy
-          </Button>
-        </div>
-      </form>
+      {can('edit') ? (
+        <Loaded resource={plugins}>{(loaded) => <Form plugins={loaded} />}</Loaded>
+      ) : (
+        <Card>
+          <Empty icon="lock" title="Not allowed">
+            Creating a copy needs the role edit.
+          </Empty>
+        </Card>
+      )}
     </>
   );
 }
 
-interface InputProps {
-  label: string;
-  help: string;
-  kind?: 'url' | 'password';
-  value: string;
-  onInput(value: string): void;
-}
+function Form({ plugins }: { plugins: CopyPlugins }) {
+  const [values, setValues] = useState(INITIAL);
+  const change = (changes: Partial<Values>) => setValues((former) => ({ ...former, ...changes }));
 
-function Input({ label, help, kind, value, onInput }: InputProps) {
-  const id = useId();
+  const isManageable = canBeManaged(plugins, values.source.url, values.target.url);
+  const body = toRequest(values, isManageable);
+
+  const { plan, error, isStale, isReady, busy, test, apply } = usePlan(body, async (accepted) => {
+    if (!accepted) return api.post<ReplicationPlan>('replications', { body, dryRun: true });
+
+    const navigate = navigateLater();
+    const created = await api.post<ReplicationPlan>('replications', { body: { ...body, name: accepted.name } });
+
+    if (!hasFailure(created)) {
+      toast(`Started the copy ${created.name}.`);
+      navigate(href.copy(created.name));
+    }
+    return created;
+  });
+
   return (
-    <div class={kind === 'url' ? 'field wide' : 'field'}>
-      <label class="label" for={id}>
-        {label}
-      </label>
-      <div class="input">
-        <input
-          id={id}
-          {...(kind === 'password' ? { type: 'password' } : { type: 'text' })}
-          autocomplete={kind === 'password' ? 'new-password' : 'off'}
-          aria-describedby={`${id}-help`}
-          required={kind === 'url'}
-          spellcheck={false}
-          value={value}
-          onInput={(event) => onInput(event.currentTarget.value)}
+    <form class="stack" onSubmit={test}>
+      <div class="replication-ends">
+        <Database
+          end="Source"
+          plugins={plugins.sources}
+          login={values.source}
+          onChange={(source) => change({ source })}
+        />
+        <Database
+          end="Target"
+          plugins={plugins.targets}
+          login={values.target}
+          onChange={(target) => change({ target })}
         />
       </div>
-      <p class="help" id={`${id}-help`}>
-        {help}
-      </p>
-    </div>
+      <Card title="Options">
+        <div class="fields copy-fields">
+          <ManagedField values={values} isSupported={isManageable} onChange={change} />
+          <Checkbox
+            label="Prepare the schema"
+            help={PREPARE_HELP}
+            value={values.preparesSchema}
+            onInput={(preparesSchema) => change({ preparesSchema })}
+          />
+          <RuleFields values={values} onChange={change} />
+          <Input
+            label="Name"
+            help="The prefix of the connectors and topics. By default, the source database's name."
+            value={values.name}
+            onInput={(name) => change({ name })}
+          />
+        </div>
+      </Card>
+      {plan && (
+        <Card class="plan-card">
+          <Plan plan={plan} isStale={isStale} />
+        </Card>
+      )}
+      <ErrorMessage message={error} />
+      <div class="row wrap">
+        <Button type="submit" variant={isReady ? undefined : 'primary'} busy={busy === 'test'}>
+          Test both databases
+        </Button>
+        <Button
+          write
+          variant={isReady ? 'primary' : undefined}
+          disabled={!isReady}
+          busy={busy === 'apply'}
+          onClick={apply}
+        >
+          Start the copy
+        </Button>
+      </div>
+    </form>
   );
 }
 
-function Plan({ connector }: { connector: PlannedConnector }) {
-  const { name, config, checks, exists, creates } = connector;
-  const texts = exists
-    ? [`The connector ${name} exists already, and stays as it is.`]
-    : [`the connector ${name}`, ...creates].map((object) => `Will create ${object}.`);
+interface DatabaseProps {
+  end: 'Source' | 'Target';
+  plugins: CopyPlugin[];
+  login: Login;
+  onChange(login: Login): void;
+}
+
+function Database({ end, plugins, login, onChange }: DatabaseProps) {
+  const alternatives = (field: 'products' | 'url_forms') =>
+    new Intl.ListFormat('en-GB', { type: 'disjunction' }).format(plugins.flatMap((plugin) => plugin[field]));
+
   return (
-    <div class="stack replication-plan">
-      <Checks checks={checks} />
-      <Effects effects={texts.map((text) => ({ kind: 'info', text: visible(text) }))} />
-      <details>
-        <summary>Settings of {visible(name)}</summary>
-        <pre>{visibleLines(JSON.stringify(config, null, 2))}</pre>
-      </details>
-    </div>
+    <Card title={end} subtitle={alternatives('products')}>
+      <div class="fields">
+        <Input
+          label={`${end} URL`}
+          help={`${alternatives('url_forms')}, as the worker reaches it.`}
+          kind="url"
+          wide
+          value={login.url}
+          onInput={(url) => onChange({ ...login, url })}
+        />
+        <Input
+          label={`${end} password`}
+          help="A password, or a config provider reference."
+          kind="password"
+          wide
+          value={login.password}
+          onInput={(password) => onChange({ ...login, password })}
+        />
+      </div>
+    </Card>
   );
 }

@@ -5,6 +5,7 @@ import { ConnectorForm } from '../form/ConnectorForm';
 import { OverviewView } from '../overview/OverviewView';
 import { PluginsView } from '../plugins/PluginsView';
 import { PluginView } from '../plugins/PluginView';
+import { CopyView } from '../replicate/CopyView';
 import { ReplicateView } from '../replicate/ReplicateView';
 import { href, type Route, useTitle } from '../router';
 import { WorkersView } from '../workers/WorkersView';
@@ -39,6 +40,8 @@ export function CurrentView({ route }: { route: Route }) {
       return <ConnectorForm />;
     case 'replicate':
       return <ReplicateView />;
+    case 'copy':
+      return <CopyView name={route.name} />;
     case 'edit':
       return <ConnectorForm name={route.name} />;
     case 'connector':

@@ -6,7 +6,11 @@ import { visible } from '../visible';
 import { switchTheme } from './theme';
 
 const SECTIONS: { label: string; href: string; views: Route['view'][] }[] = [
-  { label: 'Connectors', href: href.overview(), views: ['overview', 'connector', 'edit', 'create', 'replicate'] },
+  {
+    label: 'Connectors',
+    href: href.overview(),
+    views: ['overview', 'connector', 'edit', 'create', 'replicate', 'copy'],
+  },
   { label: 'Workers', href: href.workers(), views: ['workers'] },
   { label: 'Activity', href: href.activity(), views: ['activity'] },
   { label: 'Plugins', href: href.plugins(), views: ['plugins'] },

@@ -74,7 +74,7 @@ browserTest('a viewer sees no secret, record or write control', { user: 'viewer'
   const traffic = tab.recordTraffic();
   const methods = new Set<string>();
   page.on('request', (request) => methods.add(request.method()));
-  const forms = ['#/new', '#/new?class=DatagenSource', `${fragmentOf(views, 'failed connector')}/edit`];
+  const forms = ['#/new', '#/replicate', '#/new?class=DatagenSource', `${fragmentOf(views, 'failed connector')}/edit`];
 
   for (const { fragment, shows } of [...views, ...forms.map((fragment) => ({ fragment, shows: ['Not allowed'] }))]) {
     await visit(tab, fragment, shows);

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import type { Page } from 'playwright-core';
 import type { HistoryPage } from '../../src/api/types';
-import { button, region, shows, showsHealth } from '../support/connector-view';
+import { button, confirm, region, shows, showsHealth } from '../support/connector-view';
 import { field, fill, saveButton, testResults, waitForConnectorView, waitForFocus } from '../support/form';
 import { type Postgres, startPostgres } from '../support/postgres';
 import { LOOPBACK } from '../support/process';
@@ -127,17 +127,18 @@ browserTest('one form copies a database, and a deletion drops its slot', { clust
       await page.getByLabel(`${end} password`).fill('secret');
     }
     await button(page, 'Test both databases').click();
-    await shows(region(page, 'Source'), /Will create the replication slot/);
+    await shows(region(page, 'Plan'), /Will create.*The replication slot/);
     await button(page, 'Start the copy').click();
 
     const copy = () => postgres.sql('reports', 'SELECT id FROM staff').catch(String);
     await waitFor('the row to be copied', async () => (await copy()) === '7');
 
     tab.allowStatus(404);
+    await page.getByRole('link', { name: 'hr-source' }).click();
     await button(page, 'More actions').click();
     await page.getByRole('menuitem', { name: 'Delete…' }).click();
     await page.getByLabel('Also drop').check();
-    await button(page.getByRole('dialog'), 'Delete').click();
+    await confirm(page, 'Delete');
 
     const slots = () => postgres.sql('hr', 'SELECT count(*) FROM pg_replication_slots');
     await waitFor('the slot to be dropped', async () => (await slots()) === '0');

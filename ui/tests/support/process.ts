@@ -53,7 +53,9 @@ export class Server {
     if (this.running) throw new Error(`${program} is already running`);
     const log = openSync(logFile, 'a');
     // A worker would take settings from the developer's CONNECT_* variables, and from several others.
-    const { PATH, JAVA_HOME, TMPDIR, CONNECT_NODE_LOG } = process.env;
+    const { JAVA_HOME, TMPDIR, CONNECT_NODE_LOG } = process.env;
+    // It needs a pg_dump that is as new as the server.
+    const PATH = [process.env.CONNECT_NODE_TEST_POSTGRES, process.env.PATH].filter(Boolean).join(':');
     const env = { PATH, JAVA_HOME, TMPDIR, CONNECT_NODE_LOG };
     const child = spawn(program, this.command.arguments, {
       cwd: directory,

@@ -59,7 +59,7 @@ export function ReplayProgress({
         <Ago time={replay.requested_ms} />. {replay.reason && visible(sentence(replay.reason))}
         {isActive(replay) && (
           <progress
-            class="replay-progress"
+            class="banner-progress"
             aria-label="Replayed records"
             max={Math.max(replay.records, done, 1)}
             value={done}

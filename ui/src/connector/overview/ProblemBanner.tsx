@@ -13,8 +13,14 @@ import type { ConnectorProps } from '../connector';
 import { formatWhen, isCreation } from '../history/entries';
 import { TraceDialog } from './TasksCard';
 
+interface ProblemBannerProps extends ConnectorProps {
+  entries: HistoryEntry[];
+  /** Identifies the connector on a page that shows several. */
+  subject?: string;
+}
+
 /** Says what is wrong and what changed just before, and offers the next step. */
-export function ProblemBanner({ connector, entries }: ConnectorProps & { entries: HistoryEntry[] }) {
+export function ProblemBanner({ connector, entries, subject }: ProblemBannerProps) {
   const { summary, problem } = connector.health;
   const { overview } = useCluster();
   const [dialog, setDialog] = useState<'restart' | 'trace'>();
@@ -32,10 +38,11 @@ export function ProblemBanner({ connector, entries }: ConnectorProps & { entries
   // A paused connector can be at risk, and its own reason then need not be about that.
   const cause = (problem.health === summary.health && summary.reason) || problem.cause;
   const { tone, icon } = HEALTH[problem.health];
+  const prefix = subject ? `${subject}: ` : '';
   const onClose = () => setDialog(undefined);
   return (
-    <section aria-label="Problem">
-      <Banner tone={tone} icon={icon} title={visible(formatCause(cause))} actions={actions}>
+    <section aria-label={`${prefix}Problem`}>
+      <Banner tone={tone} icon={icon} title={prefix + visible(formatCause(cause))} actions={actions}>
         <Circumstances connector={connector} problem={problem} change={change} />
       </Banner>
       {dialog === 'restart' && <RestartDialog connector={connector} onClose={onClose} />}

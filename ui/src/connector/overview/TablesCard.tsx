@@ -1,8 +1,19 @@
 import { useState } from 'preact/hooks';
 import { api, path } from '../../api/client';
-import { usePoll } from '../../api/hooks';
+import { type Resource, usePoll } from '../../api/hooks';
 import type { CopyTablesRequest, DismissMarksRequest, TableList, TableView } from '../../api/types';
-import { Ago, Button, Card, type Column, ConfirmDialog, CopyButton, SearchInput, Table, Tag } from '../../components';
+import {
+  Ago,
+  Button,
+  Card,
+  type Column,
+  ConfirmDialog,
+  CopyButton,
+  Loaded,
+  SearchInput,
+  Table,
+  Tag,
+} from '../../components';
 import { formatCount, plural, sentence, UNKNOWN } from '../../format';
 import { href } from '../../router';
 import { visible } from '../../visible';
@@ -36,23 +47,47 @@ const VERIFIED: Column<TableView> = {
         <p class={result.outcome === 'differs' ? 'warn' : undefined}>{verificationText(result)}</p>
         <p class="muted">
           <Ago time={result.time_ms} />
+          {result.is_scheduled && ' · scheduled'}
+          {result.repairs ? ` · ${plural(result.repairs, 'repair')}` : null}
         </p>
       </div>
     ),
 };
 
+interface TablesCardProps extends ConnectorProps {
+  /** Shows the merged list of this copy, whose source is `connector`. */
+  copy?: { name: string; canEdit: boolean };
+}
+
+function tablesUrl({ connector, copy }: TablesCardProps): string {
+  return copy ? path`replications/${copy.name}/tables` : path`connectors/${connector.name}/tables`;
+}
+
 /** The tables that the connector reads or writes, if its plugin reports any. */
-export function TablesCard({ connector }: ConnectorProps) {
-  const { name, canEdit } = connector;
-  const list = usePoll((signal) => api.get<TableList>(path`connectors/${name}/tables`, { signal }), POLL_MS, [name]);
+export function TablesCard(props: TablesCardProps) {
+  const url = tablesUrl(props);
+  const list = usePoll((signal) => api.get<TableList>(url, { signal }), POLL_MS, [url]);
+
+  if (list.data?.tables.length) return <Tables {...props} list={{ ...list, data: list.data }} />;
+  if (!props.copy) return null;
+
+  return (
+    <Card title="Tables">
+      <Loaded resource={list}>{() => <p class="table-empty">The connectors report no tables at present.</p>}</Loaded>
+    </Card>
+  );
+}
+
+function Tables({ list, ...owner }: TablesCardProps & { list: Resource<TableList> & { data: TableList } }) {
+  const { connector } = owner;
   const [search, setSearch] = useState('');
   const [limit, setLimit] = useState(FIRST_ROWS);
   const [dismissing, setDismissing] = useState<string[]>();
   const [copying, setCopying] = useState<CopyTablesRequest>();
-  if (!list.data?.tables.length) return null;
 
   const { tables, missing } = list.data;
-  const canCopy = canEdit && list.data.can_copy;
+  const { canEdit } = owner.copy ?? connector;
+  const canCopy = connector.canEdit && list.data.can_copy;
   const selected = selectTables(tables, search);
   const marked = selected.filter((table) => table.marks.length > 0).map((table) => table.name);
   const troubled = tables.filter(needsAttention).length;
@@ -66,7 +101,7 @@ export function TablesCard({ connector }: ConnectorProps) {
   const findings: Column<TableView> = {
     header: 'What is wrong',
     wrap: true,
-    cell: (table) => <Findings connector={connector} table={table} onDismiss={() => setDismissing([table.name])} />,
+    cell: (table) => <Findings {...owner} table={table} onDismiss={() => setDismissing([table.name])} />,
   };
   const copy: Column<TableView> = {
     header: '',
@@ -117,14 +152,14 @@ export function TablesCard({ connector }: ConnectorProps) {
         rowKey={(table) => table.name}
         empty="No table matches."
       />
-      {dismissing && <DismissDialog connector={connector} tables={dismissing} onClose={closeDialog} />}
+      {dismissing && <DismissDialog {...owner} tables={dismissing} onClose={closeDialog} />}
       {copying && <CopyTablesDialog connector={connector} tables={copying.tables} onClose={closeDialog} />}
     </Card>
   );
 }
 
 function CopyCell({ connector, table, onCopy }: ConnectorProps & { table: TableView; onCopy(): void }) {
-  if (table.state === 'copying' || table.state === 'not_captured') return null;
+  if (['copying', 'not_captured', 'unsupported'].includes(table.state)) return null;
   if (table.copy_requested_ms !== null) return <span class="muted">Copy requested</span>;
   if (!connector.canEdit) return null;
 
@@ -135,7 +170,7 @@ function CopyCell({ connector, table, onCopy }: ConnectorProps & { table: TableV
   );
 }
 
-function Findings({ connector, table, onDismiss }: ConnectorProps & { table: TableView; onDismiss(): void }) {
+function Findings({ connector, copy, table, onDismiss }: TablesCardProps & { table: TableView; onDismiss(): void }) {
   const { problem, statement, setting, marks } = table;
 
   return (
@@ -147,7 +182,8 @@ function Findings({ connector, table, onDismiss }: ConnectorProps & { table: Tab
           <CopyButton text={statement} label={`Copy the statement for ${visible(table.name)}`} />
         </p>
       )}
-      {setting && connector.canEdit && (
+      {/* A merged list does not say which connector has the setting. */}
+      {setting && !copy && connector.canEdit && (
         <a class="link" href={href.edit(connector.name, { setting })}>
           Edit {visible(setting)}
         </a>
@@ -160,7 +196,7 @@ function Findings({ connector, table, onDismiss }: ConnectorProps & { table: Tab
           </span>
         </p>
       ))}
-      {marks.length > 0 && connector.canEdit && (
+      {marks.length > 0 && (copy ?? connector).canEdit && (
         <Button small write onClick={onDismiss}>
           Dismiss…
         </Button>
@@ -169,10 +205,10 @@ function Findings({ connector, table, onDismiss }: ConnectorProps & { table: Tab
   );
 }
 
-function DismissDialog({ connector, tables, onClose }: DialogProps & { tables: string[] }) {
+function DismissDialog({ connector, copy, tables, onClose }: TablesCardProps & DialogProps & { tables: string[] }) {
   async function dismiss(note: string) {
     const body: DismissMarksRequest = { tables };
-    await api.post(path`connectors/${connector.name}/tables/dismiss`, { body, note });
+    await api.post(`${tablesUrl({ connector, copy })}/dismiss`, { body, note });
     connector.reload();
   }
 

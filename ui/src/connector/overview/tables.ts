@@ -5,14 +5,16 @@ import type { Tone } from '../../components';
 import { formatCount, UNKNOWN } from '../../format';
 
 export function needsAttention({ state, problem, marks }: TableView): boolean {
-  return problem !== null || marks.length > 0 || state === 'waiting' || state === 'not_captured';
+  const hasProblem = problem !== null && state !== 'unsupported';
+
+  return hasProblem || marks.length > 0 || state === 'waiting' || state === 'not_captured';
 }
 
-/** Returns the matching tables: first those that need attention, and then those that are being copied. */
+/** Returns the matching tables: first those that need attention, and then those that are being copied or cannot be. */
 export function selectTables(tables: readonly TableView[], search: string): TableView[] {
   const text = search.trim().toLowerCase();
   const isSuspect = (table: TableView) => needsAttention(table) || table.verification?.outcome === 'differs';
-  const rank = (table: TableView) => (isSuspect(table) ? 0 : table.state === 'copying' ? 1 : 2);
+  const rank = (table: TableView) => (isSuspect(table) ? 0 : ['copying', 'unsupported'].includes(table.state) ? 1 : 2);
 
   return tables.filter((table) => table.name.toLowerCase().includes(text)).sort((a, b) => rank(a) - rank(b));
 }

@@ -1,0 +1,43 @@
+// Converts between a copy's options and the fields of its forms.
+
+import type { CopyOptions, CopyPlugin, CopyPlugins } from '../api/types';
+
+export const RULES = ['tables', 'exclude_tables', 'exclude_columns', 'mask_columns', 'target_schema'] as const;
+export type Rule = (typeof RULES)[number];
+
+export type OptionValues = Record<Rule, string> & { managed: boolean };
+
+export function toValues(options: CopyOptions): OptionValues {
+  const rules = Object.fromEntries(RULES.map((rule) => [rule, options[rule] ?? ''])) as Record<Rule, string>;
+
+  return { ...rules, managed: options.managed ?? false };
+}
+
+/** Returns only what the user has changed, so that a request keeps what others have changed meanwhile. */
+export function changedOptions(original: OptionValues, values: OptionValues): CopyOptions {
+  const changed: CopyOptions = values.managed === original.managed ? {} : { managed: values.managed };
+
+  for (const rule of RULES) {
+    if (values[rule].trim() !== original[rule].trim()) changed[rule] = values[rule].trim();
+  }
+  return changed;
+}
+
+/** Until a URL names a product, any plugin may be meant. */
+function candidates(plugins: CopyPlugin[], url: string): CopyPlugin[] {
+  const address = url
+    .trim()
+    .toLowerCase()
+    .replace(/^jdbc:/, '');
+  // A prefix also matches `postgresql:`.
+  const isMeant = (form: string) => address.startsWith(form.replace(/:.*/, ''));
+  const named = plugins.filter((plugin) => plugin.url_forms.some(isMeant));
+
+  return named.length > 0 ? named : plugins;
+}
+
+export function canBeManaged({ sources, targets }: CopyPlugins, sourceUrl: string, targetUrl: string): boolean {
+  const ends = [candidates(sources, sourceUrl), candidates(targets, targetUrl)];
+
+  return ends.every((plugins) => plugins.some((plugin) => plugin.can_be_managed));
+}
