@@ -112,6 +112,12 @@ pub trait Connector: Send {
         Ok(())
     }
 
+    /// Undoes the changes to the external system that the tasks have recorded in their
+    /// [memos](crate::TableReporter::memos). Called after [`Connector::drop_external_resources`] has succeeded.
+    async fn undo_external_changes(&mut self, _props: &Props, _memos: &BTreeMap<String, String>) -> Result<()> {
+        Ok(())
+    }
+
     /// Returns whether the callbacks block their thread. A blocking plugin runs on a dedicated, named thread; a
     /// non-blocking plugin runs as an async task.
     fn blocking(&self) -> bool {

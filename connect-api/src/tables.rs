@@ -41,6 +41,9 @@ pub enum TableState {
     Waiting,
     /// It is selected, but is not being read. The connector is `at_risk`.
     NotCaptured,
+    /// The database cannot send its changes. Its [problem](TableStatus::problem) says why, and does not affect the
+    /// health.
+    Unsupported,
 }
 
 impl TableState {
@@ -52,14 +55,15 @@ impl TableState {
             TableState::Streaming => "streaming",
             TableState::Waiting => "waiting",
             TableState::NotCaptured => "not_captured",
+            TableState::Unsupported => "unsupported",
         }
     }
 
     /// Reverses [`TableState::name`].
     pub fn from_name(name: &str) -> Option<TableState> {
-        use TableState::{Copying, NotCaptured, Pending, Streaming, Waiting};
+        use TableState::{Copying, NotCaptured, Pending, Streaming, Unsupported, Waiting};
 
-        [Pending, Copying, Streaming, Waiting, NotCaptured].into_iter().find(|state| state.name() == name)
+        [Pending, Copying, Streaming, Waiting, NotCaptured, Unsupported].into_iter().find(|state| state.name() == name)
     }
 
     /// Returns whether existing rows of the table are yet to be copied.
@@ -150,6 +154,7 @@ impl TableStatus {
         match self.state {
             TableState::Waiting => Some(Severity::Blocked),
             TableState::NotCaptured => Some(Severity::Warning),
+            TableState::Unsupported => None,
             _ => self.problem.as_ref().map(|_| Severity::Warning),
         }
     }

@@ -27,7 +27,8 @@ pub struct TableView {
     pub name: String,
     /// The topic of its records, as the plugin names it.
     pub topic: Option<String>,
-    /// `pending`, `copying`, `streaming`, `waiting` or `not_captured`, or `inactive` if no running task reports it.
+    /// `pending`, `copying`, `streaming`, `waiting`, `not_captured` or `unsupported`, or `inactive` if no running task
+    /// reports it.
     pub state: String,
     /// The number of existing rows that have been copied.
     pub rows_done: Option<u64>,
@@ -52,7 +53,9 @@ pub struct TableView {
 impl TableView {
     /// Returns whether an operator should check the table.
     pub fn needs_attention(&self) -> bool {
-        self.problem.is_some() || !self.marks.is_empty() || matches!(self.state.as_str(), "waiting" | "not_captured")
+        let has_problem = self.problem.is_some() && self.state != "unsupported";
+
+        has_problem || !self.marks.is_empty() || matches!(self.state.as_str(), "waiting" | "not_captured")
     }
 }
 
@@ -102,6 +105,15 @@ pub struct LastVerification {
     pub changed: u64,
     /// The number of rows that changed too often to be compared.
     pub undecided: u64,
+    /// Whether it ran in the background, for `verify.interval.ms`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_scheduled: bool,
+    /// The number of automatic repairs that have not removed the difference yet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub repairs: Option<u32>,
+    /// The time of the last of them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub repaired_ms: Option<i64>,
 }
 
 /// The body of `POST /connectors/{name}/tables/copy`.

@@ -54,7 +54,8 @@ impl SourceTables {
 
         let candidates = routed.into_iter().chain(unrouted).chain(others).flatten();
         let listed: Vec<_> = candidates.filter(|(name, _)| wish.table().is_none_or(|table| table == *name)).collect();
-        let captured = listed.iter().filter(|(_, state)| **state != TableState::NotCaptured);
+        let captured =
+            listed.iter().filter(|(_, state)| !matches!(state, TableState::NotCaptured | TableState::Unsupported));
         let captured: Vec<String> = captured.map(|(name, _)| (*name).clone()).collect();
 
         let is_requested = |name: &String| requested.contains(&None) || requested.contains(&Some(name.clone()));
@@ -203,9 +204,7 @@ impl Forwarder {
         let source = &self.task.key.0;
         let Some(sink) = self.sinks.get_mut(name) else { return Ok(()) };
 
-        // A team that may only read a topic must not put load on another team's database.
-        let team_of = |connector: &str| context.deps.config.teams.of(connector).map(|team| &team.name);
-        let is_allowed = self.copies_automatically && team_of(name).is_none_or(|team| team_of(source) == Some(team));
+        let is_allowed = self.copies_automatically && context.may_load(name, source);
 
         let has_marks = !table_notes::cached_marks(&*context.stores.offsets, name).is_empty();
         let now_ms = wall_clock_ms();

@@ -131,7 +131,7 @@ impl RequestContext {
         let mut captured: BTreeSet<String> = memos.into_keys().map(|key| key.table).collect();
 
         for table in listed {
-            if table.state == TableState::NotCaptured.name() {
+            if matches!(TableState::from_name(&table.state), Some(TableState::NotCaptured | TableState::Unsupported)) {
                 captured.remove(&table.name);
             } else {
                 captured.insert(table.name);

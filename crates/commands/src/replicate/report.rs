@@ -43,6 +43,10 @@ impl Report {
             .count()
     }
 
+    pub fn count_copied_tables(&self) -> usize {
+        self.tables.len() - self.count_tables(&[TableState::Unsupported])
+    }
+
     pub fn rows_done(&self) -> u64 {
         self.tables.iter().filter_map(|table| table.rows_done).sum()
     }

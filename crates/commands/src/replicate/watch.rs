@@ -134,7 +134,7 @@ fn progress_text(phase: Phase, source: &Report, sink: &Report) -> String {
     let reading = match phase {
         Phase::Snapshot if source.tables.is_empty() => "Reading the existing rows".to_owned(),
         Phase::Snapshot => {
-            let tables = plural(source.tables.len(), "table");
+            let tables = plural(source.count_copied_tables(), "table");
             format!(
                 "Read {} of {tables}, {} rows",
                 source.count_tables(&[TableState::Streaming]),
@@ -157,7 +157,7 @@ fn conclude(console: &Console, phase: Phase, source: &Report, sink: &Report) -> 
 
     if phase == Phase::Done && problems.is_empty() {
         let tables = match source.missing.is_empty() || sink.missing.is_empty() {
-            true => plural(source.tables.len().max(sink.tables.len()), "table"),
+            true => plural(source.count_copied_tables().max(sink.tables.len()), "table"),
             false => "the tables".to_owned(),
         };
 

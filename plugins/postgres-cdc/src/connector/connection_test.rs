@@ -1,6 +1,7 @@
 //! Implements the connection test, which checks everything that the task's startup needs. It only reads the catalog,
 //! and opens a replication connection that runs no command on a slot.
 
+mod identities;
 mod publication;
 mod replication;
 mod rules;
@@ -75,6 +76,10 @@ async fn check_all(
 
     test.begin("checking the publication", PUBLICATION_NAME);
     let is_publication_final = streams && checks.check_publication(&tables).await?;
+
+    if streams && settings.publication.is_for_copy {
+        checks.check_unpublishable().await?;
+    }
 
     test.begin("checking the privileges on the tables", TABLE_INCLUDE_LIST);
     checks.check_snapshot_privileges(&tables, is_publication_final).await?;

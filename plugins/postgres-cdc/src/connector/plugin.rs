@@ -1,5 +1,7 @@
 //! Implements the connector, which validates its settings and creates a single task.
 
+use std::collections::BTreeMap;
+
 use connect_api::{
     ConfigDef, ConfigValue, ConnectionTest, Connector, ConnectorContext, ExactlyOnceSupport, Monitor, Props, Result,
     SourceConnector, async_trait,
@@ -37,6 +39,10 @@ impl Connector for PostgresConnector {
 
     async fn drop_external_resources(&mut self, props: &Props) -> Result<()> {
         resources::drop_all(props).await
+    }
+
+    async fn undo_external_changes(&mut self, props: &Props, memos: &BTreeMap<String, String>) -> Result<()> {
+        resources::restore_identities(props, memos).await
     }
 
     fn monitor(&self) -> Option<Box<dyn Monitor>> {

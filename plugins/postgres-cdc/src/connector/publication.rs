@@ -95,6 +95,8 @@ pub(super) struct Publication {
     pub operations: Operations,
     /// Whether a new publication omits the tables that are not [safe to publish](super::write_safety).
     pub skips_keyless_tables: bool,
+    /// `replica.identity.automatic`
+    pub sets_identities: bool,
     pub is_named_after_slot: bool,
     /// Whether the connector feeds a copy of the database, which `provide.table.definitions` indicates.
     pub is_for_copy: bool,
@@ -160,6 +162,7 @@ impl Publication {
             via_partition_root: false,
             operations: Operations([true, true, true, false]),
             skips_keyless_tables: false,
+            sets_identities: false,
             is_named_after_slot: false,
             is_for_copy: false,
             has_generated_columns: false,
@@ -192,6 +195,11 @@ impl Publication {
             && self.autocreate_mode == AutocreateMode::Filtered
     }
 
+    /// Returns whether to suggest `--managed` for a table without a key.
+    pub fn suggests_managed(&self) -> bool {
+        self.is_dedicated() && !self.sets_identities
+    }
+
     pub async fn may_have_other_readers(&self, session: &SqlSession) -> connect_jdbc::Result<bool> {
         Ok(!session.query(OTHER_READERS, &[(&self.name, Type::TEXT)]).await?.is_empty())
     }
@@ -222,7 +230,10 @@ impl Publication {
     }
 
     async fn create(mut self, session: &SqlSession, mut tables: Vec<SelectedTable>) -> Result<()> {
-        if self.skips_keyless_tables && self.operations.needs_replica_identity() && !tables.is_empty() {
+        if self.sets_identities && !tables.is_empty() {
+            // The tables follow one at a time, because locking all of them could deadlock with a migration.
+            self.autocreate_mode = AutocreateMode::NoTables;
+        } else if self.skips_keyless_tables && self.operations.needs_replica_identity() && !tables.is_empty() {
             tables.retain(SelectedTable::is_safe);
             if tables.is_empty() {
                 self.autocreate_mode = AutocreateMode::NoTables;

@@ -1,5 +1,6 @@
 //! Lists and drops what a connector leaves on the server when it is deleted.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use connect_api::{ConnectError, Props, Result};
@@ -7,7 +8,8 @@ use tokio::time::{Instant, sleep};
 use tokio_postgres::types::Type;
 
 use super::catalog;
-use super::definition::{PUBLICATION_NAME, SLOT_NAME, SNAPSHOT_MODE};
+use super::definition::{PUBLICATION_NAME, REPLICA_IDENTITY_AUTOMATIC, SLOT_NAME, SNAPSHOT_MODE};
+use super::identity;
 use super::plan::SnapshotMode;
 use super::session::SqlSession;
 use super::settings::ConnectorSettings;
@@ -30,7 +32,25 @@ pub(super) fn describe(props: &Props) -> Vec<String> {
     if setting(PUBLICATION_NAME) == Some(slot) {
         resources.push(format!("the publication \"{slot}\" (if it is the connector's own)"));
     }
+    if sets_identities(props) {
+        resources.push(format!("the replica identities set for \"{slot}\" (the tables get their former ones back)"));
+    }
     resources
+}
+
+fn sets_identities(props: &Props) -> bool {
+    connect_copy::settings::is_enabled(props, REPLICA_IDENTITY_AUTOMATIC)
+}
+
+pub(super) async fn restore_identities(props: &Props, memos: &BTreeMap<String, String>) -> Result<()> {
+    if !sets_identities(props) {
+        return Ok(());
+    }
+
+    let (settings, _) = ConnectorSettings::parse(props)?;
+    let session = StreamReader::open_catalog_session(&settings).await?;
+
+    identity::restore(&session, &settings.publication, memos).await
 }
 
 pub(super) async fn drop_all(props: &Props) -> Result<()> {

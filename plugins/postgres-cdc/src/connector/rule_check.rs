@@ -17,7 +17,7 @@ use super::write_safety::GENERATED_MIN_VERSION;
 use crate::records::{RecordFactory, RuleAudit, RuleProblem, first_names};
 use crate::{Column, Relation, ReplicaIdentity};
 
-const SYSTEM_ID: &str = "SELECT system_identifier FROM pg_catalog.pg_control_system()";
+pub(super) const SYSTEM_ID: &str = "SELECT system_identifier FROM pg_catalog.pg_control_system()";
 
 /// Lists each stored generated column with each of its inputs, by table. Only PostgreSQL 18 can publish them.
 const GENERATED_INPUTS: &str = "\

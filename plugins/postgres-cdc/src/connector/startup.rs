@@ -22,7 +22,7 @@ use super::incremental::SignalSettings;
 use super::ledger::{Shape, SnapshotStart, TableLedger, filled_parts, load_shapes};
 use super::liveness::with_response_timeout;
 use super::offset::{Lineage, Offset, ServerId, SnapshotState};
-use super::plan::{ReplicationSlot, SnapshotBase, SnapshotMode, StartupPlan};
+use super::plan::{ReplicationSlot, SnapshotBase, SnapshotMode, StartupPlan, may_skip_gap};
 use super::privileges;
 use super::processor::ChangeProcessor;
 use super::reader_mark;
@@ -129,15 +129,20 @@ impl SourceOpener {
         }
         let mut slot = self.wait_for_free_slot(&session, offset.as_ref()).await?;
         let is_resuming = offset.as_ref().is_some_and(|offset| offset.snapshot != SnapshotState::InProgress);
-        identities.apply(&session, tables, publication).await?;
+
+        if !publication.sets_identities {
+            identities.apply(&session, tables, publication).await?;
+        } else if prepare_publication {
+            watch::set_first_identities(&session, self).await?;
+        }
+
         if prepare_publication {
             publication.prepare(&session, tables).await?;
 
             let is_in_snapshot = offset.as_ref().is_some_and(|offset| !offset.copies.initial.is_empty());
             let is_automatic = self.settings.snapshot.is_automatic && rules.mode != SnapshotMode::Never;
             let wants_backfill = is_in_snapshot || (is_resuming && is_automatic);
-            let excluded_as = |table: &SelectedTable| self.excluded_as(table);
-            watch::publish_without_backfill(&session, publication, tables, &excluded_as, wants_backfill).await?;
+            watch::publish_without_backfill(&session, self, wants_backfill).await?;
             publication.check_partition_names(&session, tables).await?;
         }
         publication.warn_about_unsafe_tables(&session).await?;
@@ -151,6 +156,7 @@ impl SourceOpener {
         let server = ServerId::new(&system.id, timeline, session.backend().server_started_at);
         let current_lineage = Lineage::new(server.clone(), now);
         let offset = self.refresh_offset(offset, slot.as_ref()).await?;
+        let recovers = self.settings.replaces_lost_slot && offset.as_ref().is_some_and(|it| may_skip_gap(it, &server));
         if let Some(slot) = &mut slot {
             slot.server = server;
             // Load the timeline switches only if it is possible to tell which of them came after the offset. That
@@ -161,7 +167,9 @@ impl SourceOpener {
         }
 
         let plan = match rules.plan(offset.as_ref(), slot.as_ref()) {
-            Err(error) if error.remedy() == Some(Remedy::CopyTables) && self.must_copy_all_tables().await? => {
+            Err(error)
+                if error.remedy() == Some(Remedy::CopyTables) && (recovers || self.must_copy_all_tables().await?) =>
+            {
                 drop(waiting);
                 let slot = self.usable_slot(&session, slot, &mut replication_session).await?;
                 let start = slot.confirmed.unwrap_or_default();

@@ -8,15 +8,16 @@ use connect_jdbc::Result;
 use super::catalog::CatalogTable;
 use super::definition::PUBLICATION_NAME;
 use super::incremental::qualified;
-use super::publication::{TableName, table_names};
-use super::session::SqlSession;
+use super::publication::TableName;
+use super::session::{SqlSession, get};
 use super::settings::ConnectorSettings;
 use super::watch::PublicationState;
 use crate::records::RecordFactory;
 
-const UNLOGGED_TABLES: &str = "\
-    SELECT n.nspname::text, c.relname::text FROM pg_catalog.pg_class c \
-    JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace WHERE c.relkind = 'r' AND c.relpersistence = 'u'";
+const UNPUBLISHABLE_TABLES: &str = "\
+    SELECT n.nspname::text, c.relname::text, c.relkind = 'f', c.relispartition FROM pg_catalog.pg_class c \
+    JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
+    WHERE c.relkind = 'f' OR c.relkind = 'r' AND c.relpersistence = 'u' ORDER BY 1, 2";
 
 /// Returns the statuses by `schema.table`.
 pub(super) async fn statuses(
@@ -35,7 +36,14 @@ pub(super) async fn statuses(
         let problem = format!("the publication {} does not publish {missing}", publication.name);
         streaming = streaming.with_problem(problem).with_setting(PUBLICATION_NAME);
     }
-    statuses.extend(captured.iter().map(|table| ((table.schema.clone(), table.name.clone()), streaming.clone())));
+
+    for table in captured {
+        let awaited = state.awaiting_identity.get(&table.oid).filter(|status| status.problem.is_some());
+        let mut status = awaited.unwrap_or(&streaming).clone();
+
+        status.state = TableState::Streaming;
+        statuses.push(((table.schema.clone(), table.name.clone()), status));
+    }
 
     if state.operations.needs_replica_identity() {
         for (table, hazard) in publication.unsafe_tables(session).await? {
@@ -44,17 +52,43 @@ pub(super) async fn statuses(
         }
     }
 
-    let unlogged = table_names(&session.query(UNLOGGED_TABLES, &[]).await?)?;
-    for table in unlogged.into_iter().filter(|table| publication.must_contain(table, filter)) {
-        let status = TableStatus::new(TableState::NotCaptured)
-            .with_problem("it is unlogged, so the server cannot send its changes")
-            .with_statement(format!("ALTER TABLE {} SET LOGGED", qualified(&table)));
-        statuses.push((table, status));
-    }
+    statuses.extend(unpublishable_tables(session, settings).await?);
 
     statuses.retain(|((schema, name), _)| filter.includes(schema, name));
     let with_topic = |((schema, name), status): (TableName, TableStatus)| {
         (format!("{schema}.{name}"), status.with_topic(records.topic(&schema, &name)))
     };
     Ok(statuses.into_iter().map(with_topic).collect())
+}
+
+/// Returns the selected tables whose changes are not in the WAL. Foreign tables are listed only with automatic replica
+/// identities.
+pub(super) async fn unpublishable_tables(
+    session: &SqlSession,
+    settings: &ConnectorSettings,
+) -> Result<Vec<(TableName, TableStatus)>> {
+    let ConnectorSettings { publication, tables: filter, .. } = settings;
+    let mut tables = vec![];
+
+    for row in session.query(UNPUBLISHABLE_TABLES, &[]).await? {
+        let table: TableName = (get(&row, 0)?, get(&row, 1)?);
+        let (is_foreign, is_partition): (bool, bool) = (get(&row, 2)?, get(&row, 3)?);
+
+        let is_selected = filter.includes(&table.0, &table.1) && publication.must_contain(&table, filter);
+        if !is_selected || (is_foreign && !publication.sets_identities) {
+            continue;
+        }
+
+        // Such a partition always affects the health, because the copy of its root is incomplete.
+        let is_expected = publication.sets_identities && !is_partition;
+        let state = if is_expected { TableState::Unsupported } else { TableState::NotCaptured };
+
+        let kind = if is_foreign { "a foreign table" } else { "unlogged" };
+        let mut status =
+            TableStatus::new(state).with_problem(format!("it is {kind}, so the server cannot send its changes"));
+
+        status.statement = (!is_foreign).then(|| format!("ALTER TABLE {} SET LOGGED", qualified(&table)));
+        tables.push((table, status));
+    }
+    Ok(tables)
 }

@@ -20,12 +20,15 @@ use tokio_postgres::types::Type;
 
 use super::definition::TABLE_EXCLUDE_LIST;
 use super::filter::TableFilter;
+use super::identity::{Identity, IdentitySetter, LOCK_TIMEOUT_MS, needed_changes};
 use super::incremental::qualified;
 use super::membership::with_published;
 use super::operations::Operations;
 use super::publication::{AutocreateMode, ExistingPublication, Publication, TableName, table_list};
 use super::session::{SqlSession, get};
-use super::write_safety::{IdentityFacts, WriteHazard};
+use super::settings::ConnectorSettings;
+use super::startup::SourceOpener;
+use super::write_safety::{IdentityFacts, MANAGED_REMEDY, WriteHazard};
 use crate::stream::identifier;
 
 /// The check interval is `status.update.interval.ms`, clamped to these limits.
@@ -34,9 +37,6 @@ const INTERVAL_MAX: Duration = Duration::from_secs(10);
 /// With a huge catalog, the interval grows to this multiple of the time that a check takes.
 const INTERVAL_PER_CHECK_DURATION: u32 = 20;
 
-/// Returns the former name under which a table is still excluded.
-type ExcludedAs<'a> = &'a (dyn Fn(&SelectedTable) -> Option<String> + Sync);
-
 /// A table that the configuration can select.
 #[derive(Debug, Clone, Default)]
 pub(super) struct SelectedTable {
@@ -44,8 +44,14 @@ pub(super) struct SelectedTable {
     pub name: TableName,
     pub is_partition: bool,
     pub is_published: bool,
-    is_partitioned: bool,
+    pub is_partitioned: bool,
     pub identity: IdentityFacts,
+    pub current_identity: Identity,
+    /// The identity that would use its key. Loaded only for `replica.identity.automatic`.
+    pub key_identity: Option<Identity>,
+    pub is_in_extension: bool,
+    /// The transaction that has last changed its row in `pg_class`.
+    pub version: i64,
     pub is_owned: bool,
     /// Whether this is a partition whose changes are published under the name of a table above it.
     has_published_ancestor: bool,
@@ -53,7 +59,7 @@ pub(super) struct SelectedTable {
     /// The partitioned tables above it.
     ancestors: Vec<u32>,
     /// Whether the publication has a column list or a row filter for it.
-    is_restricted: bool,
+    pub is_restricted: bool,
     /// The table itself or one of its partitions, if that is not safe to publish.
     pub hazard: Option<(TableName, WriteHazard)>,
 }
@@ -72,6 +78,11 @@ impl SelectedTable {
         !self.is_partitioned && (self.is_published || self.has_published_ancestor)
     }
 
+    /// Returns its OID, and those of the partitioned tables above it.
+    pub fn with_ancestors(&self) -> impl Iterator<Item = u32> {
+        self.ancestors.iter().copied().chain([self.oid])
+    }
+
     fn is_missing_from(&self, publication: &ExistingPublication) -> bool {
         !self.is_published && !self.has_published_ancestor && !publication.contains(&self.name)
     }
@@ -80,7 +91,11 @@ impl SelectedTable {
     fn identity_problem(&self, publication: &Publication, existing: &ExistingPublication) -> Option<TableStatus> {
         let (part, hazard) = self.hazard.as_ref().filter(|_| existing.operations.needs_replica_identity())?;
 
-        Some(hazard.status(TableState::NotCaptured, part, &publication.name))
+        let mut status = hazard.status(TableState::NotCaptured, part, &publication.name);
+        if *hazard == WriteHazard::NoIdentity && publication.suggests_managed() {
+            status.problem = status.problem.map(|problem| format!("{problem}. {MANAGED_REMEDY}"));
+        }
+        Some(status)
     }
 
     fn add_statement(&self, publication: &Publication) -> String {
@@ -94,13 +109,10 @@ impl SelectedTable {
     }
 
     /// Returns why the connector cannot publish the table.
-    fn obstacle(
-        &self,
-        publication: &Publication,
-        existing: &ExistingPublication,
-        excluded_as: ExcludedAs<'_>,
-    ) -> Option<TableStatus> {
-        if let Some(name) = excluded_as(self) {
+    fn obstacle(&self, opener: &SourceOpener, existing: &ExistingPublication) -> Option<TableStatus> {
+        let publication = &opener.settings.publication;
+
+        if let Some(name) = opener.excluded_as(self) {
             let problem = format!(
                 "it is not captured, because {TABLE_EXCLUDE_LIST} has its former name {name}. Change that entry to the \
                  new name, or remove it to copy the table"
@@ -121,6 +133,8 @@ pub(super) struct PublicationState {
     pub operations: Operations,
     /// The selected tables whose changes the server does not send.
     pub unpublished: Vec<(TableName, TableStatus)>,
+    /// Why tables do not have their automatic replica identity yet, by OID.
+    pub awaiting_identity: HashMap<u32, TableStatus>,
     /// The new tables whose existing rows are still to be read, as `schema.table`.
     pub backfill: Vec<String>,
 }
@@ -139,6 +153,7 @@ pub(super) struct PublicationWatcher {
     awaiting_backfill: HashSet<u32>,
     /// The tables that had a column list or a row filter when they were last published.
     restricted: HashSet<u32>,
+    identities: IdentitySetter,
 }
 
 impl PublicationWatcher {
@@ -170,15 +185,15 @@ impl PublicationWatcher {
     pub async fn check(
         &mut self,
         session: &SqlSession,
-        publication: &Publication,
-        filter: &TableFilter,
-        excluded_as: ExcludedAs<'_>,
+        opener: &SourceOpener,
         committed_backfill: &[String],
     ) -> Result<Option<PublicationState>> {
+        let ConnectorSettings { publication, tables: filter, .. } = &opener.settings;
+
         let start = Instant::now();
         let loaded = load(session, publication).await;
         self.schedule_next_check(start);
-        let (existing, all_tables) = match loaded {
+        let (existing, mut all_tables) = match loaded {
             Ok(Some(loaded)) => loaded,
             Ok(None) => return Err(publication_changed_error(publication, "it was dropped")),
             Err(error) if error.reason() == ErrorReason::Unreachable => {
@@ -190,6 +205,16 @@ impl PublicationWatcher {
                 return Ok(None);
             }
         };
+
+        let identities = set_identities(&mut self.identities, session, opener, Some(&existing), &all_tables).await?;
+        let Some(awaiting_identity) = identities else {
+            self.next_check_at = None;
+            return Ok(None);
+        };
+
+        if existing.has_all_tables {
+            all_tables.clear();
+        }
 
         for table in all_tables.iter().filter(|table| table.is_published) {
             if table.is_restricted {
@@ -216,18 +241,34 @@ impl PublicationWatcher {
         }
 
         let operations = existing.operations;
-        let mut state = PublicationState { operations, unpublished: vec![], backfill: vec![] };
+        let mut state = PublicationState { operations, unpublished: vec![], awaiting_identity, backfill: vec![] };
+
+        self.publish_missing(session, opener, &existing, &tables, committed_backfill, &mut state).await;
+        Ok(Some(state))
+    }
+
+    /// Publishes the missing tables that are ready, and adds the others to `state`.
+    async fn publish_missing(
+        &mut self,
+        session: &SqlSession,
+        opener: &SourceOpener,
+        existing: &ExistingPublication,
+        tables: &[SelectedTable],
+        committed_backfill: &[String],
+        state: &mut PublicationState,
+    ) {
+        let publication = &opener.settings.publication;
         let committed_backfill: HashSet<&String> = committed_backfill.iter().collect();
 
-        for table in tables.iter().filter(|table| publication.must_contain(&table.name, filter)) {
-            let is_missing = table.is_missing_from(&existing);
+        for table in wanted_members(&opener.settings, tables) {
+            let is_missing = table.is_missing_from(existing);
 
             if publication.autocreate_mode != AutocreateMode::Filtered {
                 if is_missing && !table.has_published_partition {
                     let absent = || table.not_captured(publication, "the publication does not contain it");
                     state.unpublished.push((
                         table.name.clone(),
-                        table.identity_problem(publication, &existing).unwrap_or_else(absent),
+                        table.identity_problem(publication, existing).unwrap_or_else(absent),
                     ));
                 }
                 continue;
@@ -237,7 +278,8 @@ impl PublicationWatcher {
             }
 
             let name = table.qualified_name();
-            let status = match table.obstacle(publication, &existing, excluded_as) {
+            let awaited = state.awaiting_identity.get(&table.oid).cloned();
+            let status = match awaited.or_else(|| table.obstacle(opener, existing)) {
                 _ if !is_missing => None,
                 None if publication.is_for_copy && self.is_restricted(table) => {
                     let problem = "it is not captured, because it had a column list or a row filter when it left the \
@@ -257,11 +299,10 @@ impl PublicationWatcher {
                 self.awaiting_backfill.remove(&table.oid);
             }
         }
-        Ok(Some(state))
     }
 
     fn is_restricted(&self, table: &SelectedTable) -> bool {
-        table.ancestors.iter().chain([&table.oid]).any(|oid| self.restricted.contains(oid))
+        table.with_ancestors().any(|oid| self.restricted.contains(&oid))
     }
 
     /// Removes the unsafe tables from the connector's own publication, and the tables that a copy no longer selects.
@@ -291,7 +332,7 @@ impl PublicationWatcher {
         // The table would return without the column list or row filter that an administrator has given it.
         unwanted.retain(|table| match table.hazard {
             None => !table.is_restricted,
-            Some((_, hazard)) => hazard != WriteHazard::ColumnList,
+            Some((_, hazard)) => !matches!(hazard, WriteHazard::ColumnList | WriteHazard::RowFilter),
         });
 
         let mut has_removed = false;
@@ -362,26 +403,76 @@ impl PublicationWatcher {
     }
 }
 
+/// Sets the automatic replica identities. Returns the status of each table that still waits for its own or for a
+/// partition's, or `None` if tables were altered and must be listed again.
+async fn set_identities(
+    setter: &mut IdentitySetter,
+    session: &SqlSession,
+    opener: &SourceOpener,
+    existing: Option<&ExistingPublication>,
+    tables: &[SelectedTable],
+) -> Result<Option<HashMap<u32, TableStatus>>> {
+    let mut changes = needed_changes(&opener.settings, existing, tables);
+    changes.retain(|change| opener.excluded_as(change.table).is_none());
+
+    if setter.apply(session, &opener.ledger.reporter(), &changes).await? {
+        return Ok(None);
+    }
+
+    let mut statuses = HashMap::new();
+    for change in &changes {
+        statuses.extend(change.table.with_ancestors().map(|oid| (oid, setter.status(change))));
+    }
+    Ok(Some(statuses))
+}
+
+/// Makes one attempt at the automatic replica identities when a task starts. The watcher retries the rest.
+pub(super) async fn set_first_identities(session: &SqlSession, opener: &SourceOpener) -> Result<()> {
+    let publication = &opener.settings.publication;
+    let existing = publication.find(session).await?;
+    let tables = list_tables(session, publication).await?;
+
+    set_identities(&mut IdentitySetter::default(), session, opener, existing.as_ref(), &tables).await?;
+    Ok(())
+}
+
+/// Returns the tables that the publication should contain.
+pub(super) fn wanted_members<'a>(settings: &ConnectorSettings, tables: &'a [SelectedTable]) -> Vec<&'a SelectedTable> {
+    let ConnectorSettings { publication, tables: filter, .. } = settings;
+    let is_wanted = |name: &TableName| filter.includes(&name.0, &name.1) && publication.must_contain(name, filter);
+    let mut wanted: Vec<&SelectedTable> = tables.iter().filter(|table| is_wanted(&table.name)).collect();
+
+    // While a root waits for a locked partition, its other partitions must not be sent under their own names.
+    if publication.sets_identities && publication.via_partition_root {
+        let oids: HashSet<u32> = wanted.iter().map(|table| table.oid).collect();
+        wanted.retain(|table| !table.ancestors.iter().any(|oid| oids.contains(oid)));
+    }
+    wanted
+}
+
 /// Publishes, when a task starts, the missing tables that need no backfill: the signal table, and all others unless
 /// `wants_backfill` is set. Any table that remains is left to the watcher.
 pub(super) async fn publish_without_backfill(
     session: &SqlSession,
-    publication: &Publication,
-    filter: &TableFilter,
-    excluded_as: ExcludedAs<'_>,
+    opener: &SourceOpener,
     wants_backfill: bool,
 ) -> Result<()> {
+    let ConnectorSettings { publication, tables: filter, .. } = &opener.settings;
     if publication.autocreate_mode != AutocreateMode::Filtered {
         return Ok(());
     }
     let Some((existing, tables)) = load(session, publication).await? else { return Ok(()) };
 
-    for table in tables.iter().filter(|table| filter.includes(&table.name.0, &table.name.1)) {
+    let changes = needed_changes(&opener.settings, Some(&existing), &tables);
+    let awaiting_identity: HashSet<u32> = changes.iter().flat_map(|change| change.table.with_ancestors()).collect();
+
+    for table in wanted_members(&opener.settings, &tables) {
         let needs_backfill = wants_backfill && filter.should_snapshot(&table.name.0, &table.name.1);
 
         if table.is_missing_from(&existing)
             && !needs_backfill
-            && table.obstacle(publication, &existing, excluded_as).is_none()
+            && !awaiting_identity.contains(&table.oid)
+            && table.obstacle(opener, &existing).is_none()
         {
             publish(session, publication, table).await;
         }
@@ -389,13 +480,13 @@ pub(super) async fn publish_without_backfill(
     Ok(())
 }
 
-/// Loads the publication and all tables. For a `FOR ALL TABLES` publication, the tables are not loaded.
+/// Loads the publication and all tables. For a `FOR ALL TABLES` publication, only automatic identities need them.
 async fn load(
     session: &SqlSession,
     publication: &Publication,
 ) -> connect_jdbc::Result<Option<(ExistingPublication, Vec<SelectedTable>)>> {
     let Some(existing) = publication.find(session).await? else { return Ok(None) };
-    if existing.has_all_tables {
+    if existing.has_all_tables && !publication.sets_identities {
         return Ok(Some((existing, vec![])));
     }
     Ok(Some((existing, list_tables(session, publication).await?)))
@@ -416,11 +507,14 @@ fn tables_query(version: u32, publication: &Publication) -> String {
         "{} SELECT c.oid, n.nspname::text, c.relname::text, c.relispartition, p.id IS NOT NULL, c.relkind = 'p', \
          pg_catalog.pg_has_role(c.relowner, 'USAGE'), \
          (SELECT i.inhparent FROM pg_catalog.pg_inherits i WHERE i.inhrelid = c.oid AND c.relispartition), {}, \
-         {is_restricted} \
+         {is_restricted}, {}, c.xmin::text::int8, c.oid IN (SELECT d.objid FROM pg_catalog.pg_depend d \
+         WHERE d.refclassid = 'pg_catalog.pg_extension'::regclass AND d.classid = 'pg_catalog.pg_class'::regclass \
+         AND d.deptype = 'e') \
          FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
          LEFT JOIN published p ON p.id = c.oid WHERE c.relkind IN ({kinds}) AND c.relpersistence = 'p' ORDER BY 2, 3",
         with_published(version),
-        IdentityFacts::select_list(version, publication.is_dedicated())
+        IdentityFacts::select_list(version, publication.is_dedicated()),
+        Identity::select_list(version, publication.sets_identities),
     )
 }
 
@@ -448,8 +542,13 @@ pub(super) async fn list_tables(
                 has_virtual_column: get(row, 11)?,
                 is_outside_column_list: get(row, 12)?,
                 is_partly_published: get(row, 13)?,
+                is_outside_row_filter: get(row, 14)?,
             },
-            is_restricted: get(row, 14)?,
+            is_restricted: get(row, 15)?,
+            current_identity: Identity::from_code(get(row, 16)?),
+            key_identity: get::<Option<&str>>(row, 17)?.map(Identity::from_code),
+            version: get(row, 18)?,
+            is_in_extension: get(row, 19)?,
             ..SelectedTable::default()
         };
         table.hazard = table.identity.hazard().map(|hazard| (table.name.clone(), hazard));
@@ -460,6 +559,17 @@ pub(super) async fn list_tables(
 
     link_partitions(&mut tables, &parents);
     Ok(tables)
+}
+
+/// Updates the list as if the tables `oids` had been given a safe replica identity.
+pub(super) fn assume_safe(tables: &mut [SelectedTable], oids: &HashSet<u32>) {
+    for table in tables.iter_mut() {
+        let hazard = table.identity.hazard().filter(|_| !oids.contains(&table.oid));
+        table.hazard = hazard.map(|hazard| (table.name.clone(), hazard));
+    }
+
+    let parents = tables.iter().filter_map(|table| Some((table.oid, *table.ancestors.first()?))).collect();
+    link_partitions(tables, &parents);
 }
 
 /// Sets the properties that depend on the partitions below a table, or on the tables above it.
@@ -488,7 +598,11 @@ async fn publish(session: &SqlSession, publication: &Publication, table: &Select
 
     // Taking the lock waits for open transactions that have written to the table. Without that wait, their rows would
     // be neither in the stream nor in the snapshot that follows.
-    let lock = format!("LOCK TABLE {} IN SHARE MODE", qualified(&table.name));
+    let mut lock = format!("LOCK TABLE {} IN SHARE MODE", qualified(&table.name));
+    if publication.sets_identities {
+        lock = format!("SET LOCAL lock_timeout = {LOCK_TIMEOUT_MS}; {lock}");
+    }
+
     let error = session.execute(&format!("{lock}; {statement}")).await.err()?;
 
     Some(table.not_captured(publication, &error.to_string()))

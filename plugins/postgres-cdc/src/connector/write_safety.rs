@@ -11,6 +11,9 @@ use crate::stream::identifier;
 pub(super) const GENERATED_MIN_VERSION: u32 = 18;
 pub(super) const PUBLISH_GENERATED: &str = "publish_generated_columns = stored";
 
+pub(super) const MANAGED_REMEDY: &str =
+    "With `connect-node replicate --managed`, the copy sets replica identities itself";
+
 /// The conditions on a table `c` for the [`IdentityFacts`]. A partition has the column names of its root, but not the
 /// numbers.
 const IS_OUTSIDE_COLUMN_LIST: &str = "\
@@ -22,6 +25,20 @@ const IS_OUTSIDE_COLUMN_LIST: &str = "\
     JOIN pg_catalog.pg_attribute l ON l.attrelid = r.prrelid AND l.attname = a.attname \
     WHERE i.indrelid = c.oid AND l.attnum <> ALL(r.prattrs) \
     AND (c.relreplident = 'd' AND i.indisprimary OR c.relreplident = 'i' AND i.indisreplident))))";
+/// The filter is searched in its stored form, because `pg_get_expr` locks the table.
+const IS_OUTSIDE_ROW_FILTER: &str = "\
+    c.relkind = 'r' AND c.relreplident <> 'f' AND EXISTS (SELECT FROM pg_catalog.pg_publication_rel r \
+    JOIN pg_catalog.pg_attribute l ON l.attrelid = r.prrelid \
+    AND strpos(r.prqual::text, ':varattno ' || l.attnum || ' ') > 0 \
+    WHERE r.prpubid = (SELECT id FROM pub) AND r.prqual IS NOT NULL AND r.prrelid IN (SELECT id FROM published) \
+    AND r.prrelid IN (c.oid, pg_catalog.pg_partition_root(c.oid)::oid) \
+    AND NOT EXISTS (SELECT FROM pg_catalog.pg_index i JOIN pg_catalog.pg_attribute a \
+    ON a.attrelid = c.oid AND a.attnum = ANY((i.indkey::int2[])[0:i.indnkeyatts - 1]) \
+    WHERE i.indrelid = c.oid AND a.attname = l.attname \
+    AND (c.relreplident = 'd' AND i.indisprimary OR c.relreplident = 'i' AND i.indisreplident)))";
+const HAS_ANY_ROW_FILTER: &str = "\
+    ARRAY[c.oid, pg_catalog.pg_partition_root(c.oid)::oid] && ARRAY(SELECT r.prrelid \
+    FROM pg_catalog.pg_publication_rel r WHERE r.prqual IS NOT NULL)";
 const HAS_ANY_COLUMN_LIST: &str = "\
     ARRAY[c.oid, pg_catalog.pg_partition_root(c.oid)::oid] && ARRAY(SELECT r.prrelid \
     FROM pg_catalog.pg_publication_rel r JOIN pg_catalog.pg_publication o ON o.oid = r.prpubid \
@@ -42,6 +59,8 @@ pub(super) enum WriteHazard {
     NoIdentityWithStoredColumn,
     /// The publication's column list does not cover the replica identity. No list covers `FULL`.
     ColumnList,
+    /// The publication's row filter uses a column outside of the replica identity.
+    RowFilter,
     /// The replica identity has a stored generated column that the publication omits.
     StoredColumn,
     /// The replica identity is `FULL`, or would have to be, and no publication can have a virtual generated column.
@@ -60,6 +79,7 @@ pub(super) struct IdentityFacts {
     pub is_outside_column_list: bool,
     /// Whether any publication of its updates or deletes has a column list or omits a stored generated column.
     pub is_partly_published: bool,
+    pub is_outside_row_filter: bool,
 }
 
 impl IdentityFacts {
@@ -86,7 +106,7 @@ impl IdentityFacts {
         format!(
             "c.relreplident = 'f', (SELECT {} FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid AND i.indimmediate \
              AND (c.relreplident = 'd' AND i.indisprimary OR c.relreplident = 'i' AND i.indisreplident) LIMIT 1), \
-             {}, {}, {}, {}",
+             {}, {}, {}, {}, {}",
             has_column(&format!("{is_unpublished} AND a.attnum = ANY((i.indkey::int2[])[0:i.indnkeyatts - 1])")),
             has_column(&is_unpublished),
             has_column("a.attgenerated = 'v'"),
@@ -99,12 +119,17 @@ impl IdentityFacts {
                 15.. => HAS_ANY_COLUMN_LIST.to_owned(),
                 _ => "false".to_owned(),
             },
+            match version {
+                15.. => format!("{HAS_ANY_ROW_FILTER} AND {IS_OUTSIDE_ROW_FILTER}"),
+                _ => "false".to_owned(),
+            },
         )
     }
 
     pub fn hazard(self) -> Option<WriteHazard> {
         match self.index_has_stored_column {
             _ if self.is_outside_column_list => Some(WriteHazard::ColumnList),
+            Some(false) if self.is_outside_row_filter => Some(WriteHazard::RowFilter),
             Some(has_stored_column) => has_stored_column.then_some(WriteHazard::StoredColumn),
             None if self.has_virtual_column => Some(WriteHazard::VirtualColumn),
             None if self.is_full => self.has_stored_column.then_some(WriteHazard::StoredColumn),
@@ -126,6 +151,7 @@ impl WriteHazard {
                 "it has no primary key or replica identity"
             }
             WriteHazard::ColumnList => "the publication's column list does not cover its replica identity",
+            WriteHazard::RowFilter => "its replica identity lacks a column of the publication's row filter",
             WriteHazard::StoredColumn => "its replica identity includes a generated column that is not published",
             WriteHazard::VirtualColumn => {
                 "it has a virtual generated column, and so needs a primary key with REPLICA IDENTITY DEFAULT, or \
@@ -146,7 +172,7 @@ impl WriteHazard {
                 let set_full = WriteHazard::NoIdentity.statement(table, publication)?;
                 Some(format!("{publish}; {set_full}"))
             }
-            WriteHazard::VirtualColumn | WriteHazard::ColumnList => None,
+            WriteHazard::VirtualColumn | WriteHazard::ColumnList | WriteHazard::RowFilter => None,
         }
     }
 

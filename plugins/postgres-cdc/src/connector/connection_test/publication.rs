@@ -11,8 +11,8 @@ use crate::connector::definition::{
 };
 use crate::connector::identity::FULL_IS_SKIPPED;
 use crate::connector::publication::{AutocreateMode, ExistingPublication, Publication, TableName, table_list};
-use crate::connector::watch::SelectedTable;
-use crate::connector::write_safety::WriteHazard;
+use crate::connector::watch::{SelectedTable, wanted_members};
+use crate::connector::write_safety::{MANAGED_REMEDY, WriteHazard};
 use crate::stream::identifier;
 
 /// The maximum number of tables in a statement that is suggested as a remedy.
@@ -157,8 +157,11 @@ impl Checks<'_> {
     /// Checks the tables that `filtered` mode adds. Returns whether there are none.
     async fn check_additions(&self, existing: &ExistingPublication, tables: &Tables) -> Result<bool> {
         let (publication, name) = (&self.settings.publication, &self.settings.publication.name);
-        let is_safe = |table: &&SelectedTable| table.is_safe() || !existing.operations.needs_replica_identity();
-        let intended: Vec<TableName> = tables.intended().filter(is_safe).map(|table| table.name.clone()).collect();
+
+        let mut members = wanted_members(self.settings, &tables.matching);
+        members.extend(&tables.misnamed);
+        members.retain(|table| table.is_safe() || !existing.operations.needs_replica_identity());
+        let intended: Vec<TableName> = members.iter().map(|table| table.name.clone()).collect();
 
         let statement = match publication.statement(Some(existing), &intended) {
             Ok(Some(statement)) => statement,
@@ -174,8 +177,7 @@ impl Checks<'_> {
             }
         };
 
-        let added: Vec<&SelectedTable> =
-            tables.intended().filter(is_safe).filter(|table| !existing.contains(&table.name)).collect();
+        let added: Vec<&SelectedTable> = members.into_iter().filter(|table| !existing.contains(&table.name)).collect();
         let is_alterable = !self.server.is_standby && self.owns_publication().await?;
         let obstacle = if is_alterable {
             foreign_tables(added.iter().copied())
@@ -267,7 +269,7 @@ impl Checks<'_> {
         };
 
         let skips_keyless = publication.autocreate_mode == AutocreateMode::Filtered
-            && (existing.is_some() || publication.skips_keyless_tables);
+            && (existing.is_some() || publication.skips_keyless_tables || publication.sets_identities);
         let mut skipped = vec![];
         let mut keyless = vec![];
         let mut with_generated_column = vec![];
@@ -295,8 +297,15 @@ impl Checks<'_> {
         }
 
         if let Some(first) = skipped.first() {
+            let keyless = skipped.iter().map(|table| (Some(table.name.0.clone()), table.name.1.clone()));
+            self.amend_captured_tables(|captured| captured.skipped_tables.extend(keyless));
+
             let table = table_list(std::slice::from_ref(&first.name));
-            let remedy = format!("Give each of them one, as in: ALTER TABLE {table} REPLICA IDENTITY FULL;");
+            let mut remedy = format!("Give each of them one, as in: ALTER TABLE {table} REPLICA IDENTITY FULL;");
+            if publication.suggests_managed() {
+                remedy += &format!(" {MANAGED_REMEDY}.");
+            }
+
             let message =
                 format!("tables without a primary key or replica identity are not captured: {}", names(skipped));
             self.test.warning("replica identity", REPLICA_IDENTITY_AUTOSET_VALUES, message, remedy);

@@ -46,6 +46,8 @@ impl Checks<'_> {
 
         let mut all = list_tables(self.session, &self.settings.publication).await?;
         all.retain(|table| TableFilter::default().includes(&table.name.0, &table.name.1));
+        self.plan_identities(&mut all).await?;
+
         let matching = all.iter().filter(|table| filter.includes(&table.name.0, &table.name.1)).cloned().collect();
 
         let mut tables = Tables { all, matching, misnamed: vec![] };
@@ -74,6 +76,13 @@ impl Checks<'_> {
         let database = &self.settings.rules.database;
         self.test.set_captured_tables(CapturedTables::new("postgresql", database, fingerprint, names));
         Ok(())
+    }
+
+    pub(super) fn amend_captured_tables(&self, amend: impl FnOnce(&mut CapturedTables)) {
+        if let Some(mut captured) = self.test.captured_tables() {
+            amend(&mut captured);
+            self.test.set_captured_tables(captured);
+        }
     }
 
     fn report_unmatched_entry(&self, entry: &str, pattern: &NamePatterns, tables: &mut Tables) {

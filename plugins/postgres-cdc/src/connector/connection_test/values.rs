@@ -68,7 +68,10 @@ impl Checks<'_> {
         };
 
         let is_omitted = |(table, column): &(&SelectedTable, String)| {
-            !self.settings.identities.sets_full_identity(&table.name.0, &table.name.1)
+            let gets_full = self.settings.publication.sets_identities && table.identity.allows_full();
+
+            !gets_full
+                && !self.settings.identities.sets_full_identity(&table.name.0, &table.name.1)
                 && !self.settings.reselection.includes(&table.qualified_name(), column)
         };
         let columns = first_names(rows.iter().filter_map(captured).filter(is_omitted).map(name));

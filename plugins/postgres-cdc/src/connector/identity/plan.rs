@@ -1,0 +1,70 @@
+//! Chooses the replica identities for `replica.identity.automatic`.
+//!
+//! Even a table with a key gets `FULL`. A migration may drop the key and update the rows in one transaction, in which
+//! the connector cannot intervene.
+
+use std::collections::HashSet;
+
+use super::Identity;
+use crate::connector::publication::{AutocreateMode, ExistingPublication};
+use crate::connector::settings::ConnectorSettings;
+use crate::connector::watch::SelectedTable;
+
+/// A table that needs another replica identity.
+pub(in crate::connector) struct IdentityChange<'a> {
+    pub table: &'a SelectedTable,
+    pub identity: Identity,
+}
+
+impl IdentityChange<'_> {
+    pub fn statement(&self) -> String {
+        self.identity.statement(&self.table.name)
+    }
+}
+
+/// Returns the changes for the selected tables that are or will be published, and for their partitions.
+pub(in crate::connector) fn needed_changes<'a>(
+    settings: &ConnectorSettings,
+    existing: Option<&ExistingPublication>,
+    tables: &'a [SelectedTable],
+) -> Vec<IdentityChange<'a>> {
+    let publication = &settings.publication;
+    let operations = existing.map_or(publication.operations, |existing| existing.operations);
+    if !publication.sets_identities || !operations.needs_replica_identity() {
+        return vec![];
+    }
+
+    let will_publish = match publication.autocreate_mode {
+        AutocreateMode::Filtered => true,
+        AutocreateMode::AllTables => existing.is_none(),
+        AutocreateMode::Disabled | AutocreateMode::NoTables => false,
+    };
+    let is_captured = |table: &&SelectedTable| {
+        (will_publish || table.is_published) && settings.tables.includes(&table.name.0, &table.name.1)
+    };
+    let captured: HashSet<u32> = tables.iter().filter(is_captured).map(|table| table.oid).collect();
+
+    let mut changes = vec![];
+    for table in tables.iter().filter(|table| table.with_ancestors().any(|oid| captured.contains(&oid))) {
+        let configured = settings.identities.identity_for(&table.name.0, &table.name.1);
+        let identity = choose(table, configured).filter(|identity| *identity != table.current_identity);
+
+        changes.extend(identity.map(|identity| IdentityChange { table, identity }));
+    }
+    changes
+}
+
+/// Returns `None` if the table keeps the identity that it has.
+fn choose(table: &SelectedTable, configured: Option<&Identity>) -> Option<Identity> {
+    let allows_full = table.identity.allows_full();
+    let uses_key = table.identity.index_has_stored_column.is_some();
+
+    match configured {
+        Some(identity) if allows_full || *identity != Identity::Full => Some(identity.clone()),
+        _ if table.is_in_extension => None,
+        // With `FULL` on the root, the server would label the old key from a new partition as a complete row.
+        _ if uses_key && (table.is_partitioned || !allows_full) => None,
+        _ if allows_full => Some(Identity::Full),
+        _ => table.key_identity.clone(),
+    }
+}

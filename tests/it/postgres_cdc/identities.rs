@@ -1,0 +1,130 @@
+//! Tests `replica.identity.automatic`.
+
+use std::time::Instant;
+
+use connect_api::Connector;
+use connect_api::tables::TableState;
+use connect_api::testing::MemoryOffsets;
+use connect_node::postgres_cdc::connector::PostgresConnector;
+
+use super::copies::{is_streaming, poll_until, tables};
+use super::own_publication::{MEMBERS, await_state};
+use super::{CdcDatabase, ORDERS, Runner};
+use crate::support::node::WAIT_TIMEOUT;
+
+const AUTOMATIC: &[(&str, &str)] = &[("replica.identity.automatic", "true"), ("publish.via.partition.root", "true")];
+
+const IDENTITIES: &str = "\
+    SELECT string_agg(concat(relname, ':', relreplident), ' ' ORDER BY relname) FROM pg_class \
+    WHERE relkind IN ('r', 'p') AND relnamespace = 'public'::regnamespace";
+
+async fn start(db: &CdcDatabase) -> Runner {
+    let mut source = db.start_source(&db.copy_settings(AUTOMATIC), &MemoryOffsets::default()).await;
+
+    poll_until(&mut source, is_streaming).await;
+    source
+}
+
+async fn await_identities(db: &CdcDatabase, source: &mut Runner, expected: &str) {
+    let deadline = Instant::now() + WAIT_TIMEOUT;
+
+    while db.query_string(IDENTITIES).await != expected {
+        assert!(Instant::now() < deadline, "{}", db.query_string(IDENTITIES).await);
+        source.poll().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn identities_are_restored_unless_changed_since_or_still_needed() {
+    let db = CdcDatabase::new(&[
+        ORDERS,
+        r#"CREATE TABLE "a'$$""\" (n int); CREATE TABLE chosen (n int); CREATE TABLE shared (n int);
+           CREATE TABLE indexed (n int NOT NULL UNIQUE); CREATE UNLOGGED TABLE scratch (n int);
+           ALTER TABLE indexed REPLICA IDENTITY USING INDEX indexed_n_key"#,
+    ])
+    .await;
+
+    let mut source = start(&db).await;
+    assert_eq!(db.query_string(IDENTITIES).await, r#"a'$$"\:f chosen:f indexed:f orders:f scratch:d shared:f"#);
+
+    await_state(&mut source, "public.scratch", TableState::Unsupported).await;
+    assert!(tables(&source).report().values().all(|table| table.status.severity().is_none()));
+
+    let memos = tables(&source).memos().await.unwrap();
+    source.stop().await.unwrap();
+    db.run(&["ALTER TABLE chosen REPLICA IDENTITY NOTHING; ALTER TABLE orders RENAME TO renamed; \
+              CREATE PUBLICATION other FOR TABLE shared, renamed"])
+        .await;
+
+    let props = db.props(&db.copy_settings(AUTOMATIC));
+    PostgresConnector::default().drop_external_resources(&props).await.unwrap();
+    PostgresConnector::default().undo_external_changes(&props, &memos).await.unwrap();
+
+    assert_eq!(db.query_string(IDENTITIES).await, r#"a'$$"\:d chosen:n indexed:i renamed:d scratch:d shared:f"#);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn identities_follow_migrations_from_postgres_18() {
+    let db = CdcDatabase::new(&[
+        ORDERS,
+        "CREATE TABLE events (n int) PARTITION BY LIST (n); CREATE TABLE reset (n int); \
+         CREATE TABLE users (n int NOT NULL UNIQUE)",
+    ])
+    .await;
+    assert!(db.verdicts(&db.copy_settings(AUTOMATIC), false).await.is_empty());
+
+    let mut source = start(&db).await;
+    db.run(&["ALTER TABLE orders DROP CONSTRAINT orders_pkey, ADD n bigint GENERATED ALWAYS AS (id) STORED; \
+              UPDATE orders SET note = ''; CREATE TABLE events1 PARTITION OF events DEFAULT; \
+              ALTER TABLE reset REPLICA IDENTITY DEFAULT; \
+              ALTER TABLE users ADD m int GENERATED ALWAYS AS (n) VIRTUAL"])
+        .await;
+    await_identities(&db, &mut source, "events:f events1:f orders:f reset:f users:i").await;
+
+    db.run(&["DELETE FROM events; DELETE FROM orders; DELETE FROM reset; DELETE FROM users"]).await;
+    assert_eq!(db.query_string(MEMBERS).await, "events orders reset users");
+    db.tear_down(source).await;
+}
+
+#[cfg(feature = "slow-tests")]
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "slow: runs in .ci/full"]
+    async fn locked_partition_is_named_while_other_tables_continue() {
+        let db = CdcDatabase::new(&[
+            ORDERS,
+            "CREATE TABLE events (n int) PARTITION BY LIST (n); CREATE TABLE busy PARTITION OF events DEFAULT; \
+             CREATE TABLE idle PARTITION OF events FOR VALUES IN (1)",
+        ])
+        .await;
+        let reader = db.new_session();
+        reader.run(&["BEGIN", "LOCK TABLE busy IN ACCESS SHARE MODE"]).await;
+
+        let mut source = start(&db).await;
+        await_state(&mut source, "public.events", TableState::NotCaptured).await;
+
+        let statement = tables(&source).status("public.events").unwrap().statement.unwrap();
+        assert_eq!(statement, r#"ALTER TABLE "public"."busy" REPLICA IDENTITY FULL"#);
+        assert_eq!(db.query_string(MEMBERS).await, "orders");
+
+        reader.run(&["DELETE FROM events", "COMMIT"]).await;
+        await_state(&mut source, "public.events", TableState::Streaming).await;
+        db.tear_down(source).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "slow: runs in .ci/full"]
+    async fn row_filter_gets_a_full_identity_but_column_list_does_not_from_postgres_18() {
+        let db = CdcDatabase::new(&[ORDERS, "CREATE TABLE users (id int PRIMARY KEY, secret text)"]).await;
+        db.run(&[&format!("CREATE PUBLICATION {} FOR TABLE orders WHERE (note = 'a'), users (id)", db.name)]).await;
+        assert_eq!(db.verdicts(&db.copy_settings(&[]), false).await, ["Warning publication.name"]);
+
+        let source = start(&db).await;
+        assert_eq!(db.query_string(IDENTITIES).await, "orders:f users:d");
+
+        db.run(&["DELETE FROM orders; DELETE FROM users"]).await;
+        db.tear_down(source).await;
+    }
+}
