@@ -1,20 +1,24 @@
-//! Measures the age of database copies, and turns the wishes of their sinks into copy requests.
+//! Measures the age of database copies, turns the wishes of their sinks into copy requests, and schedules their checks.
 //!
 //! Each task of a copy has a *follower* on its worker. Followers exchange small records through the offset store, so
 //! workers need no connections to each other. `docs/internals/copies.md` describes the steps.
 
 mod age;
+mod checker;
 mod checkpoints;
 mod forwarding;
 mod sink;
 mod source;
 mod store;
+mod warning;
 mod wishes;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use connect_api::Condition;
+use connect_config::connector::verification::INTERVAL;
 use connect_metrics::TaskMetrics;
 use connect_storage::status_records::{UnitId, UnitState};
 use futures_util::FutureExt;
@@ -23,9 +27,11 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tracing::Instrument;
 
+use self::checker::{Checker, RoundPermits};
 use self::sink::SinkFollower;
 use self::source::SourceFollower;
 use self::store::TaskKey;
+use self::warning::FailureWarning;
 use super::{ConnectService, RequestContext};
 
 /// How often the connectors are scanned for tasks to follow.
@@ -36,6 +42,9 @@ const STEP_INTERVAL: Duration = Duration::from_millis(250);
 const STEP_INTERVAL_PER_TABLE: Duration = Duration::from_micros(250);
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
+/// How long a follower may fail before the health says so.
+const FAILURE_TOLERANCE: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum CopyRole {
@@ -66,8 +75,15 @@ struct Followers {
     /// By the offset of a connector's configuration.
     roles: HashMap<i64, Option<CopyRole>>,
     targets: watch::Sender<Targets>,
-    /// Dropping a set stops its follower.
-    running: BTreeMap<TaskKey, (LocalTask, JoinSet<()>)>,
+    /// Dropping a set stops its work.
+    running: BTreeMap<(TaskKey, Duty), (LocalTask, JoinSet<()>)>,
+    permits: RoundPermits,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Duty {
+    Follow,
+    Verify,
 }
 
 impl ConnectService {
@@ -87,23 +103,24 @@ impl ConnectService {
         }
     }
 
-    async fn keep_following(self, key: TaskKey, mut follower: impl Follower) {
-        let mut has_failed = false;
+    async fn keep_following(self, task: LocalTask, mut follower: impl Follower) {
+        let mut warning = FailureWarning::new(&task, "follower", FAILURE_TOLERANCE);
 
         loop {
             let result = match self.context() {
-                Ok(context) if context.runs_here(&key) => follower.step(&context).await,
+                Ok(context) if context.runs_here(&task.key) => follower.step(&context).await,
                 _ => Ok(()),
             };
 
             if let Err(error) = &result {
-                if !has_failed {
-                    tracing::warn!(%error, "cannot follow the progress of the copy; retrying");
-                }
+                warning.fail(Condition::warning(format!(
+                    "cannot follow the progress of the copy, so its age and automatic copies are delayed: {error}"
+                )));
                 sleep(RETRY_INTERVAL).await;
+            } else {
+                warning.clear();
             }
 
-            has_failed = result.is_err();
             sleep(STEP_INTERVAL + STEP_INTERVAL_PER_TABLE * follower.table_count() as u32).await;
         }
     }
@@ -120,18 +137,25 @@ impl Followers {
         let mut earlier = std::mem::take(&mut self.running);
 
         for (name, config_offset, role) in connectors {
-            if role == CopyRole::Sink && progress.sources_of(name).is_empty() {
-                continue;
-            }
+            let is_followed = role != CopyRole::Sink || !progress.sources_of(name).is_empty();
+            let is_verified = role == CopyRole::Sink
+                && context.state.connector(name).is_some_and(|entry| entry.config.get(INTERVAL).is_some());
 
             for (number, metrics) in context.deps.metrics.tasks_of(name) {
                 let task = LocalTask { key: (name.to_owned(), number), metrics, config_offset };
-                let current = earlier.remove(&task.key).filter(|(known, _)| {
-                    Arc::ptr_eq(&known.metrics, &task.metrics) && known.config_offset == config_offset
-                });
+                let duties =
+                    [is_followed.then_some(Duty::Follow), (is_verified && number == 0).then_some(Duty::Verify)];
 
-                let follower = current.unwrap_or_else(|| (task.clone(), self.start(service.clone(), &task, role)));
-                self.running.insert(task.key, follower);
+                for duty in duties.into_iter().flatten() {
+                    let key = (task.key.clone(), duty);
+                    let current = earlier.remove(&key).filter(|(known, _)| {
+                        Arc::ptr_eq(&known.metrics, &task.metrics) && known.config_offset == config_offset
+                    });
+
+                    let work =
+                        current.unwrap_or_else(|| (task.clone(), self.start(service.clone(), &task, role, duty)));
+                    self.running.insert(key, work);
+                }
             }
         }
     }
@@ -149,17 +173,20 @@ impl Followers {
         connectors
     }
 
-    fn start(&self, service: ConnectService, task: &LocalTask, role: CopyRole) -> JoinSet<()> {
+    fn start(&self, service: ConnectService, task: &LocalTask, role: CopyRole, duty: Duty) -> JoinSet<()> {
         let span = tracing::error_span!("connector", connector = task.key.0);
-        let key = task.key.clone();
 
         let following = match role {
-            CopyRole::Sink => service.keep_following(key, SinkFollower::new(task.clone())).boxed(),
+            _ if duty == Duty::Verify => {
+                Checker { service, task: task.clone(), permits: self.permits.clone() }.run().boxed()
+            }
+            CopyRole::Sink => service.keep_following(task.clone(), SinkFollower::new(task.clone())).boxed(),
             CopyRole::Source { states_positions, copies_automatically } => {
                 let forwarder =
                     forwarding::Forwarder::new(task.clone(), copies_automatically, self.targets.subscribe());
+                let follower = SourceFollower::new(task.clone(), states_positions, forwarder);
 
-                service.keep_following(key, SourceFollower::new(task.clone(), states_positions, forwarder)).boxed()
+                service.keep_following(task.clone(), follower).boxed()
             }
         };
 
@@ -177,6 +204,13 @@ impl RequestContext {
 
         (states_positions || copies_automatically)
             .then_some(CopyRole::Source { states_positions, copies_automatically })
+    }
+
+    /// A team that may only read a topic must not put load on another team's database.
+    fn may_load(&self, sink: &str, source: &str) -> bool {
+        let team_of = |connector: &str| self.deps.config.teams.of(connector).map(|team| &team.name);
+
+        team_of(sink).is_none_or(|team| team_of(source) == Some(team))
     }
 
     fn runs_here(&self, (connector, task): &TaskKey) -> bool {

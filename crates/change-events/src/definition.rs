@@ -51,7 +51,7 @@ pub fn generated_columns_header(columns: &[impl AsRef<str>]) -> Option<Header> {
     (!columns.is_empty()).then(|| list_header(GENERATED_COLUMNS, columns))
 }
 
-fn listed_names(record: &Record, key: &str) -> Option<Vec<String>> {
+pub(crate) fn listed_names(record: &Record, key: &str) -> Option<Vec<String>> {
     let header = record.headers.iter().find(|header| &*header.key == key)?;
 
     match &header.value.value {
@@ -65,7 +65,7 @@ fn unescape(name: &Value) -> String {
     serde_json::from_str(&format!("\"{name}\"")).unwrap_or_else(|_| name.to_string())
 }
 
-fn list_header(key: &'static str, names: &[impl AsRef<str>]) -> Header {
+pub(crate) fn list_header(key: &'static str, names: &[impl AsRef<str>]) -> Header {
     let names: serde_json::Value = names.iter().map(AsRef::as_ref).collect();
 
     text_header(key, &names.to_string())

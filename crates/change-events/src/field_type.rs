@@ -2,6 +2,7 @@
 
 use connect_api::{Logical, Schema, SchemaType};
 
+use crate::server_text;
 use crate::temporal::TimeUnit;
 
 /// The meaning of a field's values, regardless of how the source's settings encode them.
@@ -18,6 +19,8 @@ pub enum FieldType {
     /// A decimal, with its precision and scale if both are fixed.
     Decimal(Option<(u32, u32)>),
     Text,
+    /// PostgreSQL's own text for a value of this type. See [`server_text`].
+    ServerText(String),
     Json,
     Uuid,
     Bytes,
@@ -113,6 +116,10 @@ impl FieldType {
 
     fn named(schema: &Schema, source_type: &str) -> Option<FieldType> {
         use TimeUnit::{Micros, Millis, Nanos};
+
+        if let Some(type_name) = server_text::type_name(schema) {
+            return Some(FieldType::ServerText(type_name.to_owned()));
+        }
 
         if let Some(logical) = schema.logical() {
             let digits = || size(schema, "connect.decimal.precision").zip(size(schema, "scale"));

@@ -11,6 +11,7 @@ mod field_type;
 mod geometry;
 mod placeholder;
 mod plain;
+pub mod server_text;
 pub mod shape;
 mod stamp;
 mod temporal;

@@ -1,8 +1,12 @@
 //! Recognizes the placeholder for an omitted value, in each of the forms that it takes.
 
-use connect_api::{Decimal, Value};
+use connect_api::{Decimal, Header, Record, Struct, Value};
 
+use crate::definition::{list_header, listed_names};
 use crate::to_json;
+
+/// Lists the fields of the new row whose real values equal the placeholder.
+const LITERAL_FIELDS: &str = "__literal_fields";
 
 /// The name-based UUID of the default placeholder, which stands for an array of UUIDs.
 const DEFAULT_UUID: &str = "b68a35a7-17ad-35b3-af2a-ae46edb4545a";
@@ -31,7 +35,29 @@ impl Placeholder {
         Placeholder { bytes, text, json, decimal }
     }
 
-    /// Returns whether a field's value has been omitted.
+    /// Returns the positions of the omitted values in a record's new row.
+    pub fn omitted(&self, record: &Record, row: &Struct) -> Vec<usize> {
+        let is_literal = |position: &usize| {
+            let field = &row.schema().fields()[*position];
+            listed_names(record, LITERAL_FIELDS).is_some_and(|names| names.iter().any(|name| **name == *field.name))
+        };
+
+        self.positions(row).filter(|position| !is_literal(position)).collect()
+    }
+
+    /// Returns the header that tells a row's real values from omitted ones, if the row needs it.
+    pub fn literal_header(&self, row: &Struct, is_omitted: impl Fn(usize) -> bool) -> Option<Header> {
+        let literals = self.positions(row).filter(|position| !is_omitted(*position));
+        let names: Vec<&str> = literals.map(|position| &*row.schema().fields()[position].name).collect();
+
+        (!names.is_empty()).then(|| list_header(LITERAL_FIELDS, &names))
+    }
+
+    fn positions(&self, row: &Struct) -> impl Iterator<Item = usize> {
+        row.values().iter().enumerate().filter(|(_, value)| self.matches(value)).map(|(position, _)| position)
+    }
+
+    /// Returns whether a value has one of the placeholder's forms.
     pub fn matches(&self, value: &Value) -> bool {
         match value {
             Value::String(text) => **text == *self.text || **text == *self.json,

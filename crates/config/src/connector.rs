@@ -22,6 +22,7 @@ mod rules;
 #[cfg(test)]
 mod tests;
 mod topic_creation;
+pub mod verification;
 mod worker_defaults;
 
 use connect_api::{ConfigDef, Props};
@@ -75,6 +76,9 @@ pub fn validate_connector(
     match plugin.kind {
         ConnectorKind::Sink => {
             put_errors::check(&mut results, props);
+            if plugin.definition.key(verification::INTERVAL).is_none() {
+                results.add_if_set(&verification::definition(), props);
+            }
             rules::check_sink_topics(&mut results, props);
         }
         ConnectorKind::Source => {

@@ -10,6 +10,9 @@ pub enum Content {
     Boolean,
     Integer,
     Decimal,
+    /// Floats, or values that consist of them.
+    Float32,
+    Float64,
     Temporal,
     /// Text whose spaces at the end have no meaning.
     PaddedText,
@@ -29,6 +32,8 @@ pub struct ColumnType {
     /// The product and its name for the type. It is only tested for equality, which means that equal values have
     /// the same text in both columns.
     pub notation: Option<(&'static str, String)>,
+    /// For a source that states its shapes, the SQL type that a target which follows them has.
+    pub stated: Option<String>,
 }
 
 /// How a column is compared.
@@ -67,6 +72,11 @@ impl ColumnPair {
     fn form(&self, field_type: &FieldType) -> Form {
         match field_type {
             FieldType::Array(elements) => Form::Array(Box::new(self.form(elements))),
+            FieldType::ServerText(_) => match self.source {
+                Content::Float32 => Form::Floats { is_double: false },
+                Content::Float64 => Form::Floats { is_double: true },
+                _ => Form::Exact,
+            },
             // `decimal.handling.mode` can turn these into floats or strings.
             _ if self.source == Content::Decimal => Form::Number,
             FieldType::Boolean => Form::Boolean,
@@ -92,6 +102,7 @@ impl ColumnPair {
     /// Returns whether the source's own value has the same normal form as the stored one.
     fn is_comparable(&self, field_type: &FieldType) -> bool {
         match field_type.element() {
+            FieldType::ServerText(_) => true,
             // `binary.handling.mode` can encode the bytes.
             element if self.source == Content::Bytes => *element == FieldType::Bytes,
             _ if self.shares_notation => true,
@@ -106,7 +117,8 @@ mod tests {
     use super::*;
 
     fn rule(field_type: &FieldType, content: Content, products: [&'static str; 2]) -> (Form, bool) {
-        let [source, target] = products.map(|product| ColumnType { content, notation: Some((product, "t".into())) });
+        let [source, target] =
+            products.map(|product| ColumnType { content, notation: Some((product, "t".into())), stated: None });
         let rule = ColumnRule::new(field_type, Some(&source), &target);
 
         (rule.form, rule.uses_source_value)

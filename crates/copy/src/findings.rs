@@ -26,6 +26,15 @@ pub struct Repair {
     pub needs_copy: bool,
 }
 
+impl Repair {
+    /// Returns the keys of each copy request, or `None` for the whole table.
+    pub fn selections(&self) -> impl Iterator<Item = Option<Vec<Key>>> {
+        let by_key = (!self.keys.is_empty()).then(|| Some(self.keys.clone()));
+
+        by_key.into_iter().chain(self.needs_copy.then_some(None))
+    }
+}
+
 pub(crate) struct Findings {
     pub table: VerifiedTable,
     /// False if the sink would duplicate the rows that are sent again.
@@ -72,14 +81,17 @@ impl Findings {
 
     /// Returns the kinds of difference that were found and are not intended.
     pub fn faults(&self) -> Vec<Difference> {
+        self.kinds().filter(|kind| !self.intended.contains(kind)).collect()
+    }
+
+    pub fn kinds(&self) -> impl Iterator<Item = Difference> {
         let counts = [
             (Difference::MissingRows, self.table.missing),
             (Difference::ExtraRows, self.table.extra),
-            (Difference::WrongValues, self.table.changed),
+            (Difference::WrongValues, self.table.changed + self.table.mismatched_columns.len() as u64),
         ];
 
-        let found = counts.into_iter().filter_map(|(kind, count)| (count > 0).then_some(kind));
-        found.filter(|kind| !self.intended.contains(kind)).collect()
+        counts.into_iter().filter_map(|(kind, count)| (count > 0).then_some(kind))
     }
 
     /// Sets the outcome, and returns the repair if the table needs one.

@@ -5,6 +5,7 @@ use connect_api::{FieldMap, Record, Result, SchemaRef, SinkRecord, Value, async_
 use connect_rest_model::VerifiedTable;
 
 use crate::column_rule::{ColumnRule, ColumnType};
+use crate::findings::Repair;
 use crate::normal_form::Form;
 use crate::rows::{Row, RowBatch};
 
@@ -25,6 +26,9 @@ pub trait RowStream: Send {
 /// The database of a source connector.
 #[async_trait]
 pub trait Source: Send + Sync {
+    /// Makes the reads put little load on the database, and fail rather than delay its other users.
+    fn set_background(&mut self) {}
+
     /// Returns the names of the captured tables.
     async fn tables(&mut self) -> Result<Vec<String>>;
 
@@ -47,6 +51,10 @@ pub struct SourceShape {
     pub fields: Vec<usize>,
     /// The columns that the target has to compute.
     pub generated_columns: Vec<String>,
+    /// Those of them that the source states in its shapes.
+    pub stated_generated_columns: Vec<SourceColumn>,
+    /// Changes whenever the table is altered or rewritten.
+    pub version: Option<String>,
     /// Why the copy cannot be equal, even if the compared values are.
     pub omission: Option<String>,
     pub estimated_rows: Option<u64>,
@@ -85,11 +93,19 @@ pub trait SourceTable: Send + Sync {
     /// has a version that changes with every update. That cell is null if the source has no versions, and confirming a
     /// difference then takes more reads.
     async fn read(&self, keys: Option<&[Key]>) -> Result<Box<dyn RowStream>>;
+
+    /// Reads all rows to find suspects. A row that changes meanwhile may be absent or repeated.
+    async fn scan(&self) -> Result<Box<dyn RowStream>> {
+        self.read(None).await
+    }
 }
 
 /// The database of a sink connector.
 #[async_trait]
 pub trait Target: Send {
+    /// See [`Source::set_background`].
+    fn set_background(&mut self) {}
+
     /// Returns whether the sink replaces a table's rows with those between the markers of a repeated copy.
     fn applies_copy_markers(&self) -> bool;
 
@@ -129,6 +145,12 @@ pub trait TargetTable: Send + Sync {
     /// Returns whether the table and all columns exist. A missing table has no rows, and a missing column is null.
     fn is_complete(&self) -> bool;
 
+    /// If the sink follows shapes, returns the columns that lack their [stated type](ColumnType::stated), and those of
+    /// `generated` that the table does not compute.
+    fn mismatched_columns(&self, _fields: &[ComparedField], _generated: &[SourceColumn]) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Returns the result of [`ColumnRule::new`] for a column.
     fn rule(&self, column: usize) -> &ColumnRule;
 
@@ -145,6 +167,11 @@ pub trait TargetTable: Send + Sync {
 
     /// Reads all rows, or at least those with these keys.
     async fn read(&self, keys: Option<&[Key]>) -> Result<Box<dyn RowStream>>;
+
+    /// See [`SourceTable::scan`].
+    async fn scan(&self) -> Result<Box<dyn RowStream>> {
+        self.read(None).await
+    }
 }
 
 /// The two running connectors.
@@ -159,12 +186,19 @@ pub trait Pipeline: Send + Sync {
     /// Returns whether another sink writes to a table of the target.
     fn is_shared(&self, target: &str) -> bool;
 
+    /// Returns whether a background verification should compare a table now.
+    fn is_due(&self, table: &VerifiedTable) -> bool;
+
+    /// Gives the source some time to notice the schema changes so far, which its log does not show.
+    async fn await_schema_changes(&self);
+
     /// Called before a table is read. Returns whether the source may still be copying or repairing it.
     fn begin(&mut self, table: &VerifiedTable) -> bool;
 
     /// Waits until the sink has written what the source table had at the time of the call.
     async fn catch_up(&self, source: &dyn Source, table: &VerifiedTable, topic: &str) -> Result<()>;
 
-    /// Stores the result of a table. `faults` are the kinds of its differences that no setting asks for.
-    async fn finish(&mut self, table: &VerifiedTable, faults: &[Difference]) -> Result<()>;
+    /// Stores the result of a table. `faults` are the kinds of its differences that no setting asks for. There is
+    /// no `repair` if it would undo a difference that is intended.
+    async fn finish(&mut self, table: &VerifiedTable, faults: &[Difference], repair: Option<&Repair>) -> Result<()>;
 }

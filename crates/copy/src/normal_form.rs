@@ -26,6 +26,10 @@ pub enum Form {
     Number,
     Float32,
     Float64,
+    /// Exact text, except that each float has its shortest form. Versions of a server differ in that.
+    Floats {
+        is_double: bool,
+    },
     /// A date, time or timestamp. The type says how to read one that is stored as Debezium encodes it.
     Time(FieldType),
     Interval(TimeUnit),
@@ -67,6 +71,7 @@ impl Form {
             // Adding zero removes the sign of a negative zero, which equals zero in SQL.
             (Form::Float32, _) => write!(out, "{}", text.parse::<f32>().ok()? + 0.0).ok(),
             (Form::Float64, _) => write!(out, "{}", text.parse::<f64>().ok()? + 0.0).ok(),
+            (Form::Floats { is_double }, _) => write_floats(text, *is_double, out),
             (Form::Time(field_type), _) => write_time(decode(field_type, text).as_deref().unwrap_or(text), out),
             (Form::Interval(unit), _) => {
                 let decoded = decode(&FieldType::Interval(*unit), text);
@@ -88,6 +93,23 @@ fn write_number(text: &str, out: &mut Vec<u8>) -> Option<()> {
     }
 
     Form::Float64.try_write(text, out)
+}
+
+fn write_floats(text: &str, is_double: bool, out: &mut Vec<u8>) -> Option<()> {
+    let is_delimiter = |letter: char| !letter.is_ascii_alphanumeric() && !matches!(letter, '.' | '-' | '+');
+
+    for part in text.split_inclusive(is_delimiter) {
+        let (word, delimiter) = part.split_at(part.trim_end_matches(is_delimiter).len());
+
+        let written = match word.parse::<f64>() {
+            Ok(number) if is_double => write!(out, "{number}{delimiter}"),
+            Ok(_) => write!(out, "{}{delimiter}", word.parse::<f32>().ok()?),
+            Err(_) => out.write_all(part.as_bytes()),
+        };
+        written.ok()?;
+    }
+
+    Some(())
 }
 
 fn trim_fraction(text: &str) -> &str {

@@ -75,6 +75,13 @@ impl TableReader {
         }
     }
 
+    pub async fn scan(&self, side: Side) -> Result<Box<dyn RowStream>> {
+        match side {
+            Side::Source => self.plan.source.scan().await,
+            Side::Target => self.target.scan().await,
+        }
+    }
+
     pub fn normalize(&mut self, verifier: &mut Verifier, side: Side, batch: &RowBatch) -> Result<RowBatch> {
         let mut out = batch.with_same_capacity(self.width() + usize::from(side == Side::Source));
         let needs_events = verifier.depends_on_rows() || self.text_origins.contains(&None);

@@ -18,6 +18,9 @@ use crate::sieve::Side;
 
 type Plans = BTreeMap<String, Result<TablePlan>>;
 
+/// How often the comparison of a table starts if its definition keeps changing.
+const ATTEMPTS_MAX: usize = 3;
+
 /// Compares the tables of one source and one sink.
 pub struct Verifier {
     pub(crate) job: Arc<Job>,
@@ -27,6 +30,8 @@ pub struct Verifier {
     pub(crate) sink_chain: Chain,
     pub(crate) pipeline: Box<dyn Pipeline>,
     pub(crate) rate_limit: RateLimit,
+    /// Whether a plan may have seen a schema change that the source connector has yet to notice.
+    pub(crate) has_new_plans: bool,
     /// One for each side.
     limiters: [RateLimiter; 2],
 }
@@ -41,33 +46,84 @@ impl Verifier {
     ) -> Verifier {
         let limiters = [rate_limit; 2].map(RateLimiter::new);
 
-        Verifier { job, source, source_chain, target, sink_chain, pipeline, rate_limit, limiters }
+        Verifier { job, source, source_chain, target, sink_chain, pipeline, rate_limit, has_new_plans: true, limiters }
     }
 
     /// Compares the named tables, or all if there are none, and reports the results to the job.
     pub async fn run(mut self, names: &[String]) -> Result<()> {
-        let mut plans = self.plan_tables().await?;
+        let plans = self.plan_tables().await?;
         let tables = select(self.list_tables(&plans), names)?;
+
+        self.compare_all(plans, tables).await
+    }
+
+    /// Compares the tables that are due, with little load.
+    pub async fn run_in_background(mut self) -> Result<()> {
+        self.source.set_background();
+        self.target.set_background();
+
+        let plans = self.plan_tables().await?;
+        let mut tables = self.list_tables(&plans);
+        tables.retain(|table| self.pipeline.is_due(table));
+
+        self.compare_all(plans, tables).await
+    }
+
+    async fn compare_all(&mut self, mut plans: Plans, tables: Vec<VerifiedTable>) -> Result<()> {
         self.job.set_tables(tables.clone());
 
         for (index, table) in tables.into_iter().enumerate() {
-            let plan = plans.remove(&table.name).filter(|_| table.reason.is_none());
-            let mut findings = Findings::new(table);
-
-            if let Some(Ok(plan)) = plan
-                && let Err(error) = self.compare(plan, &mut findings).await
-            {
-                findings.table.reason = Some(error.to_string());
-                findings.table.partial = findings.table.differences() > 0;
-            }
+            let findings = match plans.remove(&table.name).filter(|_| table.reason.is_none()) {
+                Some(Ok(plan)) => self.compare_until_stable(plan, table).await,
+                _ => Findings::new(table),
+            };
 
             let faults = findings.faults();
+            let are_all_faults = findings.kinds().count() == faults.len();
             let (table, repair) = findings.conclude();
-            self.pipeline.finish(&table, &faults).await?;
+
+            self.pipeline.finish(&table, &faults, repair.as_ref().filter(|_| are_all_faults)).await?;
             self.job.set_result(index, table, repair);
         }
 
         Ok(())
+    }
+
+    /// Starts again if a schema change may have caused the differences or the error.
+    async fn compare_until_stable(&mut self, mut plan: TablePlan, table: VerifiedTable) -> Findings {
+        let skipped = |reason: String| Findings::new(VerifiedTable { reason: Some(reason), ..table.clone() });
+
+        for _ in 0..ATTEMPTS_MAX {
+            let version = plan.source.shape().version.clone();
+            let mut findings = Findings::new(table.clone());
+
+            match self.compare(plan, &mut findings).await {
+                Ok(()) if findings.table.differences() == 0 => return findings,
+                Ok(()) => {}
+                Err(error) => {
+                    findings.table.reason = Some(error.to_string());
+                    findings.table.partial = findings.table.differences() > 0;
+                }
+            }
+
+            plan = match self.plan_if_changed(&table.name, version).await {
+                Ok(Some(plan)) => plan,
+                Ok(None) => return findings,
+                Err(error) => return skipped(findings.table.reason.unwrap_or_else(|| error.to_string())),
+            };
+        }
+
+        skipped("it was altered during each attempt; try again later".to_owned())
+    }
+
+    async fn plan_if_changed(&mut self, name: &str, version: Option<String>) -> Result<Option<TablePlan>> {
+        self.source.tables().await?;
+        if self.source.open(name).await?.shape().version == version {
+            return Ok(None);
+        }
+
+        self.has_new_plans = true;
+        self.plan(name).await
     }
 
     /// Plans all tables whose rows are meant for the sink, because any of them may share its target with another.

@@ -49,10 +49,13 @@ impl Verifier {
 
         let fields = plan.compared_fields();
         let mut target = self.target.open(&plan.sample, &fields).await?;
-        if is_copying || !target.is_complete() {
+        let generated = &plan.source.shape().stated_generated_columns;
+        if is_copying || !target.is_complete() || !target.mismatched_columns(&fields, generated).is_empty() {
             self.catch_up(table, &plan).await?;
             target = self.target.open(&plan.sample, &fields).await?;
         }
+
+        table.mismatched_columns = target.mismatched_columns(&fields, generated);
 
         Comparison { verifier: self, reader: TableReader::new(plan, target)?, findings }.run().await
     }
@@ -75,6 +78,11 @@ impl Verifier {
 
     async fn catch_up(&mut self, table: &VerifiedTable, plan: &TablePlan) -> Result<()> {
         self.job.set_activity(format!("{}: waiting for the connectors to catch up", table.name));
+
+        let is_stated = plan.source.shape().columns.iter().any(|column| column.column_type.stated.is_some());
+        if is_stated && std::mem::take(&mut self.has_new_plans) {
+            self.pipeline.await_schema_changes().await;
+        }
 
         self.pipeline.catch_up(&*self.source, table, &plan.sample.original.topic).await
     }
@@ -112,7 +120,7 @@ impl Comparison<'_> {
     async fn scan(&mut self, sieve: &mut Sieve) -> Result<()> {
         let mut scans = Vec::new();
         for side in [Side::Source, Side::Target] {
-            scans.push((0, side, self.reader.open(side, None).await?));
+            scans.push((0, side, self.reader.scan(side).await?));
         }
 
         while let Some((rows, side, stream)) = scans.first_mut() {

@@ -14,7 +14,7 @@ const DESCRIBED_TABLES_MAX: usize = 5;
 /// How many further marked tables are named in one condition.
 const NAMED_TABLES_MAX: usize = 100;
 
-/// How long a verification keeps a table in the list that no task reports. The table may have been dropped.
+/// How long a user's verification keeps a table in the list that no task reports. The table may have been dropped.
 const VERIFICATION_LISTED_MS: i64 = 7 * 24 * 60 * 60 * 1000;
 
 /// If several tasks report a table, the last of their states in this list applies.
@@ -47,7 +47,8 @@ pub fn merge(reported: Vec<TableView>, mut stored: StoredTables, now_ms: i64) ->
     }
 
     let is_recent = |result: &LastVerification| now_ms.saturating_sub(result.time_ms) < VERIFICATION_LISTED_MS;
-    let verified = stored.verifications.iter().filter(|(_, result)| is_recent(result)).map(|(name, _)| name);
+    let requested = stored.verifications.iter().filter(|(_, result)| !result.is_scheduled);
+    let verified = requested.filter(|(_, result)| is_recent(result)).map(|(name, _)| name);
 
     for name in stored.marks.keys().chain(stored.requests.keys().flatten()).chain(verified) {
         let inactive = TableView { name: name.clone(), state: INACTIVE.to_owned(), ..TableView::default() };

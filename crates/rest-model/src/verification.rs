@@ -82,6 +82,9 @@ pub struct VerifiedTable {
     pub partial: bool,
     /// The columns that differ in at least one changed row.
     pub changed_columns: Vec<String>,
+    /// The columns that the target of a managed copy lacks, or has with another type.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub mismatched_columns: Vec<String>,
     /// The columns that were not compared, because they are generated or describe the change event.
     pub ignored_columns: Vec<String>,
     /// Some of the rows that differ. Empty unless the caller may see the records of both connectors.
@@ -94,9 +97,9 @@ impl VerifiedTable {
     pub const DIFFERS: &str = "differs";
     pub const SKIPPED: &str = "skipped";
 
-    /// Returns the number of rows that differ.
+    /// Returns the number of rows and column definitions that differ.
     pub fn differences(&self) -> u64 {
-        self.missing + self.extra + self.changed
+        self.missing + self.extra + self.changed + self.mismatched_columns.len() as u64
     }
 }
 

@@ -1,5 +1,7 @@
 //! Defines the database settings that the JDBC source and sink connectors share.
 
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use connect_api::{ConfigDef, ConfigKey, HealthReporter, Importance, Type, Validator, Width};
@@ -38,6 +40,8 @@ pub struct Settings {
     /// Whether sessions write rows that another database has checked. They then skip foreign keys and, on PostgreSQL,
     /// triggers.
     pub is_replica: bool,
+    /// Whether the sink has seen a field with PostgreSQL's own text, which sessions must parse as the source wrote it.
+    pub has_server_text: Arc<AtomicBool>,
     /// The time scale of the checks that a connection is still alive while waiting for a response. It is checked twice
     /// per interval, and closed after three intervals without a sign of life.
     pub probe_interval: Duration,
@@ -60,6 +64,7 @@ impl Settings {
             create_if_missing: true,
             lock_timeout: None,
             is_replica: false,
+            has_server_text: Arc::default(),
             probe_interval: Duration::from_secs(20),
             health: HealthReporter::default(),
         }

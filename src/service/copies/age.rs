@@ -8,10 +8,10 @@ use connect_storage::config_records::TargetState;
 use connect_storage::copy_requests;
 use connect_storage::status_records::UnitState;
 use futures_util::future::join_all;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
-use super::CopyRole;
 use super::store::{self, StoredProgress};
+use super::{CopyRole, STEP_INTERVAL};
 use crate::runtime::wall_clock::wall_clock_ms;
 use crate::service::errors::connector_not_found;
 use crate::service::{CATCH_UP_TIMEOUT, HerderResult, RequestContext};
@@ -43,6 +43,21 @@ impl RequestContext {
         Ok(CopyAge { has_positions: worst.has_positions || self.states_positions(name), ..worst })
     }
 
+    /// Waits until the sink's running sources have confirmed that they have sent everything from before this call.
+    pub(in crate::service) async fn await_confirmation(&self, sink: &str) {
+        let start_ms = Some(wall_clock_ms());
+
+        loop {
+            let progress = self.copy_progress();
+            let mut late = progress.sources_of(sink);
+            late.retain(|(task, source)| source.through_ms < start_ms && self.runs_all_tasks(&task.0));
+            let Some((task, source)) = late.pop() else { return };
+
+            _ = store::probe(self, task, source).await;
+            sleep(STEP_INTERVAL).await;
+        }
+    }
+
     pub(in crate::service) fn age_of_sink(&self, progress: &StoredProgress, sink: &str) -> CopyAge {
         let (source_tasks, sources): (Vec<_>, Vec<_>) = progress.sources_of(sink).into_iter().unzip();
         let unknown = CopyAge { has_positions: !sources.is_empty(), time_ms: wall_clock_ms(), ..CopyAge::default() };
@@ -71,7 +86,7 @@ impl RequestContext {
         !copy_requests::cached(&*self.stores.offsets, source).is_empty()
     }
 
-    fn runs_all_tasks(&self, connector: &str) -> bool {
+    pub(super) fn runs_all_tasks(&self, connector: &str) -> bool {
         let running = self.statuses.tasks(connector).filter(|(_, status)| status.reported.state == UnitState::Running);
 
         self.state.target_state(connector) == TargetState::Started

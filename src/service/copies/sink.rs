@@ -23,7 +23,7 @@ const TARGET_CHECK_REUSE: Duration = Duration::from_secs(1);
 /// The time between two flushes grows with the wait for a checkpoint, up to this.
 const FLUSH_INTERVAL_MAX: Duration = Duration::from_secs(10);
 
-/// An idle follower looks at the wishes and the topics after this many steps.
+/// An idle follower reviews the wishes and the topics after this many steps.
 const STEPS_PER_REVIEW: u32 = 4;
 
 pub(super) struct SinkFollower {

@@ -107,7 +107,7 @@ impl Follower for SourceFollower {
         let current = self.current(&stored, has_requests, now_ms);
 
         if self.is_due(context, &stored, &current) {
-            // Whoever sees the progress must also see the marks that the task has set until then.
+            // A reader of the progress must also see the marks that the task has set until then.
             self.task.metrics.health().tables().flush().await?;
 
             store::put_progress(context, &self.task.key, &current).await?;

@@ -109,7 +109,7 @@ impl RequestContext {
         Ok(TableList { tables, time_ms, missing: gathered.missing, can_copy: self.can_copy_tables(entry) })
     }
 
-    fn last_verifications(&self, name: &str) -> BTreeMap<String, LastVerification> {
+    pub(in crate::service) fn last_verifications(&self, name: &str) -> BTreeMap<String, LastVerification> {
         let notes = table_notes::cached_verifications(&*self.stores.offsets, name);
 
         notes.into_iter().filter_map(|(key, note)| Some((key.table, serde_json::from_str(&note.text).ok()?))).collect()

@@ -1,5 +1,5 @@
 //! Turns the result of a verification into the marks of its table. It requests no copy, because the user may want to
-//! look at the differences first.
+//! inspect the differences first.
 
 use std::sync::Arc;
 
@@ -36,6 +36,13 @@ pub(super) async fn add(
     }
 
     offsets.flush_notes().await
+}
+
+/// Returns whether the sink itself has marked extra rows. They may belong to another writer, or precede the copy.
+pub(super) fn may_have_foreign_rows(store: &dyn OffsetStore, sink: &str, target: &str) -> bool {
+    let key = NoteKey { table: target.to_owned(), difference: Some(Difference::ExtraRows.name().to_owned()) };
+
+    table_notes::cached_marks(store, sink).get(&key).is_some_and(|mark| !mark.text.starts_with(FOUND))
 }
 
 /// Removes the marks that the result disproves, among those that the table had before it was read.

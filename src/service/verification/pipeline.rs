@@ -2,14 +2,15 @@
 //!
 //! Only committed offsets show that data is durable, so a wait asks the tasks to commit early.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use connect_api::tables::Difference;
 use connect_api::{ConnectError, Props, Result, TableState, async_trait};
 use connect_backend::Backend;
-use connect_copy::{Pipeline, Source};
+use connect_copy::schedule::inherit_repairs;
+use connect_copy::{Pipeline, Repair, Source};
 use connect_rest_model::{LastVerification, TableView, VerifiedTable};
 use connect_storage::copy_requests;
 use connect_storage::offset_store::OffsetStore;
@@ -18,10 +19,10 @@ use connect_storage::status_records::UnitState;
 use connect_storage::table_notes::{self, Notes};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
-use super::marks;
 use super::setup::SinkTopics;
+use super::{Round, marks};
 use crate::runtime::sink_groups::consumer_group;
 use crate::runtime::wall_clock::wall_clock_ms;
 use crate::service::observe::Observation;
@@ -36,6 +37,9 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_secs(2);
 /// How long a connector may make no progress, and how long if it is known to be held up.
 const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 const OBSTACLE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A source confirms nothing while it copies any table, so the wait for that is limited.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Makes a worker's tasks of a connector commit, and asks for the states in which they report a table.
 #[derive(Clone, Serialize, Deserialize)]
@@ -80,6 +84,10 @@ pub(super) struct RunningPipeline {
     shared_tables: BTreeSet<String>,
     /// The marks that the current table had in the source and in the sink before it was read.
     earlier_marks: [Notes; 2],
+    /// The sink's stored results when the verification started.
+    last_results: BTreeMap<String, LastVerification>,
+    /// Set for a background verification.
+    pub(super) round: Option<Arc<Round>>,
 }
 
 impl RunningPipeline {
@@ -100,6 +108,8 @@ impl RunningPipeline {
             backend: context.consumer_backend(sink_config)?,
             finder: Mutex::new(RecordFinder::new(context.sink_reader(&sink, sink_config)?)),
             earlier_marks: Default::default(),
+            last_results: context.last_verifications(&sink),
+            round: None,
             group,
             source,
             sink,
@@ -107,12 +117,35 @@ impl RunningPipeline {
         })
     }
 
+    fn last_result(&self, table: &VerifiedTable) -> Option<&LastVerification> {
+        self.last_results.get(table.target.as_ref()?)
+    }
+
+    fn new_result(&self, table: &VerifiedTable) -> LastVerification {
+        let mut result = LastVerification {
+            outcome: table.outcome.clone(),
+            time_ms: wall_clock_ms(),
+            rows: table.rows,
+            missing: table.missing,
+            extra: table.extra,
+            changed: table.changed,
+            undecided: table.busy,
+            is_scheduled: self.round.is_some(),
+            ..LastVerification::default()
+        };
+
+        if let Some(last) = self.last_result(table) {
+            inherit_repairs(&mut result, last);
+        }
+        result
+    }
+
     /// Returns both connectors, each with its name for the table.
     fn sides<'a>(&'a self, table: &'a VerifiedTable) -> [(&'a str, Option<&'a str>); 2] {
         [(&self.source, Some(&table.name)), (&self.sink, table.target.as_deref())]
     }
 
-    async fn await_source(&self, source: &dyn Source, table: &str) -> Result<()> {
+    pub(super) async fn await_source(&self, source: &dyn Source, table: &str) -> Result<()> {
         let position = source.position().await?;
         let mut wait = Wait::new(&self.context, &self.source, table);
         let mut previous = Vec::new();
@@ -182,6 +215,18 @@ impl Pipeline for RunningPipeline {
         self.shared_tables.contains(target)
     }
 
+    fn is_due(&self, table: &VerifiedTable) -> bool {
+        // The source's health names the tables that it does not capture.
+        let is_uncaptured = |it: &TableView| it.name == table.name && it.state == TableState::NotCaptured.name();
+
+        !self.source_tables.iter().any(is_uncaptured)
+            && self.round.as_ref().is_some_and(|round| round.admit(self.last_result(table)))
+    }
+
+    async fn await_schema_changes(&self) {
+        _ = timeout(CONFIRMATION_TIMEOUT, self.context.await_confirmation(&self.sink)).await;
+    }
+
     fn begin(&mut self, table: &VerifiedTable) -> bool {
         self.earlier_marks = self.sides(table).map(|(connector, name)| {
             let mut marks = table_notes::cached_marks(&*self.context.stores.offsets, connector);
@@ -202,18 +247,25 @@ impl Pipeline for RunningPipeline {
         self.await_sink(table.target.as_deref().unwrap_or_default(), topic).await
     }
 
-    async fn finish(&mut self, table: &VerifiedTable, faults: &[Difference]) -> Result<()> {
+    async fn finish(&mut self, table: &VerifiedTable, faults: &[Difference], repair: Option<&Repair>) -> Result<()> {
         let store = &self.context.stores.offsets;
+        if self.round.is_some() && table.outcome == VerifiedTable::SKIPPED {
+            return Ok(());
+        }
 
         // Scripts for older sinks rely on a verification that leaves the health alone.
-        if !self.context.positioned_partitions(&self.sink).is_empty() {
+        if self.round.is_some() || !self.context.positioned_partitions(&self.sink).is_empty() {
             marks::add(store, &self.sink, table, faults).await.map_err(to_connect_error)?;
         }
 
-        let &VerifiedTable { rows, missing, extra, changed, busy, .. } = table;
-        let outcome = table.outcome.clone();
-        let result =
-            LastVerification { outcome, time_ms: wall_clock_ms(), rows, missing, extra, changed, undecided: busy };
+        // The request precedes the result, so a crash can repeat a repair but cannot lose it.
+        let mut result = self.new_result(table);
+        if let (Some(round), Some(target)) = (&self.round, &table.target) {
+            if let Some(repair) = repair.filter(|_| !marks::may_have_foreign_rows(&**store, &self.sink, target)) {
+                round.repair(&self.context, table, repair, &mut result).await.map_err(to_connect_error)?;
+            }
+            round.plan_next(Some(&result));
+        }
 
         let earlier_marks = std::mem::take(&mut self.earlier_marks);
         for ((connector, name), earlier) in self.sides(table).into_iter().zip(earlier_marks) {

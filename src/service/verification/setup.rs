@@ -12,6 +12,7 @@ use connect_storage::table_notes;
 use futures_util::FutureExt;
 use tracing::Instrument;
 
+use super::Round;
 use super::pipeline::{RunningPipeline, to_connect_error};
 use crate::runtime::limits::{TopicLimits, TopicUse};
 use crate::runtime::wall_clock::wall_clock_ms;
@@ -36,7 +37,7 @@ impl SinkTopics {
 
 impl RequestContext {
     /// Returns the only source that writes to the sink's topics. Fails unless both can be verified.
-    pub(super) async fn find_verified_source(&self, sink: &str) -> HerderResult<String> {
+    pub(in crate::service) async fn find_verified_source(&self, sink: &str) -> HerderResult<String> {
         let reject = |reason: &str| Err(HerderError::BadRequest(format!("{sink} cannot be verified: {reason}")));
         if self.target_reader(sink).is_none() {
             let able = titles(&self.deps.registry().copy_targets, |target| target.reader().is_some());
@@ -123,6 +124,10 @@ impl RequestContext {
     }
 
     async fn run_verification(&self, job: Arc<Job>, tables: &[String]) -> Result<()> {
+        self.verifier(job, None).await?.run(tables).await
+    }
+
+    pub(super) async fn verifier(&self, job: Arc<Job>, round: Option<Arc<Round>>) -> Result<Verifier> {
         let Verification { source, sink, .. } = job.status();
         let source_config = self.resolved_settings(&source).await.map_err(to_connect_error)?;
         let sink_config = self.resolved_settings(&sink).await.map_err(to_connect_error)?;
@@ -139,13 +144,14 @@ impl RequestContext {
 
         let rate_limit = self.resolved_rate_limit(&source_config)?.min(self.resolved_rate_limit(&sink_config)?);
         let pipeline = RunningPipeline::new(self.clone(), (source, &source_config), (sink, &sink_config)).await;
-        let pipeline = Box::new(pipeline.map_err(to_connect_error)?);
+        let mut pipeline = Box::new(pipeline.map_err(to_connect_error)?);
+        pipeline.round = round;
 
-        Verifier::new(job, source_side, target_side, pipeline, rate_limit).run(tables).await
+        Ok(Verifier::new(job, source_side, target_side, pipeline, rate_limit))
     }
 
     /// Also applies the limits of the connector's team.
-    async fn resolved_settings(&self, name: &str) -> HerderResult<Props> {
+    pub(super) async fn resolved_settings(&self, name: &str) -> HerderResult<Props> {
         self.resolve_references(name, self.stored_settings(name).ok_or_else(|| connector_not_found(name))?).await
     }
 

@@ -2,6 +2,10 @@
 
 #[cfg(feature = "slow-tests")]
 mod access;
+#[cfg(feature = "slow-tests")]
+mod background;
+#[cfg(feature = "slow-tests")]
+mod exact;
 mod marks;
 #[cfg(feature = "slow-tests")]
 mod pgbench;

@@ -32,7 +32,7 @@ pub(crate) struct StatementTarget<'a> {
 }
 
 /// The types of the array parameter that carries one column's values to PostgreSQL.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ArrayParam {
     /// The element type of the array, such as `text`.
     pub element_type: &'static str,
@@ -41,6 +41,8 @@ pub(crate) struct ArrayParam {
     pub column_type: String,
     /// Whether the values override a `GENERATED ALWAYS` identity, which only an insert can do.
     pub is_identity: bool,
+    /// Whether an upsert also assigns the column if it is a key, because an equal value may have another form.
+    pub may_change_form: bool,
 }
 
 impl Dialect {
@@ -181,20 +183,27 @@ impl Dialect {
                 let insert =
                     format!("INSERT INTO {table}({columns}){overriding} SELECT {} FROM {rows}", values.join(","));
 
-                let on_conflict = || self.on_conflict(StatementTarget { non_keys: &updated, ..target });
+                let keys = target.keys.iter().zip(array_params).filter(|(_, param)| param.may_change_form);
+                let assigned: Vec<String> = keys.map(|(name, _)| name.clone()).chain(updated).collect();
+
+                let on_conflict = || self.on_conflict(StatementTarget { non_keys: &assigned, ..target });
                 if action == WriteAction::Upsert { format!("{insert} {}", on_conflict()) } else { insert }
             }
-            // Some types, such as `json`, have no equality operator.
+            // Some types, such as `json`, have no equality operator. A row with the same text comes first, because 1.5
+            // and 1.50 are different rows. The second search only runs if a column has reformatted its value.
             WriteAction::DeleteOne => {
-                let is_same = |(name, value): (&String, &String)| {
-                    format!("to_jsonb(t.{}) IS NOT DISTINCT FROM to_jsonb({value})", self.quote(name))
-                };
-                let condition = target.keys.iter().zip(key_values).map(is_same).collect::<Vec<_>>().join(" AND ");
+                let search = |form: fn(&str) -> String| {
+                    let is_same = |(name, value): (&String, &String)| {
+                        format!("{} IS NOT DISTINCT FROM {}", form(&format!("t.{}", self.quote(name))), form(value))
+                    };
+                    let condition = target.keys.iter().zip(key_values).map(is_same).collect::<Vec<_>>().join(" AND ");
 
-                format!(
-                    "DELETE FROM {table} WHERE (tableoid, ctid) = \
-                     (SELECT t.tableoid, t.ctid FROM {table} AS t, {rows} WHERE {condition} LIMIT 1)"
-                )
+                    format!("SELECT t.tableoid, t.ctid FROM {table} AS t, {rows} WHERE {condition}")
+                };
+
+                let identical = search(|value| format!("ROW({value})::text"));
+                let equal = search(|value| format!("to_jsonb({value})"));
+                format!("DELETE FROM {table} WHERE (tableoid, ctid) = ({identical} UNION ALL {equal} LIMIT 1)")
             }
             WriteAction::Update if updated.is_empty() => format!("SELECT FROM {rows}"),
             WriteAction::Update => {

@@ -4,11 +4,12 @@ use connect_api::Schema;
 use connect_change_events::{FieldType, SourceColumn};
 
 use super::mysql_size::{self, CHAR_BYTES, ColumnSize, KEY_BYTES, SHORT_VARCHAR_CHARS};
-use super::{NewColumn, Product};
+use super::{NewColumn, Product, server_types};
 use crate::table::Table;
 
 /// Built-in types of PostgreSQL that a field's schema alone does not tell from others.
-const POSTGRES_TYPES: &str = "box cidr circle datemultirange daterange inet int4multirange int4range int8multirange \
+pub(super) const POSTGRES_TYPES: &str = "\
+    box cidr circle datemultirange daterange inet int4multirange int4range int8multirange \
     int8range interval json jsonb jsonpath line lseg macaddr macaddr8 money nummultirange numrange oid path pg_lsn \
     point polygon timetz tsmultirange tsquery tsrange tstzmultirange tstzrange tsvector varbit xml";
 const POSTGRES_SHAPES: [&str; 7] = ["BOX", "CIRCLE", "LINE", "LSEG", "PATH", "POINT", "POLYGON"];
@@ -107,7 +108,8 @@ impl<'a> NativeTypes<'a> {
 
         let source_type = source.type_name.to_ascii_lowercase();
         let (element, brackets) = source_type.strip_prefix('_').map_or((&*source_type, ""), |name| (name, "[]"));
-        if self.origin == Origin::Postgres && POSTGRES_TYPES.split(' ').any(|name| name == element) {
+        let is_ambiguous = self.origin == Origin::Postgres && !matches!(field_type, FieldType::ServerText(_));
+        if is_ambiguous && POSTGRES_TYPES.split(' ').any(|name| name == element) {
             return format!("{element}{brackets}");
         }
 
@@ -143,6 +145,7 @@ impl<'a> NativeTypes<'a> {
             FieldType::Timestamp(_) => "timestamp",
             FieldType::ZonedTimestamp => "timestamptz",
             FieldType::Interval(_) => "interval",
+            FieldType::ServerText(type_name) => return server_types::for_new_column(type_name),
             FieldType::Opaque | FieldType::SparseVector | FieldType::Array(_) => "text",
         };
         name.to_owned()

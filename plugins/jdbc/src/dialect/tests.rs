@@ -158,7 +158,7 @@ fn multi_row_statements() {
         "DELETE FROM `s`.`t` WHERE `id` IN (?,?) ORDER BY FIELD(`id`,?,?)"
     );
     let array_param =
-        |element_type, column: &str| ArrayParam { element_type, column_type: column.into(), is_identity: false };
+        |element_type, column: &str| ArrayParam { element_type, column_type: column.into(), ..ArrayParam::default() };
     let array_params = [array_param("int8", "integer"), array_param("text", "text"), array_param("text", "jsonb")];
     let postgres = Dialect::new(Product::Postgres);
     let rows = "(SELECT unnest($1::int8[]),unnest($2::text[]),unnest($3::text[])) AS r(c1,c2,c3)";

@@ -139,6 +139,8 @@ impl FieldBuffer {
             }
             (ElementType::Float8, Value::Float32(value)) => self.put(&f64::from(*value).to_be_bytes()),
             (ElementType::Float8, Value::Float64(value)) => self.put(&value.to_be_bytes()),
+            (ElementType::Float4, Value::String(text)) => self.put(&encode::float_text::<f32>(text)?.to_be_bytes()),
+            (ElementType::Float8, Value::String(text)) => self.put(&encode::float_text::<f64>(text)?.to_be_bytes()),
             (ElementType::Numeric, _) => self.put(encode::numeric(value, &mut [0; NUMERIC_BYTES])?),
             (ElementType::Bool, Value::Boolean(value)) => self.put(&[u8::from(*value)]),
             (ElementType::Bytea, Value::Bytes(value)) => self.put(value),
@@ -153,7 +155,8 @@ impl FieldBuffer {
             (ElementType::Time, Value::String(text)) => self.put(&encode::time_text(text)?.to_be_bytes()),
             (ElementType::Timestamp, Value::String(text)) => self.put(&encode::timestamp_text(text)?.to_be_bytes()),
             (ElementType::TimestampTz, Value::String(text)) => {
-                self.put(&encode::timestamp_text(text.strip_suffix("+00:00")?)?.to_be_bytes())
+                let in_utc = text.strip_suffix("+00").or_else(|| text.strip_suffix("+00:00"))?;
+                self.put(&encode::timestamp_text(in_utc)?.to_be_bytes())
             }
             (ElementType::Jsonb, Value::String(value)) => {
                 self.put_length(1 + value.len());

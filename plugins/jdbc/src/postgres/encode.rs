@@ -4,6 +4,7 @@
 //! sent as text, so that the server reports what is wrong with it.
 
 use std::ops::Range;
+use std::str::FromStr;
 
 use connect_api::Value;
 use connect_java_compat::calendar::epoch_day;
@@ -85,6 +86,26 @@ fn digits(text: &[u8]) -> Option<i64> {
     text.iter().try_fold(0, |sum, digit| digit.is_ascii_digit().then(|| sum * 10 + i64::from(digit - b'0')))
 }
 
+/// Parses a float, unless it is out of range. Rust would then return zero or infinity.
+pub(super) fn float_text<T: FromStr + Into<f64> + Copy>(text: &str) -> Option<T> {
+    let number: T = text.parse().ok()?;
+    let wide: f64 = number.into();
+
+    let is_special = || matches!(text, "0" | "-0" | "NaN" | "Infinity" | "-Infinity");
+    (wide.is_finite() && wide != 0.0 || is_special()).then_some(number)
+}
+
+/// Returns whether a decimal of the form `-10.50` is negative, its digits, and its scale.
+fn decimal_text(text: &str) -> Option<(bool, u128, u16)> {
+    let unsigned = text.strip_prefix('-').unwrap_or(text);
+    let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
+
+    let append = |sum: u128, digit: char| sum.checked_mul(10)?.checked_add(digit.to_digit(10)?.into());
+    let magnitude = whole.chars().chain(fraction.chars()).try_fold(0, append).filter(|_| !whole.is_empty())?;
+
+    Some((text.starts_with('-'), magnitude, u16::try_from(fraction.len()).ok()?))
+}
+
 const BASE: u64 = 10_000;
 const DECIMALS_PER_DIGIT: u16 = 4;
 /// The header has four 16-bit fields, and a 128-bit number has up to ten base-10,000 digits.
@@ -100,6 +121,7 @@ pub(super) fn numeric<'a>(value: &Value, bytes: &'a mut [u8; NUMERIC_BYTES]) -> 
             let magnitude = u128::try_from(number.unscaled.magnitude()).ok()?;
             (number.unscaled.sign() == Sign::Minus, magnitude, u16::try_from(number.scale).ok()?)
         }
+        Value::String(text) => decimal_text(text)?,
         value => {
             let number = value.as_i64()?;
             (number < 0, number.unsigned_abs().into(), 0)
@@ -220,6 +242,7 @@ mod tests {
                     let unscaled: BigInt = digits.parse().unwrap();
                     for number in [Decimal::new(unscaled.clone(), scale), Decimal::new(-unscaled, scale)] {
                         assert_eq!(round_trip(number.clone()), Some(number.to_plain_string()));
+                        assert_eq!(round_trip(number.to_plain_string()), Some(number.to_plain_string()));
                     }
                 }
             }

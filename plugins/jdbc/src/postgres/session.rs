@@ -5,6 +5,7 @@
 //! transaction.
 
 use std::collections::VecDeque;
+use std::sync::atomic::Ordering;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either, ready};
@@ -18,6 +19,9 @@ use crate::url::JdbcUrl;
 /// Makes the text form of values independent of the server's defaults.
 const OUTPUT_FORMATS: &str = "SET LOCAL TimeZone = 'UTC'; SET LOCAL DateStyle = 'ISO'; \
                               SET LOCAL IntervalStyle = 'iso_8601'; SET LOCAL extra_float_digits = 1";
+/// Makes the server's own text of any value parse to the same value.
+const SERVER_TEXT_FORMATS: &str = "; SET LOCAL lc_monetary = 'C'; SET LOCAL xmloption = content; \
+                                   SET LOCAL array_nulls = on; SET LOCAL extra_float_digits = 3";
 /// Turns off triggers and foreign keys if the user may do so. Managed services have their own rules for that, so the
 /// only reliable check is to try.
 const REPLICA_ROLE: &str = "; DO 'BEGIN SET LOCAL session_replication_role = replica; \
@@ -26,6 +30,9 @@ const REPLICA_ROLE: &str = "; DO 'BEGIN SET LOCAL session_replication_role = rep
 /// Returns statements that apply our settings until the end of the current transaction.
 pub(super) fn local_settings(settings: &Settings) -> String {
     let mut sql = OUTPUT_FORMATS.to_owned();
+    if settings.has_server_text.load(Ordering::Relaxed) {
+        sql.push_str(SERVER_TEXT_FORMATS);
+    }
     if settings.is_replica {
         sql.push_str(REPLICA_ROLE);
     }

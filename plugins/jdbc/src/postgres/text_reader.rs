@@ -1,18 +1,21 @@
 //! Streams rows in PostgreSQL's text format, for a verification.
 
+mod background;
+
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use connect_api::async_trait;
 use connect_copy::{RowBatch, RowStream};
 use futures_util::TryStreamExt;
 use parking_lot::Mutex;
-use tokio::task::AbortHandle;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio_postgres::{Client, CopyOutStream};
 
 use super::session::run;
 use super::{connect_postgres, to_sql_error};
-use crate::error::Result;
+use crate::error::{Result, SqlError};
 use crate::url::ServerConfig;
 
 /// Gives values the same text on every server. A row security policy fails the query instead of hiding rows, and a scan
@@ -28,7 +31,8 @@ const BEGIN: &str = "\
 pub struct TextReader {
     server: ServerConfig,
     initial_statements: Option<String>,
-    idle: Mutex<Option<Session>>,
+    idle: Mutex<Vec<Session>>,
+    is_background: AtomicBool,
 }
 
 struct Session {
@@ -51,11 +55,22 @@ struct TextRows {
     session: Option<Session>,
     lines: Pin<Box<CopyOutStream>>,
     width: usize,
+    /// Runs [`TextReader::yield_locks`] for a background query.
+    lock_watcher: JoinSet<SqlError>,
 }
 
 impl TextReader {
     pub fn new(server: ServerConfig, initial_statements: Option<String>) -> Arc<TextReader> {
-        Arc::new(TextReader { server, initial_statements, idle: Mutex::default() })
+        Arc::new(TextReader { server, initial_statements, idle: Mutex::default(), is_background: false.into() })
+    }
+
+    /// See [`connect_copy::Source::set_background`].
+    pub fn set_background(&self) {
+        self.is_background.store(true, Ordering::Relaxed);
+    }
+
+    fn is_background(&self) -> bool {
+        self.is_background.load(Ordering::Relaxed)
     }
 
     /// Starts a query that returns `width` columns.
@@ -64,13 +79,21 @@ impl TextReader {
         session.is_reading = true;
         run(&session.client, BEGIN).await?;
 
+        let mut lock_watcher = JoinSet::new();
+        if self.is_background() {
+            let row = session.client.query_typed_one(background::SETTINGS, &[]).await;
+            let pid = row.and_then(|row| row.try_get(0)).map_err(|error| to_sql_error(&error))?;
+
+            lock_watcher.spawn(self.clone().yield_locks(pid, session.driver.clone()));
+        }
+
         let lines = session.client.copy_out(&format!("COPY ({query}) TO STDOUT")).await;
         let lines = Box::pin(lines.map_err(|error| to_sql_error(&error))?);
-        Ok(Box::new(TextRows { reader: self.clone(), session: Some(session), lines, width }))
+        Ok(Box::new(TextRows { reader: self.clone(), session: Some(session), lines, width, lock_watcher }))
     }
 
     async fn session(&self) -> Result<Session> {
-        if let Some(session) = self.idle.lock().take().filter(|session| !session.client.is_closed()) {
+        if let Some(session) = self.idle.lock().pop().filter(|session| !session.client.is_closed()) {
             return Ok(session);
         }
 
@@ -88,17 +111,21 @@ impl RowStream for TextRows {
     async fn next(&mut self) -> connect_api::Result<Option<RowBatch>> {
         let Some(session) = &mut self.session else { return Ok(None) };
 
+        let mut explain = |error: SqlError| self.lock_watcher.try_join_next().and_then(|it| it.ok()).unwrap_or(error);
+
         let mut batch = RowBatch::new(self.width);
-        while let Some(line) = self.lines.try_next().await.map_err(|error| to_sql_error(&error))? {
+        while let Some(line) = self.lines.try_next().await.map_err(|error| explain(to_sql_error(&error)))? {
             push_line(&mut batch, &line);
             if batch.is_full() {
                 return Ok(Some(batch));
             }
         }
 
-        run(&session.client, "COMMIT").await?;
+        run(&session.client, "COMMIT").await.map_err(explain)?;
+        self.lock_watcher.abort_all();
+
         session.is_reading = false;
-        *self.reader.idle.lock() = self.session.take();
+        self.reader.idle.lock().extend(self.session.take());
         Ok(Some(batch))
     }
 }

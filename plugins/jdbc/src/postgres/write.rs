@@ -2,6 +2,8 @@
 //! effects is a single statement; see [`batching`](super::batching) for other tables. A large insert may use
 //! [`COPY`](super::copy).
 
+use std::sync::atomic::Ordering;
+
 use connect_api::Value;
 use futures_util::FutureExt;
 use tokio::task::JoinSet;
@@ -36,6 +38,9 @@ pub(super) struct PreparedWrite {
 /// Types that accept a number or time of any precision and silently round it.
 const ROUNDING_TYPES: [&str; 7] =
     ["smallint", "integer", "bigint", "real", "double precision", "date", "time without time zone"];
+
+/// Common key types whose equal values are identical, unlike the `numeric` values 1.5 and 1.50.
+const CANONICAL_TYPES: [&str; 6] = ["smallint", "integer", "bigint", "text", "character varying", "uuid"];
 
 impl Connection {
     /// Executes `writes` in one transaction. The statements are pipelined, so a typical batch takes one round trip.
@@ -221,6 +226,8 @@ fn prepare(write: &Write<'_>, batching: Batching, settings: &Settings) -> Result
             element_type: array.element.name(),
             column_type: cast(array.element, &column.base_type, values),
             is_identity: column.is_always_identity && (settings.is_replica || !write.keys.is_empty()),
+            may_change_form: settings.has_server_text.load(Ordering::Relaxed)
+                && !CANONICAL_TYPES.contains(&&*column.base_type),
         });
         arrays.push(array);
     }

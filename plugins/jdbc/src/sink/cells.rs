@@ -32,7 +32,7 @@ impl<'a> Binding<'a> {
 
         if replicates {
             return !match self.field.field_type {
-                FieldType::Int16 | FieldType::Int32 | FieldType::Int64 => true,
+                FieldType::Int16 | FieldType::Int32 | FieldType::Int64 | FieldType::ServerText(_) => true,
                 FieldType::Boolean => self.capacity != Capacity::Bits,
                 FieldType::Decimal(_) => *schema.schema_type() == SchemaType::Bytes,
                 FieldType::Text | FieldType::Uuid => self.capacity.is_string() || self.capacity == Capacity::Uuid,

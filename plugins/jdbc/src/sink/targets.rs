@@ -2,10 +2,11 @@
 //! schemas share a target.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use connect_api::{ByteString, SchemaBuilder, SchemaRef, SinkRecord, Struct, Value};
 use connect_change_events::{
-    ChangeEvent, KeyChange, Operation, Placeholder, SourceTable, is_change_record, key_columns,
+    ChangeEvent, FieldType, KeyChange, Operation, Placeholder, SourceTable, is_change_record, key_columns,
 };
 
 use super::layout::{ColumnField, RecordMapping, RecordSchemas, RowLayout};
@@ -86,6 +87,7 @@ pub(super) struct TargetCache {
     names: TableNameMapper,
     mapping: RecordMapping,
     placeholder: Placeholder,
+    has_server_text: Arc<AtomicBool>,
     entries: Vec<CacheEntry>,
 }
 
@@ -111,6 +113,7 @@ impl TargetCache {
             names: settings.names.clone(),
             mapping: settings.mapping.clone(),
             placeholder: settings.placeholder.clone(),
+            has_server_text: settings.database.has_server_text.clone(),
             entries: Vec::new(),
         }
     }
@@ -129,7 +132,10 @@ impl TargetCache {
         let change = Change {
             is_captured: is_change_record(record),
             origin: None,
-            omitted: if let Value::Struct(row) = &record.value.value { self.omitted(row) } else { vec![] },
+            omitted: match &record.value.value {
+                Value::Struct(row) => self.placeholder.omitted(record, row),
+                _ => vec![],
+            },
             moves_row: KeyChange::of(record).is_some(),
             is_definition: false,
         };
@@ -169,7 +175,7 @@ impl TargetCache {
 
         let moves_row = KeyChange::of(record).is_some();
         let may_omit = moves_row || event.operation == Operation::Update;
-        let omitted = event.after.filter(|_| may_omit).map(|row| self.omitted(row)).unwrap_or_default();
+        let omitted = event.after.filter(|_| may_omit).map_or(vec![], |row| self.placeholder.omitted(record, row));
 
         let origin = Some(if event.table.is_postgres() { Origin::Postgres } else { Origin::Other });
         let mut targets = [None, None];
@@ -186,12 +192,6 @@ impl TargetCache {
     /// Returns the table of a record in replicate mode, if it has one.
     pub fn table_of_event(&self, record: &SinkRecord) -> Option<TableName> {
         self.names.table_for_source(&record.topic, ChangeEvent::read(record).ok()??.table).ok()
-    }
-
-    fn omitted(&self, row: &Struct) -> Vec<usize> {
-        let values = row.values().iter().enumerate();
-
-        values.filter(|(_, value)| self.placeholder.matches(value)).map(|(position, _)| position).collect()
     }
 
     fn find(&mut self, record: &SinkRecord, lookup: Lookup<'_>) -> Result<&Arc<SinkTarget>> {
@@ -231,6 +231,10 @@ impl TargetCache {
             Some(_) => RowLayout::for_event(&self.mapping, schemas, is_delete)?,
             None => RowLayout::new(&self.mapping, schemas)?,
         };
+
+        if layout.fields.iter().any(|field| matches!(field.field_type, FieldType::ServerText(_))) {
+            self.has_server_text.store(true, Ordering::Relaxed);
+        }
 
         Ok(CacheEntry {
             topic: record.topic.clone(),

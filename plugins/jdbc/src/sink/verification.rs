@@ -9,14 +9,16 @@ use std::sync::Arc;
 
 use connect_api::tables::Difference;
 use connect_api::{ConnectError, Props, Result, SinkRecord, Value, async_trait};
-use connect_copy::{ColumnRule, ComparedField, Key, RowStream, Target, TargetLayout, TargetTable};
+use connect_copy::{
+    ColumnRule, ColumnType, ComparedField, Key, RowStream, SourceColumn, Target, TargetLayout, TargetTable,
+};
 
 use super::cells::Binding;
 use super::settings::{DELETE_STALE_ROWS, INSERT_MODE, SinkSettings};
 use super::tables::find_column;
 use super::targets::{SinkTarget, TargetCache, read_event};
 use crate::text::write_value;
-use crate::{Dialect, Product, Table, WriteAction, Zone};
+use crate::{Column, Dialect, Product, Table, WriteAction, Zone};
 use column::ComparedColumn;
 use scan::{Query, Scanner};
 
@@ -42,6 +44,7 @@ pub fn verification_target(props: &Props) -> Result<Box<dyn Target>> {
         deletes_stale_rows: settings.deletes_stale_rows,
         ignores_deletes: !settings.mapping.delete_enabled,
         accepts_rounding: settings.accepts_rounding,
+        follows_shapes: settings.follows_shapes,
     }))
 }
 
@@ -52,6 +55,7 @@ struct SinkDatabase {
     deletes_stale_rows: bool,
     ignores_deletes: bool,
     accepts_rounding: bool,
+    follows_shapes: bool,
 }
 
 impl SinkDatabase {
@@ -78,6 +82,10 @@ impl SinkDatabase {
 
 #[async_trait]
 impl Target for SinkDatabase {
+    fn set_background(&mut self) {
+        self.scanner.set_background();
+    }
+
     fn applies_copy_markers(&self) -> bool {
         self.replicates && self.deletes_stale_rows
     }
@@ -121,7 +129,9 @@ impl Target for SinkDatabase {
         }
 
         let dialect = Dialect::new(settings.dialect().product);
-        Ok(Box::new(SinkTable { scanner: self.scanner.clone(), dialect, target, from, columns }))
+        let has_stated_types = self.follows_shapes && dialect.product == Product::Postgres;
+        let scanner = self.scanner.clone();
+        Ok(Box::new(SinkTable { scanner, dialect, target, table, has_stated_types, from, columns }))
     }
 }
 
@@ -129,6 +139,8 @@ struct SinkTable {
     scanner: Arc<Scanner>,
     dialect: Dialect,
     target: Arc<SinkTarget>,
+    table: Option<Table>,
+    has_stated_types: bool,
     /// The table in a query, if it exists.
     from: Option<String>,
     columns: Vec<ComparedColumn>,
@@ -137,6 +149,18 @@ struct SinkTable {
 impl SinkTable {
     fn key(&self) -> &[ComparedColumn] {
         &self.columns[..self.target.layout.key_count()]
+    }
+
+    fn query(&self, keys: Option<&[Key]>) -> Option<Query> {
+        let aliased =
+            |(index, column): (usize, &ComparedColumn)| format!("{} AS c{index}", column.expression(self.dialect));
+
+        self.from.clone().map(|from| Query {
+            columns: self.columns.iter().enumerate().map(aliased).collect(),
+            from,
+            condition: self.condition(keys),
+            is_scan: keys.is_none(),
+        })
     }
 
     fn condition(&self, keys: Option<&[Key]>) -> String {
@@ -159,6 +183,27 @@ impl SinkTable {
 impl TargetTable for SinkTable {
     fn is_complete(&self) -> bool {
         self.columns.iter().all(|column| column.exists)
+    }
+
+    fn mismatched_columns(&self, fields: &[ComparedField], generated: &[SourceColumn]) -> Vec<String> {
+        let mut names = Vec::new();
+        if !self.has_stated_types {
+            return names;
+        }
+
+        for (field, column) in fields.iter().zip(&self.columns) {
+            if field.source_type.as_ref().is_some_and(|source| !has_stated_type(&column.definition, source)) {
+                names.push(self.target.layout.fields[field.position].name.clone());
+            }
+        }
+
+        for SourceColumn { name, column_type } in generated {
+            let column = self.table.as_ref().and_then(|table| table.column(name));
+            if !column.is_some_and(|column| column.is_generated && has_stated_type(column, column_type)) {
+                names.push(name.clone());
+            }
+        }
+        names
     }
 
     fn rule(&self, column: usize) -> &ColumnRule {
@@ -185,15 +230,15 @@ impl TargetTable for SinkTable {
     }
 
     async fn read(&self, keys: Option<&[Key]>) -> Result<Box<dyn RowStream>> {
-        let aliased =
-            |(index, column): (usize, &ComparedColumn)| format!("{} AS c{index}", column.expression(self.dialect));
-        let query = self.from.clone().map(|from| Query {
-            columns: self.columns.iter().enumerate().map(aliased).collect(),
-            from,
-            condition: self.condition(keys),
-            is_scan: keys.is_none(),
-        });
-
-        Ok(self.scanner.read(query).await?)
+        Ok(self.scanner.read(self.query(keys)).await?)
     }
+
+    async fn scan(&self) -> Result<Box<dyn RowStream>> {
+        self.scanner.scan(self.table.as_ref().map(|table| &table.name), self.query(None)).await
+    }
+}
+
+/// Ignores the type's schema, which a server prints or omits according to its search path.
+fn has_stated_type(column: &Column, source: &ColumnType) -> bool {
+    source.stated.as_ref().is_none_or(|stated| stated.rsplit('.').next() == column.type_name.rsplit('.').next())
 }

@@ -25,10 +25,11 @@ use super::scan::relation;
 use super::session::{SqlSession, get};
 use super::settings::ConnectorSettings;
 use super::streaming::StreamReader;
+use super::structure::Structure;
+use crate::Datum;
 use crate::records::{
     RecordContext, RecordFactory, RowChange, SnapshotMarker, SourcePosition, TableRecordBuilder, TransactionPosition,
 };
-use crate::{Column, Datum};
 
 /// Selects the inserted and the flushed end of the WAL, the position of the sender of slot `$1` if that waits for more
 /// WAL, and the milliseconds within which an asynchronous commit is flushed.
@@ -42,6 +43,16 @@ const POSITIONS: &str = "\
     WHERE s.slot_name = $1 AND lower(a.wait_event) = 'walsenderwaitforwal'), \
     (SELECT 3 * setting::int8 FROM pg_catalog.pg_settings WHERE name = 'wal_writer_delay') \
     FROM pg_catalog.pg_is_in_recovery() r";
+
+/// Selects a string that changes with the files, partitions, columns and enum labels of the table `$1`.
+const VERSION: &str = "\
+    WITH RECURSIVE tree(id) AS (SELECT $1 \
+    UNION SELECT inhrelid FROM pg_catalog.pg_inherits JOIN tree ON inhparent = id) \
+    SELECT concat(ARRAY(SELECT relfilenode FROM pg_catalog.pg_class \
+    WHERE oid = ANY(ARRAY(SELECT id FROM tree)) ORDER BY 1), \
+    ARRAY(SELECT concat(a.xmin, e.xmin) FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type t ON t.oid = a.atttypid \
+    LEFT JOIN pg_catalog.pg_enum e ON e.enumtypid IN (t.oid, t.typelem, t.typbasetype) \
+    WHERE a.attrelid = $1 AND a.attnum > 0 ORDER BY 1))";
 
 const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -110,6 +121,20 @@ impl SourceDatabase {
         Ok(intended.into_iter().flatten().collect())
     }
 
+    /// Returns the SQL type of each column whose type the copy must have.
+    async fn stated_types(
+        &self,
+        session: &SqlSession,
+        records: &TableRecordBuilder,
+    ) -> Result<BTreeMap<String, String>> {
+        if !(self.settings.provides_shapes && records.value_rules().is_exact) {
+            return Ok(BTreeMap::new());
+        }
+
+        let shape = Structure::load(session, &self.records, records).await?.to_shape(records, None);
+        Ok(shape.columns.into_iter().filter_map(|column| Some((column.name, column.sql_type?))).collect())
+    }
+
     async fn wal_positions(&self) -> Result<WalPositions> {
         let rows = self.session().await?.query(POSITIONS, &[(&self.settings.rules.slot, Type::TEXT)]).await?;
         let row = rows.first().ok_or_else(|| ConnectError::fatal("the server reports no WAL position"))?;
@@ -125,6 +150,10 @@ impl SourceDatabase {
 
 #[async_trait]
 impl Source for SourceDatabase {
+    fn set_background(&mut self) {
+        self.reader.set_background();
+    }
+
     async fn tables(&mut self) -> Result<Vec<String>> {
         let mut tables = catalog::tables(&*self.session().await?, &self.settings.publication.name).await?;
         tables.retain(|table| self.settings.tables.should_snapshot(&table.schema, &table.name));
@@ -137,22 +166,32 @@ impl Source for SourceDatabase {
         let table = self.tables.get(name).ok_or_else(|| ConnectError::data("the source does not capture it"))?;
         let session = self.session().await?;
 
+        let version = session.query(VERSION, &[(&table.oid, Type::OID)]).await?;
+        let version: &str = version.first().map_or(Ok(""), |row| get(row, 0))?;
+
         let sent = SentChanges::load(&session, &self.settings).await?;
         let all_columns = catalog::columns(&session, table.oid).await?;
         let (relation, types) = catalog::describe(&session, &relation(table, &all_columns), &self.records).await?;
         let records = self.records.table(&relation, &types)?;
+        let stated = self.stated_types(&session, &records).await?;
 
         let position = |name: &str| relation.columns.iter().position(|column| column.name == name);
-        let column =
-            |it: &Column| SourceColumn { name: it.name.clone(), column_type: column_type(types.element_type_name(it)) };
+        let column = |name: &String, type_name: &str| SourceColumn {
+            name: name.clone(),
+            column_type: column_type(type_name, stated.get(name).cloned()),
+        };
         let generated = all_columns.iter().filter(|it| it.is_generated && position(&it.name).is_none());
+        let stated_generated = generated.clone().filter(|it| stated.contains_key(&it.name));
         let omitted = records.omitted_columns().join(", ");
 
         let mut shape = SourceShape {
-            columns: relation.columns.iter().map(column).collect(),
+            columns: relation.columns.iter().map(|it| column(&it.name, types.element_type_name(it))).collect(),
             key: records.key_positions().to_vec(),
             fields: records.column_names().filter_map(position).collect(),
             generated_columns: generated.map(|column| column.name.clone()).collect(),
+            stated_generated_columns: stated_generated.map(|it| column(&it.name, "")).collect(),
+            // The published columns were read before the version.
+            version: Some(format!("{version} {:?}", table.columns)),
             omission: (!omitted.is_empty()).then(|| {
                 format!("the source omits {omitted}; set include.unknown.datatypes=true, or column.exclude.list")
             }),
@@ -202,16 +241,18 @@ impl Source for SourceDatabase {
 }
 
 /// Takes the name of a base type, or of the element type of an array.
-fn column_type(name: &str) -> ColumnType {
+fn column_type(name: &str, stated: Option<String>) -> ColumnType {
     let content = match name {
         "numeric" | "money" => Content::Decimal,
+        "float4" => Content::Float32,
+        "float8" | "point" | "line" | "lseg" | "box" | "path" | "polygon" | "circle" | "cube" => Content::Float64,
         "bpchar" => Content::PaddedText,
         "bytea" => Content::Bytes,
         "hstore" => Content::Proprietary,
         _ => Content::Other,
     };
 
-    ColumnType { content, notation: Some(("postgresql", name.to_owned())) }
+    ColumnType { content, notation: Some(("postgresql", name.to_owned())), stated }
 }
 
 struct CapturedTable {
@@ -223,7 +264,17 @@ struct CapturedTable {
 }
 
 impl CapturedTable {
-    fn query(&self, keys: Option<&[Key]>) -> String {
+    fn name(&self) -> TableName {
+        TableName::new(Some(&self.table.schema), &self.table.name)
+    }
+
+    fn query(&self, keys: Option<&[Key]>) -> Result<String> {
+        if self.has_custom_query {
+            return Err(ConnectError::config(
+                "its snapshot has a query in snapshot.select.statement.overrides, so the expected rows are unknown",
+            ));
+        }
+
         let dialect = Dialect::new(Product::Postgres);
         let SourceShape { columns, key, fields, .. } = &self.shape;
 
@@ -239,8 +290,8 @@ impl CapturedTable {
         let [filter, selection] = [&self.table.row_filter, &selection].map(|it| it.as_deref().unwrap_or("true"));
 
         let only = if self.table.has_partitions { "" } else { "ONLY " };
-        let table = dialect.quote_table(&TableName::new(Some(&self.table.schema), &self.table.name));
-        format!("SELECT {} FROM {only}{table} WHERE ({filter}) AND {selection}", selected.join(", "))
+        let table = dialect.quote_table(&self.name());
+        Ok(format!("SELECT {} FROM {only}{table} WHERE ({filter}) AND {selection}", selected.join(", ")))
     }
 }
 
@@ -276,12 +327,10 @@ impl SourceTable for CapturedTable {
     }
 
     async fn read(&self, keys: Option<&[Key]>) -> Result<Box<dyn RowStream>> {
-        if self.has_custom_query {
-            return Err(ConnectError::config(
-                "its snapshot has a query in snapshot.select.statement.overrides, so the expected rows are unknown",
-            ));
-        }
+        Ok(self.reader.read(&self.query(keys)?, self.shape.columns.len() + 1).await?)
+    }
 
-        Ok(self.reader.read(&self.query(keys), self.shape.columns.len() + 1).await?)
+    async fn scan(&self) -> Result<Box<dyn RowStream>> {
+        self.reader.scan(&self.name(), self.query(None)?, self.shape.columns.len() + 1).await
     }
 }

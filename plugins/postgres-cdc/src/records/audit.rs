@@ -87,7 +87,7 @@ impl RecordFactory {
             let origins = self.history().origins(relation.id, &column.name).cloned().unwrap_or_default();
             let type_name = types.element_type_name(column);
             let name = ColumnName { table: &table, name: &column.name, type_name, origins: Some(&origins) };
-            let (format, _) = settings.modes.value_format(column, types);
+            let (format, _) = settings.value_format(column, types, settings.rules.transform(name));
 
             columns.push(AuditedColumn {
                 names: [name.qualified(), format!("{}.{}", relation.name, column.name), column.name.clone()],

@@ -49,6 +49,7 @@ impl ValueFormat {
         let expression = details.default.as_deref()?.trim();
         let text = match expression.split_once('\'') {
             _ if expression.starts_with("NULL::") => return None,
+            _ if self.is_server_text() && !is_constant(expression) => return None,
             _ if is_call(expression) && !is_enum => Cow::Borrowed(self.generated_default()),
             Some((_, literal)) => Cow::Owned(unquote(literal)),
             None if is_enum => return None,
@@ -80,6 +81,7 @@ impl ValueFormat {
     /// Returns the zero or empty value of this format, in PostgreSQL's text format.
     fn zero_value_text(&self) -> &'static str {
         match self {
+            ValueFormat::ServerText { usual, .. } => usual.as_ref().map_or("", |usual| usual.zero_value_text()),
             ValueFormat::Boolean => "f",
             ValueFormat::Int16
             | ValueFormat::Int32
@@ -131,6 +133,12 @@ fn is_call(expression: &str) -> bool {
     let after_name = bare.trim_start_matches(|ch: char| ch.is_ascii_alphanumeric() || "_.".contains(ch));
     let is_call = after_name.len() < bare.len() && after_name.starts_with('(') && after_name.contains(')');
     is_call || CURRENT_TIME_KEYWORDS.iter().any(|word| word.eq_ignore_ascii_case(expression))
+}
+
+/// Returns whether a default is a number or a literal. The server puts any operation in parentheses.
+fn is_constant(expression: &str) -> bool {
+    expression.starts_with(|first: char| first == '\'' || first.is_ascii_digit())
+        && expression.rsplit('\'').next().is_some_and(|casts| casts.matches("::").count() <= 1)
 }
 
 /// Returns the text up to the closing quote, unescaping doubled quotes.

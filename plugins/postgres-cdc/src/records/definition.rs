@@ -23,6 +23,7 @@ pub(super) const MESSAGE_KEY_COLUMNS: &str = "message.key.columns";
 pub(super) const SCHEMA_NAME_ADJUSTMENT_MODE: &str = "schema.name.adjustment.mode";
 pub(super) const FIELD_NAME_ADJUSTMENT_MODE: &str = "field.name.adjustment.mode";
 
+pub(super) const EXACT_VALUES: &str = "exact.values";
 pub(super) const DECIMAL_HANDLING_MODE: &str = "decimal.handling.mode";
 pub(super) const MONEY_FRACTION_DIGITS: &str = "money.fraction.digits";
 pub(super) const TIME_PRECISION_MODE: &str = "time.precision.mode";
@@ -204,6 +205,14 @@ fn values() -> Vec<ConfigKey> {
             "What to do if a value cannot be converted: fail the task, send null and log a warning, or send null \
              silently.",
         ),
+        key(
+            EXACT_VALUES,
+            Type::Boolean,
+            Low,
+            "Whether values that Debezium's types could change are sent as the server's own text, for a copy in \
+             another PostgreSQL database.",
+        )
+        .default_value(false),
         key(INCLUDE_UNKNOWN_DATATYPES, Type::Boolean, Medium, "Whether to include columns of unknown types as bytes.")
             .default_value(false),
         key(

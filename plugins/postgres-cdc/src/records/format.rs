@@ -2,6 +2,7 @@
 
 use connect_api::schema::{self, logical};
 use connect_api::{SchemaBuilder, SchemaType};
+use connect_change_events::server_text;
 
 use super::modes::{BinaryMode, DecimalMode, HstoreMode, IntervalMode, TimeUnit};
 use super::structured::TemporalKind;
@@ -23,6 +24,11 @@ pub(super) enum ValueFormat {
     Float64,
     /// PostgreSQL's text output, unchanged.
     Text,
+    /// The same for any type, with `exact.values`. `usual` is the format without that setting.
+    ServerText {
+        type_name: String,
+        usual: Option<Box<ValueFormat>>,
+    },
     /// A string with this logical schema name.
     NamedString(&'static str),
     /// An enum with these labels.
@@ -93,6 +99,7 @@ impl ValueFormat {
             ValueFormat::Float32 => SchemaBuilder::new(SchemaType::Float32),
             ValueFormat::Float64 => SchemaBuilder::new(SchemaType::Float64),
             ValueFormat::Text | ValueFormat::DecimalString { .. } => SchemaBuilder::new(SchemaType::String),
+            ValueFormat::ServerText { type_name, .. } => server_text::schema(type_name),
             ValueFormat::NamedString(name) => named(SchemaType::String, name),
             ValueFormat::Enum(labels) => enumeration(&labels.join(",")),
             ValueFormat::Bytes(mode) | ValueFormat::Unknown(mode) => mode.schema(),
@@ -140,6 +147,19 @@ impl ValueFormat {
         match self {
             ValueFormat::Array(elements) => SchemaBuilder::array(elements.schema().optional().build()),
             _ => self.schema(),
+        }
+    }
+
+    pub fn is_server_text(&self) -> bool {
+        matches!(self, ValueFormat::ServerText { .. })
+    }
+
+    /// Returns the labels of an enum, or of an array of enums.
+    pub fn enum_labels(&self) -> Option<&[String]> {
+        match self {
+            ValueFormat::Enum(labels) => Some(labels),
+            ValueFormat::Array(inner) | ValueFormat::ServerText { usual: Some(inner), .. } => inner.enum_labels(),
+            _ => None,
         }
     }
 

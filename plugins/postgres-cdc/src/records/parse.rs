@@ -33,7 +33,9 @@ impl ValueFormat {
             ValueFormat::Int64 => parse_number::<i64>(text),
             ValueFormat::Float32 => parse_number::<f32>(text),
             ValueFormat::Float64 => parse_number::<f64>(text),
-            ValueFormat::Text | ValueFormat::NamedString(_) | ValueFormat::Enum(_) => Ok(Value::String(text.clone())),
+            ValueFormat::Text | ValueFormat::ServerText { .. } | ValueFormat::NamedString(_) | ValueFormat::Enum(_) => {
+                Ok(Value::String(text.clone()))
+            }
             ValueFormat::Bytes(mode) => binary::bytes(*mode, text),
             ValueFormat::Unknown(mode) => Ok(encode_binary(*mode, text.as_bytes().clone())),
             ValueFormat::Bit => Ok(Value::Boolean(text.contains('1'))),

@@ -5,6 +5,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use connect_api::{ByteString, ConnectError, SchemaBuilder, SchemaRef, SchemaType, Struct, Value};
+use connect_change_events::server_text::{array_elements, unescape};
 
 use super::SET_FULL_IDENTITY;
 use super::definition::{COLUMN_EXCLUDE_LIST, EVENT_CONVERTING_FAILURE_HANDLING_MODE, MESSAGE_KEY_COLUMNS};
@@ -48,6 +49,7 @@ pub(super) struct ColumnReader {
     /// Whether the warning about an unchanged value without a placeholder is still to be logged.
     should_warn_unavailable: AtomicBool,
     is_in_key: bool,
+    is_exact: bool,
 }
 
 impl RowReader {
@@ -69,9 +71,14 @@ impl RowReader {
     /// Returns an enum label in the row that the schema does not list.
     pub fn unknown_enum_label<'a>(&self, row: &'a [Datum]) -> Option<&'a str> {
         self.columns.iter().find_map(|column| {
-            let ValueFormat::Enum(labels) = &column.value_format else { return None };
-            let Some(Datum::Text(label)) = row.get(column.index) else { return None };
-            std::str::from_utf8(label).ok().filter(|label| labels.iter().all(|known| known != label))
+            let labels = column.value_format.enum_labels()?;
+            let Some(Datum::Text(text)) = row.get(column.index) else { return None };
+            let text = str::from_utf8(text).ok()?;
+
+            match column.value_format {
+                ValueFormat::Enum(_) => labels.iter().all(|known| known != text).then_some(text),
+                _ => array_elements(text).find(|element| !labels.contains(&unescape(element))),
+            }
         })
     }
 
@@ -95,9 +102,7 @@ impl RowReader {
         let mut values = Vec::with_capacity(self.columns.len());
         for column in &self.columns {
             let value = column.read(row, before).or_else(|reason| self.handle_failure(column, reason))?;
-            if column.should_warn_unavailable.load(Ordering::Relaxed)
-                && column.datum(row, before) == Some(&Datum::Unchanged)
-            {
+            if column.should_warn_unavailable.load(Ordering::Relaxed) && column.is_omitted(row, before) {
                 self.warn_unavailable(column);
             }
             values.push(value);
@@ -171,25 +176,30 @@ impl ColumnReader {
         is_in_key: bool,
         allows_null_elements: bool,
     ) -> connect_api::Result<Option<ColumnReader>> {
-        let (value_format, size) = settings.modes.value_format(column, types);
+        // The sink reads a key with the schema of the row's field, so both need the same format.
+        let transform = settings.rules.transform(name);
+        let (value_format, size) = settings.value_format(column, types, transform);
+        let transform = transform.filter(|_| !is_in_key).cloned();
+
         // Keep a key column of an unknown type as bytes, because different rows would share a key without it.
         let value_format = value_format.or_else(|| is_in_key.then_some(ValueFormat::Unknown(settings.modes.binary)));
         let Some(value_format) = value_format else { return Ok(None) };
         let details = column.details.as_ref();
         let table = name.table;
-        let transform = if is_in_key { None } else { settings.rules.transform(name).cloned() };
         let mut schema =
             if allows_null_elements { value_format.schema_with_null_elements() } else { value_format.schema() };
         if let Some(transform) = &transform {
             // A mask is not valid as JSON, a UUID or a time, so the copy's column has to be text.
             let is_string = *value_format.schema().build().schema_type() == SchemaType::String;
-            if settings.rules.is_for_copy() && transform.is_mask() && is_string {
+            if (settings.rules.is_for_copy() || settings.is_exact) && transform.is_mask() && is_string {
                 schema = SchemaBuilder::new(SchemaType::String).parameter(SOURCE_TYPE, "TEXT");
             }
 
             schema = transform.annotate_schema(schema, name, size);
         }
-        let is_nullable = details.is_none_or(|details| details.is_nullable);
+
+        // The catalog can be ahead of the log, so a row may have a null in a column that is NOT NULL by now.
+        let is_nullable = (settings.is_exact && !is_in_key) || details.is_none_or(|details| details.is_nullable);
         if is_nullable {
             schema = schema.optional();
         }
@@ -216,6 +226,7 @@ impl ColumnReader {
             unavailable: value_format.unavailable(&schema, &settings.placeholder),
             should_warn_unavailable: AtomicBool::new(value_format.lacks_placeholder()),
             is_in_key,
+            is_exact: settings.is_exact,
             schema,
             value_format,
             size,
@@ -255,6 +266,10 @@ impl ColumnReader {
         !self.value_format.lacks_placeholder()
     }
 
+    pub fn is_omitted(&self, row: &[Datum], before: Option<&[Datum]>) -> bool {
+        self.datum(row, before) == Some(&Datum::Unchanged)
+    }
+
     /// Returns the column's datum. An unchanged TOAST value is taken from the old row if that has it.
     fn datum<'a>(&self, row: &'a [Datum], before: Option<&'a [Datum]>) -> Option<&'a Datum> {
         let datum = row.get(self.index)?;
@@ -282,8 +297,9 @@ impl ColumnReader {
             }
         };
         match &self.transform {
-            Some(transform) => transform.apply(value, self.size),
-            None => Ok(value),
+            // The sink would store a hashed or truncated placeholder.
+            Some(transform) if !(self.is_exact && self.is_omitted(row, before)) => transform.apply(value, self.size),
+            _ => Ok(value),
         }
     }
 }

@@ -1,13 +1,14 @@
 //! Parses the record format settings.
 
 use connect_api::{Bytes, ConnectError, ParsedConfig, Props};
+use connect_change_events::Placeholder;
 
 use super::definition::{
     BINARY_HANDLING_MODE, COMPACT_ENVELOPE, DECIMAL_HANDLING_MODE, EVENT_CONVERTING_FAILURE_HANDLING_MODE,
-    EXTENDED_HEADERS_ENABLED, FIELD_NAME_ADJUSTMENT_MODE, HSTORE_HANDLING_MODE, INCLUDE_UNKNOWN_DATATYPES,
-    INTERVAL_HANDLING_MODE, MONEY_FRACTION_DIGITS, SCHEMA_NAME_ADJUSTMENT_MODE, SKIP_MESSAGES_WITHOUT_CHANGE,
-    SKIP_NULLABLE_INDEXES, TIME_PRECISION_MODE, TOMBSTONES_ON_DELETE, TOPIC_DELIMITER, TOPIC_HEARTBEAT_NAME,
-    TOPIC_HEARTBEAT_PREFIX, TOPIC_PREFIX, TOPIC_TRANSACTION, UNAVAILABLE_VALUE_PLACEHOLDER,
+    EXACT_VALUES, EXTENDED_HEADERS_ENABLED, FIELD_NAME_ADJUSTMENT_MODE, HSTORE_HANDLING_MODE,
+    INCLUDE_UNKNOWN_DATATYPES, INTERVAL_HANDLING_MODE, MONEY_FRACTION_DIGITS, SCHEMA_NAME_ADJUSTMENT_MODE,
+    SKIP_MESSAGES_WITHOUT_CHANGE, SKIP_NULLABLE_INDEXES, TIME_PRECISION_MODE, TOMBSTONES_ON_DELETE, TOPIC_DELIMITER,
+    TOPIC_HEARTBEAT_NAME, TOPIC_HEARTBEAT_PREFIX, TOPIC_PREFIX, TOPIC_TRANSACTION, UNAVAILABLE_VALUE_PLACEHOLDER,
 };
 use super::modes::{BinaryMode, DecimalMode, FailureMode, HstoreMode, IntervalMode, NameMode, TimeMode};
 use super::names::TopicNames;
@@ -25,6 +26,9 @@ pub struct RecordSettings {
     pub(super) mode_values: Vec<(&'static str, String)>,
     pub(super) rules: ColumnRules,
     pub(super) placeholder: Bytes,
+    /// Recognizes the placeholder as a sink does.
+    pub(super) placeholder_forms: Placeholder,
+    pub(super) is_exact: bool,
     /// How to handle values that cannot be converted.
     pub(super) failure_mode: FailureMode,
     pub(super) emits_tombstones: bool,
@@ -84,6 +88,8 @@ impl RecordSettings {
             mode_values: mode_values(config),
             rules: ColumnRules::new(config, props)?,
             placeholder: placeholder.into(),
+            placeholder_forms: Placeholder::new(config.string(UNAVAILABLE_VALUE_PLACEHOLDER)),
+            is_exact: config.bool(EXACT_VALUES),
             failure_mode: mode(config, EVENT_CONVERTING_FAILURE_HANDLING_MODE, FailureMode::parse)?,
             emits_tombstones: config.bool(TOMBSTONES_ON_DELETE),
             has_headers: config.bool(EXTENDED_HEADERS_ENABLED),

@@ -274,7 +274,8 @@ impl TableRecordBuilder {
             }
         };
         let mut count = 0;
-        for event in events.into_iter().flatten() {
+        for mut event in events.into_iter().flatten() {
+            event.headers.extend(self.literal_header(change, &event.after));
             self.push(out, event, context, count)?;
             count += 1;
         }
@@ -296,6 +297,17 @@ impl TableRecordBuilder {
         event.headers.extend(generated_columns_header(generated_columns));
 
         self.push(out, event, context, 0)
+    }
+
+    fn literal_header(&self, change: RowChange<'_>, after: &Value) -> Option<Header> {
+        let settings = &self.shared.settings;
+
+        match (change, after) {
+            (RowChange::Update { old, new }, Value::Struct(row)) if settings.is_exact => {
+                settings.placeholder_forms.literal_header(row, |field| self.value.columns()[field].is_omitted(new, old))
+            }
+            _ => None,
+        }
     }
 
     /// Builds an event without a `before` row.

@@ -3,14 +3,18 @@
 use std::collections::HashMap;
 
 use super::format::{JSON, LTREE, Shape, TSVECTOR, UUID, ValueFormat, XML};
-use super::modes::{DecimalMode, TimeMode};
+use super::modes::{BinaryMode, DecimalMode, TimeMode};
 use super::oid::{self, ColumnSize, NO_MODIFIER};
-use super::settings::TypeModes;
+use super::rules::ColumnTransform;
+use super::settings::{RecordSettings, TypeModes};
 use super::structured::TemporalKind;
 use crate::{Column, Relation, TypeKind};
 
 /// Maximum nesting depth of domains.
 const MAX_DOMAIN_DEPTH: usize = 32;
+
+/// The OIDs of built-in types are below this.
+const BUILT_IN_OIDS_END: u32 = 10_000;
 
 static BASE: TypeKind = TypeKind::Base;
 
@@ -62,6 +66,15 @@ impl TypeCatalog {
         }
     }
 
+    /// See [`connect_change_events::server_text::schema`].
+    fn server_type_name(&self, column: &Column) -> String {
+        let base_type = self.base_type(column);
+        let schema = if base_type.oid < BUILT_IN_OIDS_END { "pg_catalog." } else { "" };
+        let brackets = if matches!(base_type.kind, TypeKind::Array { .. }) { "[]" } else { "" };
+
+        format!("{schema}{}{brackets}", self.element_type_name(column))
+    }
+
     fn get(&self, oid: u32, modifier: i32) -> ResolvedType<'_> {
         let (name, kind) = self.0.get(&oid).map_or(("", &BASE), |(name, kind)| (name.as_str(), kind));
         ResolvedType { oid, modifier, name, kind }
@@ -79,6 +92,30 @@ impl TypeCatalog {
             base_type = self.get(*base_oid, if *modifier == NO_MODIFIER { base_type.modifier } else { *modifier });
         }
         base_type
+    }
+}
+
+impl RecordSettings {
+    /// Like [`TypeModes::value_format`], but applies `exact.values`.
+    pub(super) fn value_format(
+        &self,
+        column: &Column,
+        types: &TypeCatalog,
+        transform: Option<&ColumnTransform>,
+    ) -> (Option<ValueFormat>, ColumnSize) {
+        use ValueFormat::{Boolean, Bytes, Enum, Int16, Int32, Int64, NamedString, ServerText, Text};
+
+        let (usual, size) = self.modes.value_format(column, types);
+
+        let format = match usual {
+            // A part of the server's text would be no valid value.
+            _ if !self.is_exact || matches!(transform, Some(ColumnTransform::Truncate(_))) => usual,
+            Some(Boolean | Int16 | Int32 | Int64 | Text | Enum(_) | NamedString(UUID) | Bytes(BinaryMode::Bytes)) => {
+                usual
+            }
+            _ => Some(ServerText { type_name: types.server_type_name(column), usual: usual.map(Box::new) }),
+        };
+        (format, size)
     }
 }
 
@@ -196,7 +233,7 @@ impl TypeModes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::modes::{BinaryMode, HstoreMode, IntervalMode};
+    use crate::records::modes::{HstoreMode, IntervalMode};
     use crate::{ColumnDetails, ReplicaIdentity};
 
     const MODES: TypeModes = TypeModes {

@@ -193,6 +193,7 @@ fn document() -> String {
         exactly_once_definition(),
         crate::connector::rate_limit::definition(),
         crate::connector::marks::definition(),
+        crate::connector::verification::definition(),
     ];
     let runtime_definitions =
         [java_definition(), crate::runtime::connector_definition(), crate::labels::connector_definition()];

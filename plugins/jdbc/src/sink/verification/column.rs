@@ -92,7 +92,7 @@ impl ComparedColumn {
     pub fn can_look_up(&self, product: Product) -> bool {
         let is_found = match (&self.rule.form, self.capacity) {
             (_, Capacity::Bytes(_) | Capacity::Bits | Capacity::Other) if product != Product::Postgres => false,
-            (Form::Exact, _) => true,
+            (Form::Exact, _) | (Form::Floats { .. }, Capacity::Float32 | Capacity::Float64) => true,
             (Form::Padded, _) => is_padded(&self.definition) && product != Product::Sqlite,
             (Form::Number, Capacity::Integer { .. } | Capacity::Decimal(_) | Capacity::NumericAffinity) => true,
             (Form::Time(_), capacity) => capacity.is_temporal() && self.zone.is_none(),
@@ -124,7 +124,7 @@ fn column_type(binding: Binding<'_>) -> ColumnType {
         _ => Content::Other,
     };
 
-    ColumnType { content, notation: is_postgres.then(|| ("postgresql", column.type_word().to_owned())) }
+    ColumnType { content, notation: is_postgres.then(|| ("postgresql", column.type_word().to_owned())), stated: None }
 }
 
 fn is_padded(column: &Column) -> bool {

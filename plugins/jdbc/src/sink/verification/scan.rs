@@ -8,7 +8,7 @@ use connect_copy::{RowBatch, RowStream};
 
 use crate::error::{ErrorReason, Result};
 use crate::text::write_value;
-use crate::{Database, Product, Row, Rows, Select, Settings, Zone};
+use crate::{Database, Product, Row, Rows, Select, Settings, TableName, Zone};
 
 /// A reader can keep SQLite's writer out, so each query returns only one batch of rows.
 const PAGE_ROWS: usize = 2000;
@@ -58,6 +58,26 @@ impl Scanner {
                 _ => None,
             },
         }
+    }
+
+    pub fn set_background(&self) {
+        #[cfg(feature = "postgres")]
+        self.postgres.iter().for_each(|reader| reader.set_background());
+    }
+
+    /// See [`connect_copy::SourceTable::scan`].
+    #[cfg_attr(not(feature = "postgres"), allow(unused_variables))]
+    pub async fn scan(
+        self: &Arc<Self>,
+        table: Option<&TableName>,
+        query: Option<Query>,
+    ) -> connect_api::Result<Box<dyn RowStream>> {
+        #[cfg(feature = "postgres")]
+        if let (Some(reader), Some(table), Some(query)) = (&self.postgres, table, &query) {
+            return reader.scan(table, query.sql(""), query.columns.len()).await;
+        }
+
+        Ok(self.read(query).await?)
     }
 
     /// Without a query, the stream is empty.
