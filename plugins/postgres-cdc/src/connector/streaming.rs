@@ -67,6 +67,7 @@ pub(super) struct StreamReader {
     outdated_tables: HashSet<u32>,
     /// Whether the last survey has left no comparison and no definition for the next one.
     pub(super) is_survey_complete: bool,
+    definitions_resume_at: Option<std::time::Instant>,
     /// How many rows to reselect at once, given the size of the last ones.
     reselect_rows_max: usize,
     /// A survey whose position the stream has yet to reach.
@@ -140,6 +141,7 @@ impl StreamReader {
             uncommitted_tables: HashSet::new(),
             outdated_tables: HashSet::new(),
             is_survey_complete: false,
+            definitions_resume_at: None,
             reselect_rows_max: 1,
             survey: None,
             checked_enum_labels: HashSet::new(),

@@ -298,7 +298,7 @@ impl RunningTask {
                 // One wait covers both steps, so that a check that times out does not end the stall.
                 let _waiting = health.waiting_for_response();
 
-                if self.watch.is_due(streaming.needs_survey()) {
+                if streaming.take_due_definitions() || self.watch.is_due(streaming.needs_survey()) {
                     if let Some(session) = streaming.catalog()
                         && self.opener.failover.check(session).await?
                     {

@@ -22,7 +22,7 @@ use crate::{Column, Relation};
 /// The maximum number of messages that are read ahead to find more updates for one query.
 const LOOKAHEAD_MAX: usize = 256;
 
-/// How long definition events may delay the stream. The remaining ones follow the next survey.
+/// How long definition events may delay the stream. The rest follow a survey after the same time again.
 const DEFINITIONS_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The first PostgreSQL version that describes its tables again after their schema has been renamed.
@@ -132,12 +132,18 @@ impl StreamReader {
         describe(&self.catalog_session, relation, self.processor.record_factory()).await
     }
 
+    /// Returns `true` once when postponed definitions need a survey. Regular ones can be minutes apart under load.
+    pub fn take_due_definitions(&mut self) -> bool {
+        self.definitions_resume_at.take_if(|due| *due <= Instant::now()).is_some()
+    }
+
     /// Emits the definition events that are due after a survey has been applied.
     pub(super) async fn emit_definitions(&mut self, survey: &Survey, out: &mut Vec<SourceRecord>) -> Result<()> {
         let start = Instant::now();
 
         for shape in survey.undefined_tables(self.processor.ledger()) {
             if start.elapsed() >= DEFINITIONS_TIME_MAX {
+                self.definitions_resume_at = Some(Instant::now() + DEFINITIONS_TIME_MAX);
                 self.is_survey_complete = false;
                 break;
             }
