@@ -156,7 +156,9 @@ impl SourceOpener {
         let server = ServerId::new(&system.id, timeline, session.backend().server_started_at);
         let current_lineage = Lineage::new(server.clone(), now);
         let offset = self.refresh_offset(offset, slot.as_ref()).await?;
-        let recovers = self.settings.replaces_lost_slot && offset.as_ref().is_some_and(|it| may_skip_gap(it, &server));
+        let recovers = self.settings.replaces_lost_slot && offset.as_ref().is_some_and(|offset| may_skip_gap(offset, &server, system.end))
+ && catalog::has_any_table(&session, &self.ledger.table_oids()).await?;
+
         if let Some(slot) = &mut slot {
             slot.server = server;
             // Load the timeline switches only if it is possible to tell which of them came after the offset. That
@@ -481,6 +483,10 @@ impl SourceOpener {
         let earlier = self.ledger.earlier_snapshot(&shapes).filter(is_retained);
         let stream_from = earlier.unwrap_or(point.lsn);
         let snapshot = current_snapshot(session).await?;
+
+        if self.settings.provides_shapes {
+            self.ledger.load_hashes(session, &self.settings, &shapes).await?;
+        }
 
         self.ledger.begin_snapshot(&SnapshotStart {
             shapes: &shapes,

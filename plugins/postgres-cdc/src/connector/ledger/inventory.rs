@@ -49,6 +49,23 @@ pub(super) struct Inventory {
     pub removed_partitions: HashMap<u32, HashSet<u64>>,
 }
 
+impl TableLedger {
+    /// Remembers the structure that a snapshot sees, so that the first survey need not state every table again.
+    pub async fn load_hashes(
+        &self,
+        session: &SqlSession,
+        settings: &ConnectorSettings,
+        shapes: &[Shape],
+    ) -> Result<()> {
+        let hashes = Inventory::take(session, settings, self, &[], shapes).await?.hashes;
+
+        for shape in shapes {
+            self.with_table(&shape.table_name(), |table| table.structure_hash = hashes.get(&shape.oid).copied());
+        }
+        Ok(())
+    }
+}
+
 impl Inventory {
     /// `shapes` were read for the tables `captured`.
     pub async fn take(
@@ -140,7 +157,7 @@ impl Inventory {
 
             let table = ledger.entry(state, &table_name(&name));
             let hash = self.hashes.get(&oid).copied();
-            table.is_defined &= std::mem::replace(&mut table.structure_hash, hash) == hash;
+            table.is_defined &= std::mem::replace(&mut table.structure_hash, hash) == hash && table.layout().is_stated;
 
             if table.layout().columns != columns || table.layout().last_column < last_column {
                 table.follow_columns(columns, at);
