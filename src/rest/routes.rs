@@ -303,8 +303,12 @@ impl Matched {
 
     /// Returns the connector that the path names.
     fn connector(&self) -> Option<&str> {
+        self.param("{connector}")
+    }
+
+    fn param(&self, placeholder: &str) -> Option<&str> {
         let mut names = self.route.path.split('/').filter(|part| part.starts_with('{'));
-        names.position(|name| name == "{connector}").map(|index| self.params[index].as_str())
+        names.position(|name| name == placeholder).map(|index| self.params[index].as_str())
     }
 }
 
@@ -336,7 +340,7 @@ async fn dispatch(
         Dispatch::Options(allow) => return Ok(Dispatch::Options(allow)),
         Dispatch::Call(matched) => matched,
     };
-    audit.routed(matched.requirement, !method.is_safe(), matched.connector());
+    audit.routed(matched.requirement, !method.is_safe(), matched.connector().or(matched.param("{copy}")));
     if matched.requirement != Requirement::Peer {
         audit.caller = Arc::new(access.identify(client, headers, audit).await?);
         access.authorize(&audit.caller, matched.requirement, matched.connector(), headers)?;

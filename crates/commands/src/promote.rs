@@ -45,11 +45,14 @@ pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
     if is_verified {
         verify::all_tables(arguments.connection.client()?, console, format!("{name}-sink"))?;
     }
-    if is_verified || was_promoted {
+
+    if is_verified && !rehearse {
+        promotion = commit(&client, console, name, promotion.checkpoint)?;
+    } else if is_verified || was_promoted {
         promotion = send(&client, console, name, promotion.checkpoint, *rehearse)?;
     }
 
-    let is_ready = if *rehearse { promotion.findings.is_empty() } else { promotion.promoted };
+    let is_ready = promotion.findings.is_empty() && (*rehearse || promotion.promoted);
     let pause = is_verified.then(|| started.elapsed());
 
     if promotion.promoted {
@@ -68,6 +71,19 @@ pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
     }
 
     if is_ready { Ok(()) } else { bail!(ProblemsFound) }
+}
+
+/// Sends the request that promotes the copy. It may take effect although it fails, so it is then repeated.
+fn commit(client: &Client, console: &Console, name: &str, checkpoint: Option<String>) -> Result<Promotion> {
+    let attempt = || send(client, console, name, checkpoint.clone(), false);
+
+    attempt().or_else(|error| match attempt() {
+        // The only finding is about the first attempt, and the application has not run since.
+        Ok(promotion) if promotion.promoted => Ok(Promotion { findings: Vec::new(), ..promotion }),
+        _ => {
+            Err(error.context("the copy may have been promoted; keep the application stopped, and repeat the command"))
+        }
+    })
 }
 
 fn send(
@@ -118,11 +134,11 @@ fn conclusion(promotion: &Promotion, is_rehearsal: bool, pause: Option<Duration>
     let verdict = if promotion.findings.is_empty() { "The target is ready" } else { "The target is not ready" };
 
     match (promotion.promoted, pause.map(|pause| pause.as_secs_f64().ceil())) {
-        (true, None) => "The copy was promoted earlier. Its rows and sequences stay as they are.".to_owned(),
-        (true, Some(seconds)) => format!(
+        (true, Some(seconds)) if promotion.findings.is_empty() => format!(
             "Verified the copy, advanced {} and stopped the copy, in {seconds} s. The application can use the target now.",
             plural(promotion.sequences, "sequence")
         ),
+        (true, _) => "Nothing was checked. Use the target only if the source has had no writes since.".to_owned(),
         (false, Some(seconds)) if is_rehearsal => {
             format!("{verdict}. Writes would have to stop for about {seconds} s. Nothing was changed.")
         }

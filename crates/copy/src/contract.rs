@@ -154,6 +154,11 @@ pub trait CopyTarget: CopyConnector {
     /// Adjusts a new sink once the source's connection test has found the tables. `requested` has the user's settings.
     fn fit_to_tables(&self, _sink: &mut PlannedConnector, _requested: &Props, _source: &CapturedTables) {}
 
+    /// Returns the setting, as `NAME=VALUE`, with which the user has declared that the tables also have other rows.
+    fn merging_setting(&self, _config: &Props) -> Option<&'static str> {
+        None
+    }
+
     /// Returns whether another sink, of any class, writes to the database of this one.
     fn shares_database(&self, config: &Props, other: &Props) -> bool {
         self.identity_settings().iter().all(|setting| config.get(*setting) == other.get(*setting))

@@ -7,6 +7,9 @@ pub use connect_rest_model::PromotionFinding as Finding;
 /// The sink setting that records a promotion. A sink that has it must not write to its target.
 pub const PROMOTED_SETTING: &str = "target.promoted";
 
+/// The state of the row that records a promotion among the target's positions, where it outlasts the sink.
+pub const PROMOTED_STATE: &str = "promoted";
+
 /// The name of the checks for preparing a target.
 pub const SCHEMA_CHECK: &str = "schema";
 
@@ -31,7 +34,7 @@ pub trait Mover: Send + Sync {
     /// Advances the target's sequences or other counters to the source's values, and returns how many have changed.
     async fn copy_counters(&self) -> Result<usize>;
 
-    /// Removes a stopped sink's positions, so that no later copy regards the target's tables as its own.
+    /// Replaces a stopped sink's positions with a row in [`PROMOTED_STATE`], so that no copy overwrites the target.
     async fn release_target(&self, sink: &str) -> Result<()>;
 }
 

@@ -8,6 +8,9 @@ const HOUR_MS: i64 = 60 * MINUTE_MS;
 /// The repairs of a table that does not become equal. The second covers a row that was damaged during the first.
 const REPAIRS_MAX: u32 = 2;
 
+/// The limit if each check finds another kind of difference, as after successive edits.
+const NEW_DAMAGE_REPAIRS_MAX: u32 = 5;
+
 /// After this time, such a table gets one more, because the cause may be gone.
 const REPAIR_PAUSE_MS: i64 = 7 * 24 * HOUR_MS;
 
@@ -44,17 +47,18 @@ impl Schedule {
     }
 }
 
-/// Keeps the count of repairs, unless the new result shows that they have worked.
+/// Keeps the count of repairs, unless the new result shows that they have worked. New damage ends the pause.
 pub fn inherit_repairs(result: &mut LastVerification, last: &LastVerification) {
     let kinds = |it: &LastVerification| [it.missing, it.extra, it.changed].map(|rows| rows > 0);
     let (old, new) = (kinds(last), kinds(result));
 
     let shares_kind = old.into_iter().zip(new).any(|(old, new)| old && new);
     let is_new_damage = old.contains(&true) && new.contains(&true) && !shares_kind;
+    let ends_pause = is_new_damage && last.repairs < Some(NEW_DAMAGE_REPAIRS_MAX);
 
-    if result.outcome != VerifiedTable::EQUAL && !is_new_damage {
+    if result.outcome != VerifiedTable::EQUAL {
         result.repairs = last.repairs;
-        result.repaired_ms = last.repaired_ms;
+        result.repaired_ms = last.repaired_ms.filter(|_| !ends_pause);
     }
 }
 
@@ -97,6 +101,21 @@ mod tests {
     #[test]
     fn daily_damage_is_repaired_within_each_day() {
         assert_eq!(repair_hours(|check| 1 - check % 2), [1, 22, 44, 65, 87, 109]);
+    }
+
+    #[test]
+    fn alternating_differences_are_repaired_five_times() {
+        let mut last = LastVerification::default();
+
+        for check in 0..12 {
+            let outcome = VerifiedTable::DIFFERS.to_owned();
+            let mut result =
+                LastVerification { outcome, missing: check % 2, extra: 1 - check % 2, ..Default::default() };
+
+            inherit_repairs(&mut result, &last);
+            assert_eq!(count_repair(&mut result), check < 5, "{check}");
+            last = result;
+        }
     }
 
     #[test]

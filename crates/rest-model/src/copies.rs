@@ -36,6 +36,8 @@ pub struct CopyDetails {
     /// The same for the target.
     pub target_database: String,
     pub options: CopyOptions,
+    /// Whether its target was promoted. Such a copy can only be ended.
+    pub is_promoted: bool,
 }
 
 /// The response to `DELETE /replications/{name}`. For a dry run, it says what would happen.

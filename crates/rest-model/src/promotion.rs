@@ -15,7 +15,7 @@ pub struct PromotionRequest {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Promotion {
-    /// Whether the copy is stopped, and the application can use the target.
+    /// Whether the copy is stopped permanently. If an earlier request has done that, `findings` says so.
     pub promoted: bool,
     /// Identifies the state of the source. Null if the copy cannot be verified now, or is promoted.
     pub checkpoint: Option<String>,

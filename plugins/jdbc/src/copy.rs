@@ -34,6 +34,10 @@ const REPLICATION: Settings = &[
     ("consumer.override.max.partition.fetch.bytes", "200000"),
 ];
 
+pub(crate) fn keeps_other_rows(config: &Props) -> bool {
+    config.get("delete.stale.rows").is_some_and(|value| value.trim().eq_ignore_ascii_case("false"))
+}
+
 /// A SQL database as the target of a copy.
 pub struct JdbcTarget;
 
@@ -77,7 +81,10 @@ impl CopyConnector for JdbcTarget {
         let interval = config.get(VERIFY_INTERVAL).map(|it| it.trim()).filter(|it| *it != "0");
         let verifying = interval.map(|interval| {
             let when = if interval == DAY_MS { "once a day".to_owned() } else { format!("every {interval} ms") };
-            format!("Read each table in both databases {when}, and repair it. That undoes changes made in the target.")
+            format!(
+                "Read each table in both databases {when}, and repair it. That undoes changes made in the target, and \
+                 deletes rows that only the target has."
+            )
         });
 
         [following.to_owned()].into_iter().chain(verifying).collect()
@@ -175,6 +182,10 @@ impl CopyTarget for JdbcTarget {
         let address = |config: &Props| Some(config.get(URL)?.split('?').next()?.replace("localhost", "127.0.0.1"));
 
         address(config) == address(other)
+    }
+
+    fn merging_setting(&self, config: &Props) -> Option<&'static str> {
+        keeps_other_rows(config).then_some("delete.stale.rows=false")
     }
 
     fn reader(&self) -> Option<OpenTarget> {

@@ -5,6 +5,7 @@ mod location;
 mod tests;
 
 use connect_api::Value;
+use connect_copy::moving::PROMOTED_STATE;
 use connect_positions::Row;
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
@@ -59,6 +60,21 @@ impl PositionTable {
         let locations = Box::pin(location::survey(database)).await?;
 
         if locations.usable.is_empty() { locations.new.map(drop) } else { Ok(()) }
+    }
+
+    /// Returns the sinks whose copies were promoted, each with the statement that deletes this record.
+    pub async fn promotions(database: &Database) -> Result<Vec<(String, String)>> {
+        let filter = format!("WHERE state = {}", literal(PROMOTED_STATE));
+        let mut promotions = Vec::new();
+
+        for name in Box::pin(location::survey(database)).await?.usable {
+            let table = database.dialect().quote_table(&name);
+
+            for row in (PositionTable { name }).select(database, &filter).await? {
+                promotions.push((row.connector, format!("DELETE FROM {table} WHERE id = {}", literal(&row.id))));
+            }
+        }
+        Ok(promotions)
     }
 
     async fn choose(database: &Database, usable: Vec<TableName>, connector: &str) -> Result<Option<PositionTable>> {

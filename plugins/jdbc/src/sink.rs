@@ -166,7 +166,7 @@ impl SinkTask for JdbcSinkTask {
         let (writer, retries) = (BatchWriter::new(&settings), RetryBudget::new(&settings));
         writer.connect().await?;
 
-        if let Some(requirement) = settings.unmet_for_shapes {
+        if let Some(requirement) = settings.unmet_for_shapes.filter(|_| !crate::copy::keeps_other_rows(&props)) {
             replicator::report_unfollowed(self.context.health(), requirement);
         }
 

@@ -103,7 +103,9 @@ impl CopyConnector for PostgresSource {
 
     fn permits(&self, config: &Props) -> Vec<String> {
         let identities = "Set the replica identity of present and future tables. That locks each one briefly, and its \
-                          updates and deletes write more WAL. Ending the copy can undo it.";
+                          updates and deletes write more WAL. Ending the copy can undo it. On PostgreSQL 18, they \
+                          fail after you add a virtual generated column, so set REPLICA IDENTITY DEFAULT in that \
+                          migration; the table needs a primary key.";
         let slot = "Replace a lost replication slot, and then copy all tables again.";
 
         let permits = [(AUTOMATIC_IDENTITIES, identities), (REPLACE_SLOT, slot)].into_iter();

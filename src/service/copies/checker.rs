@@ -80,8 +80,11 @@ impl Checker {
         let sink = &self.task.key.0;
         let config = context.resolve_part(sink, context.sink_config(sink)?, |setting| setting == INTERVAL).await?;
 
+        let stored = context.stored_settings(sink).unwrap_or_default();
+        let is_merged = context.copy_target(sink).is_some_and(|target| target.merging_setting(&stored).is_some());
+
         Ok(Schedule {
-            interval_ms: definition().parse(&config)?.long(INTERVAL),
+            interval_ms: if is_merged { 0 } else { definition().parse(&config)?.long(INTERVAL) },
             configured_ms: context.state.connector(sink).map_or(0, |entry| entry.change.time),
         })
     }

@@ -34,7 +34,13 @@ impl OptionMapper<'_> {
             source.permits.extend(retention::permit(self.topics, &source.config).filter(|_| creates_topics));
         }
         if self.target.is_managed(&sink.config) {
-            sink.permits = self.target.permits(&sink.config);
+            if let Some(setting) = self.target.merging_setting(&sink.config) {
+                let message = format!("with {setting}, the copy neither checks itself nor follows the schema");
+                let remedy = "Remove the setting, unless the tables also get rows from elsewhere.";
+                sink.checks.push(check(CheckOutcome::Warning, "managed", &message, remedy));
+            } else {
+                sink.permits = self.target.permits(&sink.config);
+            }
         }
 
         warn_about_filters(source);

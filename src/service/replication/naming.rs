@@ -21,21 +21,28 @@ use crate::service::{HerderError, HerderResult, Precondition, RequestContext};
 const EARLIER_COPY: &str = "earlier copy";
 
 impl RequestContext {
-    /// Returns the plan for a new copy. Taking over a name deletes data, so an unused name is preferred unless the copy
-    /// is managed.
+    /// Returns the plan for a new copy. Taking over a name deletes data, so only a managed copy does it, and only if it
+    /// may have no other name.
     pub(super) async fn choose_name(&self, planner: &Planner<'_>) -> HerderResult<ReplicationPlan> {
         let copies: Vec<StoredCopy> = planner.names().iter().map(|name| StoredCopy::named(name)).collect();
         let preferred = copies.first().ok_or(HerderError::Lost)?;
         self.require_on_copy(Role::Edit, preferred)?;
 
-        let unused = self.first_unused(planner, &copies).await?;
-        if let Some(copy) = unused.filter(|it| it.name == preferred.name || !planner.request.managed) {
-            return self.plan_with_removals(planner, copy, &[]).await;
-        }
+        let is_only_name = copies[1..].iter().all(|copy| self.require_on_copy(Role::Edit, copy).is_err());
 
-        match (self.topics_to_replace(preferred).await, unused) {
-            (Err(HerderError::Conflict(_)), Some(copy)) => self.plan_with_removals(planner, copy, &[]).await,
-            (topics, _) => self.plan_with_removals(planner, preferred, &topics?).await,
+        match (self.first_unused(planner, &copies).await?, planner.request.managed) {
+            (Some(copy), false) => Ok(planner.plan(&copy.name)),
+            (Some(copy), true) => self.plan_with_removals(planner, copy, &[]).await,
+            (None, true) if is_only_name => {
+                let topics = self.topics_to_replace(preferred).await?;
+                self.plan_with_removals(planner, preferred, &topics).await
+            }
+            (None, _) => Err(HerderError::Conflict(format!(
+                "the name {name} is taken by other connectors, or by the topics or offsets of an earlier copy; choose \
+                 another name. To reuse it, end that copy with `delete {name}`. If its connectors are gone, \
+                 `--managed --name {name}` deletes its topics and offsets",
+                name = preferred.name
+            ))),
         }
     }
 

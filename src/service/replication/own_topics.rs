@@ -43,7 +43,9 @@ pub(super) struct CopyTopics {
 enum Beginning {
     NeverWritten,
     Expired,
-    ChangeEvent,
+    StampedEvent,
+    /// A change event that any Debezium may have written.
+    PlainEvent,
     OtherRecord,
 }
 
@@ -119,8 +121,8 @@ impl RequestContext {
                 _ if claimed.contains(topic) => true,
                 _ if is_tracked => false,
                 // Only memos outlive a source. They omit dropped tables, and a source from a JAR has none.
-                Beginning::ChangeEvent => is_named_after_table,
-                Beginning::Expired => is_named_after_table && applied.contains(topic.as_str()),
+                Beginning::StampedEvent => is_named_after_table,
+                Beginning::PlainEvent | Beginning::Expired => is_named_after_table && applied.contains(topic.as_str()),
                 Beginning::NeverWritten => false,
             }
         });
@@ -241,8 +243,9 @@ async fn read_first_records(
 fn classify(record: &ConsumerRecord) -> Beginning {
     let has_stamp = record.headers.iter().any(|(name, _)| &**name == STAMP_HEADER);
 
-    match has_stamp || record.value.as_deref().is_some_and(is_json_event) {
-        true => Beginning::ChangeEvent,
+    match has_stamp {
+        true => Beginning::StampedEvent,
+        false if record.value.as_deref().is_some_and(is_json_event) => Beginning::PlainEvent,
         false => Beginning::OtherRecord,
     }
 }

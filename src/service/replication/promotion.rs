@@ -42,6 +42,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The limit of each list in a response.
 const LISTED_MAX: usize = 1000;
 
+/// A stopped source cannot tell whether its database has changed.
+const PROMOTED_EARLIER: &str = "it was promoted earlier, and the target lacks any write that the source has had since";
+
 struct Promoter<'a> {
     context: &'a RequestContext,
     copy: &'a StoredCopy,
@@ -74,10 +77,18 @@ impl RequestContext {
                 promoter.retire_sink().boxed().await?;
             }
 
-            promoter.stop_copy().boxed().await?;
+            // The promotion is final now. After an error, the user would resume the application on the source.
+            if let Err(error) = promoter.stop_copy().boxed().await {
+                promotion
+                    .notes
+                    .push(format!("The cleanup has failed, so run `promote` again before `delete`: {error}"));
+            }
+
             promotion.promoted = true;
             promotion.checkpoint = None;
         }
+
+        promotion.findings.extend(was_promoted.then(|| Finding::new("copy", name, PROMOTED_EARLIER)));
         Ok(presentable(promotion))
     }
 }
@@ -221,7 +232,7 @@ impl Promoter<'_> {
             self.context.set_target_state(connector.clone(), TargetState::Stopped).await?;
         }
 
-        let action = "remove the stopped sink's positions from the target, so promote the copy again";
+        let action = "guard the target against later copies";
         within(RELEASE_TIMEOUT, async { self.mover.release_target(&self.copy.sink).await.map_err(failed(action)) })
             .await
     }

@@ -64,15 +64,15 @@ pub(super) fn fills_store(topics: TopicStorage<'_>, source: &Props) -> bool {
         && [RETENTION, SIZE_RETENTION, CONSUMED_RETENTION].into_iter().all(is_unlimited)
 }
 
-/// Returns the limits that an existing topic lacks. Those that a user has chosen, for it or for the source, stay.
+/// Returns the limits that an existing topic lacks. It gets none if a user has chosen any part of its retention.
 fn missing_limits(topics: TopicStorage<'_>, source: &Props, topic: &TopicDescription) -> Props {
-    let is_missing = |name: &str, value: &str| {
-        let is_planned = value != UNLIMITED && created_with(source, name) == Some(value);
+    // Kafka has a limit by default, so its absence is a choice too.
+    let is_chosen = matches!(topics, TopicStorage::Kafka { .. })
+        || limits(topics).iter().any(|(name, value)| created_with(source, name) != Some(*value))
+        || [RETENTION, SIZE_RETENTION].into_iter().any(|name| topic.setting(name) != Some(UNLIMITED))
+        || topic.setting(CONSUMED_RETENTION).is_some();
 
-        is_planned && topic.settings.is_some() && topic.setting(name).is_none_or(|present| present == UNLIMITED)
-    };
-
-    let missing = limits(topics).iter().filter(|(name, value)| is_missing(name, value));
+    let missing = limits(topics).iter().filter(|(_, value)| !is_chosen && *value != UNLIMITED);
     missing.map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
 }
 
@@ -118,5 +118,26 @@ impl RequestContext {
 
         source.changes.extend((count > 0).then(|| format!("Bounds {count} of the existing topics.")));
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn topic_with_a_chosen_retention_gets_no_limits() {
+        let store = TopicStorage::Directory("data");
+        let kafka = TopicStorage::Kafka { servers: "broker", is_secured: false };
+
+        for (topics, time, size, count) in
+            [(store, "-1", "-1", 2), (store, "9", "-1", 0), (store, "-1", "9", 0), (kafka, "-1", "-1", 0)]
+        {
+            let settings =
+                [(RETENTION, time), (SIZE_RETENTION, size)].map(|(name, it)| (name.to_owned(), it.to_owned()));
+            let topic = TopicDescription { name: "orders".to_owned(), partitions: 1, settings: Some(settings.into()) };
+
+            assert_eq!(missing_limits(topics, &source_settings(topics), &topic).len(), count, "{topic:?}");
+        }
     }
 }

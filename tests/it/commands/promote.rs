@@ -104,12 +104,18 @@ async fn prepared_target_is_promoted_once_it_lacks_nothing() {
 
     let next = "SELECT nextval(oid) FROM pg_class WHERE relkind = 'S' ORDER BY relname";
     assert_eq!(target.run(next), "-8\n2\n3\n50");
-    shop.promote("--yes").await.expect(0, &[]);
+    for option in ["--yes", "--rehearse"] {
+        assert_eq!(shop.promote(option).await.expect(3, &["promoted earlier"]).json()["promoted"], true);
+    }
     assert_eq!(target.run(next), "-9\n3\n4\n51");
-    assert_eq!(target.run("SELECT count(*) FROM __connect.__connect_positions"), "0");
+    assert_eq!(target.run("SELECT state FROM __connect.__connect_positions"), "promoted");
+    run(url, &["describe", "shop"]).await.expect(0, &["Promoted:"]);
 
     run(url, &["resume", "shop-sink"]).await;
     until("the sink fails", async || run(url, &["describe", "shop-sink"]).await.shows(0, &["has been promoted"])).await;
+
+    run(url, &["set", "shop-sink", "target.promoted=false", "--yes"]).await;
+    until("the guard holds", async || run(url, &["describe", "shop-sink"]).await.shows(0, &["DELETE FROM"])).await;
     shop.end().await;
 }
 
@@ -141,6 +147,10 @@ async fn late_writes_and_wrong_rows_prevent_a_promotion_but_heartbeats_do_not() 
     assert_eq!(shop.target.run("SELECT item FROM orders"), "late");
     shop.end().await;
 
+    let other = ["replicate", &shop.source.url(), &shop.target.url(), "--name=other", "--yes"];
+    run(&shop.url, &other).await.expect(3, &["has been promoted", "WHERE id = 'promoted:shop-sink'"]);
+
+    shop.target.run("DELETE FROM __connect.__connect_positions WHERE id = 'promoted:shop-sink'");
     shop.replicate(&[]).await.expect(3, &["the target is not empty", "has rows"]);
 }
 
@@ -165,7 +175,8 @@ async fn moving_needs_the_role_edit_on_both_connectors_and_is_audited() {
         run(&bob, &["promote", "shop", option]).await.expect(1, &["role edit"]);
     }
 
-    shop.promote("--yes").await.expect(0, &[]);
+    shop.target.run("ALTER TABLE __connect.__connect_positions ADD CHECK (state <> 'promoted')");
+    shop.promote("--yes").await.expect(0, &["The cleanup has failed"]);
     run(&shop.url, &["history", "shop-sink", "--diff"]).await.expect(0, &["ann", "target.promoted"]);
 
     let log = shop.worker.log();

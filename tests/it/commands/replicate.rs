@@ -53,7 +53,7 @@ async fn postgres_is_copied_to_sqlite_and_the_slot_is_dropped() {
         .expect(0, &["Dropped the replication slot"]);
     assert_eq!(server.run(&format!("SELECT count(*) FROM pg_replication_slots WHERE database = '{name}'")).trim(), "0");
 
-    replicate(&target, "--print").await.expect(0, &["deletes the offsets and marks of the ended copy shop"]);
+    replicate(&target, "--yes").await.expect(1, &["the name shop is taken"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

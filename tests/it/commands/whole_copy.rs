@@ -50,9 +50,9 @@ impl Fixture {
 
     async fn replicate(&self, target: &str, option: &str) -> Finished {
         let source = format!("postgres://postgres:hunter2@127.0.0.1:{}/{}", self.server.port, self.name);
-        let option = option.replace('@', &self.name);
+        let line = format!("replicate {source} {source}{target} --yes {}", option.replace('@', &self.name));
 
-        run(&self.url, &["replicate", &source, &format!("{source}{target}"), "--yes", &option]).await
+        run(&self.url, &line.split(' ').collect::<Vec<_>>()).await
     }
 
     /// Changes the source, and checks that a new copy has exactly its rows.
@@ -126,6 +126,18 @@ async fn commands_take_the_name_of_a_copy_unless_a_connector_has_it() {
     assert_eq!(copy.sql("a", ROWS), copy.sql("", ROWS));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn managed_copy_that_keeps_other_rows_is_announced_and_healthy() {
+    let copy = Fixture::start("memory:a", &[]).await;
+
+    let created = copy.copy_anew("a", "--managed --sink-setting=delete.stale.rows=false").await;
+    assert!(!created.expect(0, &["neither checks itself nor follows"]).stdout.contains("once a day"));
+    assert_ne!(copy.run("describe @ --json").await.json()["health"], "at_risk");
+
+    copy.run("delete @ --yes --drop-resources").await.expect(0, &[]);
+}
+
 async fn check_reuse(bootstrap: &str) {
     let copy = Fixture::start(bootstrap, &[]).await;
     copy.copy_anew("a", "--name=@").await;
@@ -136,18 +148,28 @@ async fn check_reuse(bootstrap: &str) {
     copy.run("delete @ --yes").await.expect(0, &["has left the replication slot"]);
     assert!(!copy.has_topic("public.orders").await);
 
-    assert!(!copy.copy_anew("a", "--tables=orders").await.stdout.contains("ended copy"));
+    assert!(!copy.copy_anew("a", "--managed --tables=orders").await.stdout.contains("ended copy"));
     let tables = copy.run("tables @ --json").await.json()["tables"].take();
     assert!(tables[1].is_null() && tables[0]["verification"].is_null() && tables[0]["marks"] == json!([]), "{tables}");
     assert_eq!(copy.worker.get(&format!("/connectors/{}-sink/verification", copy.name)).await.status, 404);
 
     copy.run("delete @-source @-sink --yes --drop-resources").await.expect(0, &[]);
-    assert_eq!(copy.replicate("b", "--print").await.json()[0]["name"], format!("{}_2-source", copy.name));
-    copy.copy_anew("b", "--name=@").await.expect(0, &["deletes the offsets and marks of the ended copy"]);
+    for options in ["--print", "--print --managed"] {
+        assert_eq!(copy.replicate("b", options).await.json()[0]["name"], format!("{}_2-source", copy.name));
+    }
+
+    copy.replicate("b", "--name=@").await.expect(1, &["is taken", "--managed --name"]);
+    copy.copy_anew("b", "--managed --name=@").await.expect(0, &["deletes the offsets and marks of the ended copy"]);
 
     copy.run("delete @-source --yes --drop-resources").await.expect(0, &[]);
     copy.replicate("b", "--name=@").await.expect(1, &["end that copy"]);
     copy.run("delete @ --yes").await.expect(0, &["Deleted 2 topics"]);
+
+    copy.replicate("b", "--name=@ --wait=0").await.expect(0, &["the others stay"]);
+    let is_marked = async || copy.run("tables @ --json").await.stdout.contains("it had rows before");
+    copy.worker.eventually("the table is marked", is_marked).await;
+
+    copy.run("delete @ --yes --drop-resources").await.expect(0, &[]);
     assert_eq!(copy.slots(), "0");
 }
 
@@ -172,7 +194,7 @@ async fn name_stays_taken_if_kafka_forbids_deleting_topics() {
     copy.copy_anew("a", "--name=@").await;
 
     copy.run("delete @ --yes --drop-resources").await.expect(0, &["Topics remain", "delete.topic.enable"]);
-    copy.replicate("b", "--name=@").await.expect(1, &["is taken", "delete.topic.enable"]);
+    copy.replicate("b", "--managed --name=@").await.expect(1, &["is taken", "delete.topic.enable"]);
 
     assert_eq!(*copy.worker.get("/connectors").await.body.json(), json!([]));
     assert_eq!(copy.slots(), "0");
@@ -194,7 +216,11 @@ async fn foreign_and_shared_topics_remain() {
 
     let causes = ["another connector uses", "is not known to have created"];
     copy.run("delete @ --yes --drop-resources").await.expect(0, &causes);
-    copy.replicate("b", "--name=@").await.expect(1, &causes);
+
+    let event = json!({"payload": {"source": {"connector": "postgresql", "table": "leads"}}}).to_string();
+    let path = format!("/topics/{}.crm.leads/records", copy.name);
+    copy.worker.call("POST", &path, Some(&json!({"records": [{"value": event}]}))).await.unwrap();
+    copy.replicate("b", "--managed --name=@").await.expect(1, &causes).expect(1, &["crm.leads"]);
 
     for (topic, remains) in [("public.orders", true), ("web.clicks", true), ("public.no_rows", false)] {
         assert_eq!(copy.has_topic(topic).await, remains, "{topic}");
@@ -223,7 +249,7 @@ async fn team_reuses_its_name_and_others_need_the_role_on_both_connectors() {
 
     copy.copy_anew("a", "--name=shop").await;
     copy.run("delete shop-* --yes --drop-resources").await.expect(0, &[]);
-    copy.copy_anew("b", "--name=shop").await;
+    copy.copy_anew("b", "--managed --name=shop").await;
 
     let headers = [
         ("Authorization".to_owned(), format!("Basic {}", STANDARD.encode("half:secret"))),
@@ -237,7 +263,7 @@ async fn team_reuses_its_name_and_others_need_the_role_on_both_connectors() {
     assert_eq!(*call(copy.worker.url(), "GET", "/replications", &headers, None).await.unwrap().body.json(), json!([]));
 
     copy.run("delete shop --yes --drop-resources").await.expect(0, &["Deleted the copy shop."]);
-    let parts = [" audit: ", "ann", "DELETE", "/replications/shop"];
+    let parts = [" audit: ", "ann", "DELETE", "/replications/shop", "connector=\"shop\""];
     let is_audited = |line: &str| parts.iter().all(|part| line.contains(part)) && !line.contains("dry_run");
     copy.worker.eventually("the end is audited", async || copy.worker.log().lines().any(is_audited)).await;
 }

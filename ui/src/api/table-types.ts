@@ -23,6 +23,7 @@ export interface CopySummary {
 export interface CopyDetails extends CopySummary {
   source_database: string;
   target_database: string;
+  is_promoted: boolean;
   options: CopyOptions;
 }
 

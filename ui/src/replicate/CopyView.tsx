@@ -29,7 +29,7 @@ const CRUMBS = [{ label: 'Connectors', href: href.overview() }];
 
 async function loadCopy(name: string, signal: AbortSignal) {
   const details = await api.get<CopyDetails>(path`replications/${name}`, { signal });
-  if (details.missing_connector !== null) return { details };
+  if (details.missing_connector !== null || details.is_promoted) return { details };
 
   const healthOf = (connector: string) => api.get<ConnectorHealth>(path`connectors/${connector}/health`, { signal });
   const [source, sink] = await Promise.all([healthOf(details.source), healthOf(details.sink)]);
@@ -64,7 +64,7 @@ function Page({ name, onEnd }: { name: string; onEnd(): void }) {
     );
   }
 
-  if (!data.source) return <IncompleteCopy details={data.details} onEnd={onEnd} />;
+  if (!data.source) return <InactiveCopy details={data.details} onEnd={onEnd} />;
 
   const source = toConnector(data.source, session, reload);
   const sink = toConnector(data.sink, session, reload);
@@ -93,13 +93,13 @@ function Page({ name, onEnd }: { name: string; onEnd(): void }) {
   );
 }
 
-function IncompleteCopy({ details, onEnd }: { details: CopyDetails; onEnd(): void }) {
+function InactiveCopy({ details, onEnd }: { details: CopyDetails; onEnd(): void }) {
   const { name, source, sink, missing_connector: missing } = details;
   const { can } = useSession();
 
   const actions = (
     <>
-      <Button href={href.connector(missing ?? source)}>Show its history</Button>
+      {missing !== null && <Button href={href.connector(missing)}>Show its history</Button>}
       {can('edit', source) && can('edit', sink) && (
         <Button write icon="trash" onClick={onEnd}>
           End…
@@ -110,9 +110,15 @@ function IncompleteCopy({ details, onEnd }: { details: CopyDetails; onEnd(): voi
   return (
     <>
       <PageHeader title={name} crumbs={CRUMBS} />
-      <Banner tone="warn" title={visible(`The connector ${missing} does not exist`)} actions={actions}>
-        This copy is incomplete. Restore the connector from its history, or end the copy.
-      </Banner>
+      {details.is_promoted ? (
+        <Banner tone="warn" title="This copy was promoted" actions={actions}>
+          Its target belongs to the application now. The source retains its log until you end the copy.
+        </Banner>
+      ) : (
+        <Banner tone="warn" title={visible(`The connector ${missing} does not exist`)} actions={actions}>
+          This copy is incomplete. Restore the connector from its history, or end the copy.
+        </Banner>
+      )}
     </>
   );
 }

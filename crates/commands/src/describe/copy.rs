@@ -48,7 +48,7 @@ impl CopyDescription {
         let mut parts = vec![head, self.options().lines()];
         for connector in &self.connectors {
             let mut lines = vec![title(connector), facts(&connector.summary).into()];
-            lines.extend(next_step(connector));
+            lines.extend(next_step(connector).into_iter().filter(|_| !self.details.is_promoted));
             lines.extend(if with_traces { traces(connector) } else { Vec::new() });
             parts.push(lines);
         }
@@ -58,7 +58,7 @@ impl CopyDescription {
     }
 
     fn options(&self) -> Table {
-        let CopyDetails { summary, source_database, target_database, options } = &self.details;
+        let CopyDetails { summary, source_database, target_database, options, is_promoted } = &self.details;
 
         let if_absent = if summary.missing_connector.is_some() { "" } else { "see the connectors' settings" };
         let tables = options.tables.as_deref().map(|list| if list.is_empty() { "all" } else { list });
@@ -67,6 +67,7 @@ impl CopyDescription {
             ("Source:", Some(source_database.as_str())),
             ("Target:", Some(target_database.as_str())),
             ("Managed:", Some(if summary.is_managed { "yes" } else { "no" })),
+            ("Promoted:", Some(if *is_promoted { "yes; end the copy with `delete --drop-resources`" } else { "" })),
             ("Tables:", tables),
             ("Excluded tables:", options.exclude_tables.as_deref()),
             ("Excluded columns:", options.exclude_columns.as_deref()),

@@ -5,7 +5,11 @@ use connect_copy::moving::PROMOTED_SETTING;
 use connect_copy::settings::is_enabled;
 
 use super::settings::SinkSettings;
-use crate::JdbcUrl;
+use crate::position_table::PositionTable;
+use crate::{Database, JdbcUrl, Product};
+
+pub(super) const PROMOTED_TARGET: &str =
+    "the target has been promoted, and a copy would overwrite the application's changes";
 
 /// The database of a sink.
 pub struct MoveTarget {
@@ -26,6 +30,26 @@ impl MoveTarget {
 
         Ok(Some(MoveTarget { url: database.url, keeps_names }))
     }
+}
+
+/// Says how to lift the guards that the promotions of the selected sinks have left. Returns `None` if there are none.
+pub(super) async fn promotion_remedy(
+    database: &Database,
+    selects: impl Fn(&str) -> bool,
+) -> crate::Result<Option<String>> {
+    if database.dialect().product != Product::Postgres {
+        return Ok(None);
+    }
+
+    let promotions = match Box::pin(PositionTable::promotions(database)).await {
+        // A sink without positions must also work on a server that lacks parts of PostgreSQL's catalog.
+        Err(error) if !error.is_retriable() => return Ok(None),
+        promotions => promotions?,
+    };
+
+    let statements: Vec<String> =
+        promotions.into_iter().filter_map(|(sink, statement)| selects(&sink).then_some(statement)).collect();
+    Ok((!statements.is_empty()).then(|| format!("To allow that, run this in the target: {};", statements.join("; "))))
 }
 
 pub(super) fn reject_promoted(props: &Props) -> Result<()> {

@@ -1,10 +1,11 @@
 //! Runs a task in replicate mode, with positions in the target if it can.
 
 use connect_api::sink::Offsets;
-use connect_api::{Condition, HealthReporter, Result, SinkRecord, SinkTaskContext, TopicPartition};
+use connect_api::{Condition, ConnectError, HealthReporter, Result, SinkRecord, SinkTaskContext, TopicPartition};
 use connect_positions::Replica;
 
 use super::claims::{Claims, share_destination};
+use super::moving::{PROMOTED_TARGET, promotion_remedy};
 use super::positions::SqlStore;
 use super::settings::{POSITIONS_ENABLE, SCHEMA_FOLLOW, SinkSettings};
 use super::unpositioned::{Replication, forget_recopies};
@@ -19,6 +20,10 @@ pub(super) enum Replicator {
 
 impl Replicator {
     pub async fn start(context: SinkTaskContext, settings: SinkSettings, mut writer: BatchWriter) -> Result<Self> {
+        if let Some(remedy) = promotion_remedy(&writer.database, |sink| sink == settings.name).await? {
+            return Err(ConnectError::fatal(format!("{PROMOTED_TARGET}. {remedy}")));
+        }
+
         let mut claims = Claims::new(context.clone(), settings.database.dialect().product);
         claims.load().await?;
         writer.reports.generated.load().await?;

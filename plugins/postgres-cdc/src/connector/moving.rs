@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 use connect_api::{Props, Result, async_trait};
 use connect_copy::ConnectionCheck;
-use connect_copy::moving::{Activity, Comparison, Finding, Mover};
+use connect_copy::moving::{Activity, Comparison, Finding, Mover, PROMOTED_STATE};
 use connect_jdbc::url::ServerConfig;
 use connect_jdbc::{JdbcUrl, MoveTarget};
 use tokio::try_join;
@@ -41,8 +41,9 @@ const WRITING_TRANSACTIONS: &str = "\
     WHERE datname = current_database() AND backend_xid IS NOT NULL AND usename IS NOT NULL \
     AND pid <> pg_backend_pid() AND query IS DISTINCT FROM $1 \
     UNION ALL SELECT format('the prepared transaction %L is neither committed nor rolled back', gid) \
-    FROM pg_prepared_xacts WHERE database = current_database() \
-    UNION ALL SELECT 'the source is a standby, so the writes to its primary are unknown' WHERE pg_is_in_recovery()";
+    FROM pg_prepared_xacts WHERE database = current_database()";
+
+const STANDBY_DATABASE: &str = "SELECT current_database()::text WHERE pg_is_in_recovery()";
 
 /// Selects the tables of the publication `$1` that have a row filter or a column list.
 const PARTLY_PUBLISHED: &str = "\
@@ -51,7 +52,8 @@ const PARTLY_PUBLISHED: &str = "\
 
 const POSITION_TABLES: &str = "\
     SELECT oid::regclass::text FROM pg_class WHERE relname = '__connect_positions' AND relkind = 'r' \
-    AND has_schema_privilege(relnamespace, 'USAGE') AND has_table_privilege(oid, 'DELETE')";
+    AND has_schema_privilege(relnamespace, 'USAGE') AND has_table_privilege(oid, 'DELETE') \
+    AND has_table_privilege(oid, 'INSERT')";
 
 const TABLE_RULES: [&str; 4] =
     ["table.include.list", "table.exclude.list", "schema.include.list", "schema.exclude.list"];
@@ -146,8 +148,13 @@ impl Mover for PostgresMover {
         let (wanted, present) = try_join!(objects::list(&source), objects::list(&target))?;
         let (copied, copied_tables) = self.copied_tables(&source).await?;
 
-        let Comparison { findings, mut notes, .. } = objects::compare(&wanted, &present, &target).await?;
+        let Comparison { mut findings, mut notes, .. } = objects::compare(&wanted, &present, &target).await?;
         notes.push("Roles, owners and grants are not compared.".to_owned());
+
+        for database in strings(&source, STANDBY_DATABASE).await? {
+            let problem = "it is a standby, so the writes to its primary are unknown; copy from the primary";
+            findings.push(Finding::new("source", &database, problem));
+        }
 
         let rows = relations::compare(&source, &target, &copied).await?;
         source.end_check().await;
@@ -194,9 +201,12 @@ impl Mover for PostgresMover {
 
         for table in strings(&target, POSITION_TABLES).await? {
             target.query(&format!("DELETE FROM {table} WHERE connector = $1"), &[(&sink, Type::TEXT)]).await?;
+
+            let guard = format!("INSERT INTO {table} VALUES ($2 || ':' || $1, $1, '', 0, 0, $2)");
+            target.query(&guard, &[(&sink, Type::TEXT), (&PROMOTED_STATE, Type::TEXT)]).await?;
         }
 
-        Ok(target.execute("COMMIT").await?)
+        Ok(target.execute("SET LOCAL synchronous_commit = on; COMMIT").await?)
     }
 }
 

@@ -9,6 +9,7 @@ use connect_change_events::SourceTable;
 use super::SinkTest;
 use crate::grants::Privilege;
 use crate::login::JDBC_LOGIN;
+use crate::sink::moving::{PROMOTED_TARGET, promotion_remedy};
 use crate::sink::names::TOPIC_PLACEHOLDER;
 use crate::sink::settings::TABLE_NAME_FORMAT;
 use crate::{Database, Result, Select, TableName, fingerprint_query};
@@ -93,10 +94,26 @@ impl SinkTest<'_> {
         self.report_tables("will be created", &missing);
         self.report_tables("exist and are empty", &empty);
 
+        let may_have_rows = !filled.is_empty() || !names.is_empty();
+        let is_guarded = |sink: &str| may_have_rows || sink == self.settings.name;
+        if let Some(remedy) = promotion_remedy(database, is_guarded).await? {
+            self.test.failed(SUBJECT, JDBC_LOGIN.address, PROMOTED_TARGET, remedy);
+        }
+
+        let deletion = match (self.settings.deletes_stale_rows, self.settings.follows_shapes) {
+            (false, _) => "",
+            (true, false) => " Copying a table again deletes them.",
+            (true, true) => {
+                " Copying a table again deletes them, which happens at once if an ended copy of this name \
+                     wrote it."
+            }
+        };
+
         for (state, tables) in [("already have rows", filled), ("were not checked for rows in time", names)] {
             if !tables.is_empty() {
-                let remedy = "Empty them first. Otherwise rows with the same key are overwritten. The others stay, \
-                              but are deleted if the copy is managed or an ended copy of this name wrote the table.";
+                let remedy = format!(
+                    "Empty them first. Otherwise rows with the same key are overwritten, and the others stay.{deletion}"
+                );
                 self.test.warning(SUBJECT, JDBC_LOGIN.address, format!("these {state}: {}", list(&tables)), remedy);
             }
         }
