@@ -9,6 +9,9 @@ use twox_hash::XxHash3_64;
 
 use crate::state::TargetName;
 
+/// The number of a column that the source no longer states.
+const REMOVED_COLUMN: i32 = -1;
+
 /// A change to a table that the copy owns. A store that cannot make it within the transaction must expect it again.
 pub enum Alteration {
     Reshape(Reshape),
@@ -81,10 +84,20 @@ impl AppliedShape {
     /// Returns whether the source expects its sinks to change existing rows without events.
     pub(crate) fn has_renamed_or_removed_data(&self, next: &AppliedShape) -> bool {
         let is_renamed = |(number, name): &(Option<i32>, String)| {
-            number.is_some() && next.columns.iter().any(|column| column.0 == *number && column.1 != *name)
+            let mut numbered = next.columns.iter().filter(|column| column.0.is_some() && number.is_some());
+            numbered.any(|column| (column.0 == *number) != (column.1 == *name))
         };
 
         self.columns.iter().any(is_renamed) || self.partitions.iter().any(|id| !next.partitions.contains(id))
+    }
+
+    /// Adds the columns that only `previous` has, for a table that keeps them. Returns their names.
+    pub(crate) fn keep_columns<'a>(&mut self, previous: &'a AppliedShape) -> Vec<&'a str> {
+        let names = previous.columns.iter().map(|(_, name)| name.as_str());
+        let kept: Vec<&str> = names.filter(|name| self.columns.iter().all(|column| column.1 != *name)).collect();
+
+        self.columns.extend(kept.iter().map(|name| (Some(REMOVED_COLUMN), (*name).to_owned())));
+        kept
     }
 }
 

@@ -42,6 +42,8 @@ pub(crate) struct Found {
     pub facts: Option<Facts>,
     /// Whether it had rows, although only this partition is meant to fill it.
     pub has_rows: bool,
+    /// Whether it exists, and is meant to have other rows too.
+    pub is_merged: bool,
     /// What an ended copy of the same name knew about these rows.
     pub predecessor: Option<Table>,
 }
@@ -258,7 +260,7 @@ impl Progress {
 
     /// Adds the table of a record.
     pub fn add_table(&mut self, record: &SinkRecord, source: SourceTable<'_>, found: Found) {
-        let Found { target, facts, has_rows, predecessor } = found;
+        let Found { target, facts, has_rows, is_merged, predecessor } = found;
         let State { history, tables, .. } = &mut self.state;
 
         let index = tables.len();
@@ -270,7 +272,7 @@ impl Progress {
         let mut table = Table { source: SourceName::new(source), route, target, exists, facts, ..Table::default() };
         table.stream.expects_gap = is_known_source || matches!(history, History::Adopted | History::Incomplete);
         table.shape = predecessor.as_ref().and_then(|predecessor| predecessor.shape.clone());
-        table.is_foreign = has_rows && predecessor.is_none() && *history == History::New;
+        table.is_foreign = is_merged || (has_rows && predecessor.is_none() && *history == History::New);
         tables.push(table);
 
         let is_copy_on_its_way =

@@ -83,10 +83,12 @@ pub use login::LoginSettings;
 #[doc(hidden)]
 pub use postgres::decode_postgres;
 #[cfg(feature = "postgres")]
-pub use postgres::{TextReader, connect_postgres, tls_configuration, to_sql_error, unescape_copy_text};
+pub use postgres::{
+    TextReader, connect_postgres, tls_configuration, tls_identity, tls_roots, to_sql_error, unescape_copy_text,
+};
 pub use rows::{Param, Row, Rows, Select};
 pub use settings::{Settings, grouped};
-pub use sink::{JdbcSinkConnector, JdbcSinkTask, verification_target};
+pub use sink::{JdbcSinkConnector, JdbcSinkTask, MoveTarget, verification_target};
 #[cfg(feature = "sqlite")]
 #[doc(hidden)]
 pub use sqlite::decode_sqlite;

@@ -37,7 +37,7 @@ use crate::watchdog::{Activity, Watchdog, request_age};
 pub use decode::decode_postgres;
 pub use errors::to_sql_error;
 pub use text_reader::{TextReader, unescape_copy_text};
-pub use tls::tls_configuration;
+pub use tls::{roots as tls_roots, tls_configuration, tls_identity};
 
 /// Idle time before TCP keepalive probes start.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);

@@ -29,6 +29,7 @@ const GROUPS: &[(&str, &[&str])] = &[
         &[
             "apply",
             "replicate",
+            "promote",
             "snapshot",
             "set",
             "edit",

@@ -1,5 +1,5 @@
 //! Applies random writes and schema changes while tables are copied, the worker is killed and the slot is lost. Every
-//! table must end equal. Only the lost slot may need an action, which is the one that the health proposes.
+//! table must end equal. A managed copy needs no action, and any other only the one that the health proposes.
 //!
 //! Each seed has its own table, and the seeds of one run share a pipeline. The tables are compared after each stage,
 //! because the next copy would hide a fault.
@@ -16,7 +16,7 @@ use connect_test_size::{is_full, rounds};
 use fastrand::Rng;
 use serde_json::json;
 
-use self::checks::{Verdict, check_order, compare_traffic, compare_workloads};
+use self::checks::{ROW_LINES, Verdict, check_order, compare_traffic, compare_workloads};
 use self::pipeline::{Pipeline, SOURCE};
 use self::traffic::{HOT, LARGE, NEW_VERSION, PERMANENT, QUIET, TABLES, Traffic, create_tables, for_each_table};
 use self::workload::Workload;
@@ -54,7 +54,22 @@ impl Run {
     async fn new(seeds: Range<u64>, failpoint: Option<&str>) -> Run {
         let pipeline = Pipeline::new(failpoint).await;
 
-        Run { pipeline, rng: Rng::with_seed(seeds.start), workloads: seeds.map(Workload::new).collect() }
+        Run {
+            pipeline,
+            rng: Rng::with_seed(seeds.start),
+            workloads: seeds.map(|seed| Workload::new(seed, false)).collect(),
+        }
+    }
+
+    async fn managed(seeds: Range<u64>) -> Run {
+        let mut run = Run::new(seeds.clone(), None).await;
+
+        run.pipeline.source.run(&[ROW_LINES]).await;
+        run.pipeline.target.run(&[ROW_LINES]).await;
+
+        run.pipeline.is_managed = true;
+        run.workloads = seeds.map(|seed| Workload::new(seed, true)).collect();
+        run
     }
 
     async fn check(mut self, options: &[String], stages: &[Stage]) -> Verdict {
@@ -188,7 +203,11 @@ impl Run {
         }
 
         self.pipeline.start_worker().await;
-        assert!(self.pipeline.reaches(async || self.pipeline.take_proposed_action().await).await);
+        let is_recovering = async || match self.pipeline.is_managed {
+            true => self.pipeline.is_copying(QUIET).await,
+            false => self.pipeline.take_proposed_action().await,
+        };
+        assert!(self.pipeline.reaches(is_recovering).await);
 
         let traffic = self.start_traffic();
         self.await_partial_copy().await;
@@ -251,6 +270,20 @@ async fn check_seeds(full_count: usize, options: &[String]) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn copy_ends_equal_with_json() {
     check_seeds(200, &[]).await;
+}
+
+/// `CONNECT_NODE_FIRST_SEED` skips the earlier seeds.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: runs in .ci/full"]
+async fn managed_copy_ends_equal_and_healthy() {
+    let start = std::env::var("CONNECT_NODE_FIRST_SEED").map_or(0, |seed| seed.parse().unwrap());
+
+    for first in (start..200).step_by(SEEDS_PER_RUN as usize) {
+        let seeds = first..first + SEEDS_PER_RUN;
+        println!("seeds {seeds:?}");
+
+        Run::managed(seeds).await.check(&[], &[Stage::SchemaChanges, Stage::LostSlot]).await.unwrap();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

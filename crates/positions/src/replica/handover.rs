@@ -20,6 +20,8 @@ const QUIET_WAIT: Duration = Duration::from_secs(5);
 /// The table is copied instead once that topic has not advanced for this long.
 const WAIT_MAX: Duration = Duration::from_secs(120);
 
+const PARKED_PREFIX: &str = "__connect_copy_moved_";
+
 const LEFT_OVER: &str = "the source has dropped, renamed or deselected it, and this sink may not drop it. Drop it, and \
     dismiss this mark";
 
@@ -42,7 +44,18 @@ impl<S: Store> Replica<S> {
     /// Moves the tables to which the settings have given other names.
     pub(super) async fn apply_new_names(&mut self, name: &TopicPartition) -> Result<(), Failure> {
         while let Some((index, to)) = self.progress(name).new_names.pop() {
-            let may_move = self.may_remove(name, index).await? && !self.exists(&to).await?;
+            let occupant = self.store.inspect(slice::from_ref(&to)).await?.pop().flatten();
+            let is_taken = occupant.is_some();
+
+            // Two names can mean the same table.
+            let is_other_table = is_taken && occupant != self.progress(name).state.tables[index].facts;
+            if is_other_table && self.store.has_rows(&to).await? {
+                let message =
+                    format!("it cannot move to {to}, which has rows. Drop that table, or choose another name");
+                return Err(Failure::new(FailureKind::Blocked, ConnectError::retriable(message)));
+            }
+
+            let may_move = self.may_remove(name, index).await? && !is_taken;
 
             let progress = self.progress(name);
             let table = &mut progress.state.tables[index];
@@ -75,7 +88,7 @@ impl<S: Store> Replica<S> {
     ) -> Result<(), Failure> {
         let may_remove = self.may_remove(name, index).await?;
         let is_awaited = match &rename_id {
-            Some(id) => !self.stored_tables().await?.iter().any(|table| table.renames.contains(id)),
+            Some(id) => !self.stored_tables(id).await?.iter().any(|table| table.renames.contains(id)),
             None => false,
         };
         self.forget_taken_tables(name, index).await?;
@@ -84,16 +97,22 @@ impl<S: Store> Replica<S> {
         let table = &mut progress.state.tables[index];
         let from = table.target.clone();
 
-        let alteration = match rename_id.clone().filter(|_| is_awaited && table.exists) {
-            _ if !may_remove => None,
-            None => Some(Alteration::Drop(from)),
-            Some(rename_id) => {
-                let hash = XxHash3_64::oneshot(format!("{} {rename_id}", progress.row.id).as_bytes());
-                let to = TargetName { schema: from.schema.clone(), name: format!("__connect_copy_moved_{hash:016x}") };
+        let hash =
+            XxHash3_64::oneshot(format!("{} {}", progress.row.id, rename_id.as_deref().unwrap_or("")).as_bytes());
+        let to = TargetName { schema: from.schema.clone(), name: format!("{PARKED_PREFIX}{hash:016x}") };
 
+        let alteration = match rename_id.clone().filter(|_| is_awaited) {
+            _ if !may_remove => None,
+            Some(rename_id) if table.exists => {
                 table.parked.push(Parked { rename_id, table: to.clone(), shape: table.shape.clone(), is_stale });
                 Some(Alteration::Rename { from, to })
             }
+            // Without transactional DDL, an earlier attempt may have renamed it.
+            Some(rename_id) => {
+                table.parked.push(Parked { rename_id, table: to, shape: table.shape.clone(), is_stale: true });
+                Some(Alteration::Drop(from))
+            }
+            None => Some(Alteration::Drop(from)),
         };
 
         if let Some(id) = rename_id {
@@ -109,6 +128,17 @@ impl<S: Store> Replica<S> {
         self.alter(name, alteration).await
     }
 
+    /// Unlike a work table, a parked one can have dependents, so a failure has to be reported.
+    pub(super) async fn drop_unclaimed_tables(&mut self, name: &TopicPartition) -> Result<(), Failure> {
+        let is_parked = |table: &TargetName| table.name.starts_with(PARKED_PREFIX);
+
+        while let Some(index) = self.progress(name).state.leftovers.iter().position(is_parked) {
+            let table = self.progress(name).state.leftovers.remove(index);
+            self.alter(name, Some(Alteration::Drop(table))).await?;
+        }
+        Ok(())
+    }
+
     async fn forget_taken_tables(&mut self, name: &TopicPartition, index: usize) -> Result<(), Failure> {
         for parked in std::mem::take(&mut self.progress(name).state.tables[index].parked) {
             if self.exists(&parked.table).await? {
@@ -119,7 +149,7 @@ impl<S: Store> Replica<S> {
     }
 
     async fn arrive(&mut self, name: &TopicPartition, index: usize, rename: Rename) -> Result<(), Failure> {
-        let mut former = self.stored_tables().await?;
+        let mut former = self.stored_tables(&rename.from.name).await?;
         former.retain(|table| table.source.as_table().name == rename.from.name);
 
         let parked = former.iter().flat_map(|table| &table.parked).find(|parked| parked.rename_id == rename.id);
@@ -202,10 +232,12 @@ impl<S: Store> Replica<S> {
         Ok(self.store.inspect(slice::from_ref(table)).await?.pop().flatten().is_some())
     }
 
-    /// Returns the tables in all stored rows that have this connector's name.
-    pub(super) async fn stored_tables(&mut self) -> Result<Vec<Table>, Failure> {
+    /// Returns the tables in all stored rows that have this connector's name, and mention a name or an ID.
+    pub(super) async fn stored_tables(&mut self, mention: &str) -> Result<Vec<Table>, Failure> {
+        let mention = serde_json::Value::from(mention).to_string();
+
         let mut rows = self.store.read().await?;
-        rows.retain(|row| row.connector == self.settings.connector);
+        rows.retain(|row| row.connector == self.settings.connector && row.state.contains(&mention));
 
         Ok(rows.iter().filter_map(|row| State::decode(&row.state)).flat_map(|state| state.tables).collect())
     }

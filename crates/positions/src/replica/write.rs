@@ -228,6 +228,9 @@ impl<S: Store> Replica<S> {
             return Ok(());
         }
 
+        Box::pin(self.drop_unclaimed_tables(name)).await?;
+
+        let progress = self.progress(name);
         let leftovers = std::mem::take(&mut progress.state.leftovers);
         let repaired = std::mem::take(&mut progress.state.repaired);
         progress.is_dirty = true;
@@ -254,6 +257,7 @@ impl<S: Store> Replica<S> {
         let facts = self.store.inspect(slice::from_ref(&target)).await?.pop().flatten();
 
         let is_sole_writer = self.settings.deletes_stale_rows && self.partition_count(name) == 1;
+        let is_merged = !is_sole_writer && facts.is_some();
         let has_rows = is_sole_writer && facts.is_some() && self.store.has_rows(&target).await?;
 
         if has_rows {
@@ -261,12 +265,13 @@ impl<S: Store> Replica<S> {
         }
 
         let mut predecessor = None;
-        if has_rows && self.progress(name).state.history == History::New {
-            let mut tables = self.stored_tables().await?.into_iter();
-            predecessor = tables.find(|it| it.facts == facts && it.source.as_table() == source && !it.is_foreign);
+        if has_rows && self.settings.follows_shapes && self.progress(name).state.history == History::New {
+            let mut tables = self.stored_tables(source.name).await?.into_iter();
+            predecessor = tables
+                .find(|it| it.facts == facts && it.source.as_table() == source && !it.is_foreign && !it.is_shared);
         }
 
-        self.progress(name).add_table(record, source, Found { target, facts, has_rows, predecessor });
+        self.progress(name).add_table(record, source, Found { target, facts, has_rows, is_merged, predecessor });
         Ok(())
     }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use connect_api::tables::Difference;
 use connect_change_events::shape::Rename;
 use connect_change_events::{ShapeEvent, TableShape};
 
@@ -68,11 +69,20 @@ impl Planner<'_> {
     fn reshape(&self, step: &mut Step<'_>, event: Event<'_>, shape: Box<TableShape>) {
         let progress = &mut step.progress;
         let previous = take_previous(progress, event.table, &shape);
-        let applied = AppliedShape::new(&shape, previous.as_deref());
+        let mut applied = AppliedShape::new(&shape, previous.as_deref());
 
         if !self.owns(&progress.state.tables[event.table]) {
-            if previous.is_some_and(|previous| previous.has_renamed_or_removed_data(&applied)) {
-                progress.doubt(event.table, "the source has renamed a column or removed a partition");
+            let previous = previous.unwrap_or_default();
+            if previous.has_renamed_or_removed_data(&applied) {
+                progress.doubt(event.table, "the source has renamed or replaced a column, or removed a partition");
+            }
+
+            let kept = applied.keep_columns(&previous).join(", ");
+            if !kept.is_empty() && previous.layout != applied.layout {
+                let message = format!(
+                    "it keeps columns that the source no longer sends: {kept}. Drop them, and dismiss this mark"
+                );
+                progress.mark(event.table, Difference::WrongValues, message);
             }
 
             progress.state.tables[event.table].shape = Some(Arc::new(applied));

@@ -113,6 +113,13 @@ pub(super) async fn wal_end(session: &SqlSession) -> Result<Option<Lsn>> {
     Ok(end.and_then(|end| end.parse().ok()))
 }
 
+/// A database that was created again has none of its former OIDs.
+pub(super) async fn has_any_table(session: &SqlSession, oids: &[u32]) -> Result<bool> {
+    const QUERY: &str = "SELECT FROM pg_catalog.pg_class WHERE oid = ANY($1) LIMIT 1";
+
+    Ok(!session.query(QUERY, &[(&oids, Type::OID_ARRAY)]).await?.is_empty())
+}
+
 /// Returns the server's estimate of the number of rows in these tables.
 pub(super) async fn estimated_rows(session: &SqlSession, tables: &[u32]) -> Result<HashMap<u32, u64>> {
     let rows = session.query(ESTIMATED_ROWS, &[(&tables, Type::OID_ARRAY)]).await?;

@@ -158,6 +158,10 @@ impl TableLedger {
         self.health.tables()
     }
 
+    pub fn table_oids(&self) -> Vec<u32> {
+        self.state.lock().tables.values().filter_map(|table| Some(table.memo.shape.as_ref()?.oid)).collect()
+    }
+
     pub fn table_names(&self) -> Vec<String> {
         self.state.lock().tables.keys().cloned().collect()
     }
@@ -349,7 +353,7 @@ impl TableLedger {
 
                 // This may be the first change after a rename.
                 let name = format!("{}.{}", relation.schema, relation.name);
-                let name = state.name_of(relation.id, &name).unwrap_or(name);
+                let name = self.states_shapes().then(|| state.name_of(relation.id, &name)).flatten().unwrap_or(name);
 
                 if let Some(table) = state.tables.get_mut(&name)
                     && table.memo.filled_parts.insert(partition)

@@ -348,6 +348,14 @@ impl StartupRules {
     }
 }
 
+/// Returns whether all tables may be copied again without a request. Another server or a backup may lack rows that only
+/// the target still has, and a slot that was lost during a repeated copy would be lost during the next one too.
+pub(super) fn may_skip_gap(offset: &Offset, server: &ServerId, wal_end: Lsn) -> bool {
+    let is_same_log = offset.lineage.as_ref().is_some_and(|it| it.server.system == server.system && !it.has_diverged);
+
+    is_same_log && offset.max_lsn() <= wal_end && offset.copies.repeated.is_empty()
+}
+
 fn snapshot_base(slot: Option<&ReplicationSlot>) -> SnapshotBase {
     match slot {
         None => SnapshotBase::NewSlot,

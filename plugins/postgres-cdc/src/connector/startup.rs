@@ -156,8 +156,9 @@ impl SourceOpener {
         let server = ServerId::new(&system.id, timeline, session.backend().server_started_at);
         let current_lineage = Lineage::new(server.clone(), now);
         let offset = self.refresh_offset(offset, slot.as_ref()).await?;
-        let recovers = self.settings.replaces_lost_slot && offset.as_ref().is_some_and(|offset| may_skip_gap(offset, &server, system.end))
- && catalog::has_any_table(&session, &self.ledger.table_oids()).await?;
+        let recovers = self.settings.replaces_lost_slot
+            && offset.as_ref().is_some_and(|offset| may_skip_gap(offset, &server, system.end))
+            && catalog::has_any_table(&session, &self.ledger.table_oids()).await?;
 
         if let Some(slot) = &mut slot {
             slot.server = server;

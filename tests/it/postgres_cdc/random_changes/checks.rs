@@ -7,6 +7,14 @@ use super::traffic::{NEW_VERSION, TABLES, for_each_table};
 use super::workload::Workload;
 use crate::support::postgres::Postgres;
 
+/// Defines the function for [`exact_lines`]. It tolerates errors, because the sink may rename or drop a table meanwhile.
+pub(super) const ROW_LINES: &str = "
+    CREATE FUNCTION row_lines(source regclass) RETURNS SETOF text LANGUAGE plpgsql AS $$ BEGIN
+        RETURN QUERY EXECUTE format(
+            'SELECT concat(left(r, 200), md5(r), count(*)) FROM (SELECT to_jsonb(t)::text r FROM %s t) t GROUP BY r',
+            source);
+    EXCEPTION WHEN OTHERS THEN RETURN NEXT SQLERRM; END $$";
+
 /// An error describes wrong data. Other failures panic, so that they do not count as the effect of a removed rule.
 pub(super) type Verdict = Result<(), String>;
 
@@ -27,8 +35,8 @@ pub(super) async fn compare_traffic(pipeline: &Pipeline) -> Verdict {
     TABLES.iter().try_for_each(|table| compare_table(table, &source, &target))
 }
 
-/// Waits until the tables of the workloads are equal and the source is healthy. The sink may keep a mark for a
-/// value that a replayed key change has omitted, although a later event has supplied it.
+/// Waits until the tables of the workloads are equal and the source is healthy. An unmanaged sink may keep a mark
+/// for a value that a replayed key change has omitted, although a later event has supplied it.
 pub(super) async fn compare_workloads(pipeline: &Pipeline, workloads: &[Workload]) -> Verdict {
     let mut verdict = Ok(());
 
@@ -37,18 +45,27 @@ pub(super) async fn compare_workloads(pipeline: &Pipeline, workloads: &[Workload
             return false;
         }
 
-        let [source, target] =
-            [&pipeline.source, &pipeline.target].map(|database| rows(&pipeline.postgres, &database.name, workloads));
-        verdict = workloads.iter().try_for_each(|Workload { table, history, .. }| {
-            compare_table(table, &source, &target).map_err(|error| format!("{error} after {}", history.join("; ")))
-        });
+        let lines = |database: &str| match pipeline.is_managed {
+            true => exact_lines(&pipeline.postgres, database),
+            false => rows(&pipeline.postgres, database, workloads),
+        };
+        let [source, target] = [&pipeline.source, &pipeline.target].map(|database| lines(&database.name));
 
-        verdict.is_ok() && pipeline.problem().await.is_none()
+        let faults = workloads.iter().filter_map(|Workload { table, history, .. }| {
+            Some(format!("{} after {}", compare_table(table, &source, &target).err()?, history.join("; ")))
+        });
+        verdict = match faults.collect::<Vec<_>>().join("\n") {
+            faults if faults.is_empty() => compare_table("", &source, &target),
+            faults => Err(faults),
+        };
+
+        let is_sink_named = pipeline.is_managed && pipeline.sink_problem().await.is_some();
+        verdict.is_ok() && pipeline.problem().await.is_none() && !is_sink_named
     };
     let has_settled = pipeline.reaches(is_settled).await;
 
     verdict?;
-    assert!(has_settled, "the source did not settle");
+    assert!(has_settled, "the connectors did not settle");
     Ok(())
 }
 
@@ -77,6 +94,19 @@ fn compare_table(table: &str, source: &BTreeSet<String>, target: &BTreeSet<Strin
         return Ok(());
     }
     Err(format!("the copy of {table} lacks {missing:?} and has the extra rows {extra:?}"))
+}
+
+/// Returns a line for each column and each row of the workloads' tables, of their partitions and of any work table.
+fn exact_lines(postgres: &Postgres, database: &str) -> BTreeSet<String> {
+    const QUERY: &str = r"
+        SELECT relname, line FROM pg_class c, LATERAL (
+            SELECT concat_ws(' ', attname, format_type(atttypid, atttypmod), attgenerated,
+                (SELECT attnum = ANY(indkey) FROM pg_index WHERE indrelid = c.oid AND indisprimary))
+            FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped
+            UNION ALL SELECT row_lines(c.oid)) lines(line)
+        WHERE relkind IN ('r', 'p') AND relname ~ '^([tp]\d|__connect_copy)'";
+
+    postgres.run_in(database, QUERY).lines().map(str::to_owned).collect()
 }
 
 /// Returns a line for each row of these tables. It has the source's columns that are not NULL, so a copy may keep a

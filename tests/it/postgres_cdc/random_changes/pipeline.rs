@@ -31,6 +31,7 @@ pub(super) struct Pipeline {
     pub(super) source: CdcDatabase,
     pub(super) target: CdcDatabase,
     pub(super) postgres: Postgres,
+    pub(super) is_managed: bool,
     _store: TempDir,
 }
 
@@ -51,7 +52,7 @@ impl Pipeline {
         postgres.run(SERVER_SETTINGS);
 
         worker.ready().await;
-        Pipeline { worker, source, target, postgres, _store: store }
+        Pipeline { worker, source, target, postgres, is_managed: false, _store: store }
     }
 
     /// Creates the connectors, without waiting for the copy.
@@ -61,6 +62,7 @@ impl Pipeline {
         let mut command = Command::new(binary());
         command.args(["replicate", &url(&self.source), &url(&self.target), "--yes", "--wait=0s"]);
         command.args(["--name=copy", "--url", self.worker.url()]).args(options);
+        command.args(self.is_managed.then_some("--managed"));
         command.arg(format!("--source-setting=slot.name={}", self.source.name));
 
         let output = command.output().await.unwrap();
@@ -95,6 +97,10 @@ impl Pipeline {
     /// Returns the problem in the source's health.
     pub(super) async fn problem(&self) -> Option<Value> {
         self.get(&format!("{SOURCE}/health")).await.get("problem").cloned()
+    }
+
+    pub(super) async fn sink_problem(&self) -> Option<Value> {
+        self.get(&format!("{SINK}/health")).await.get("problem").cloned()
     }
 
     /// Requests the copy that the health proposes, and returns whether there is one.
@@ -141,7 +147,7 @@ impl Pipeline {
         for path in [format!("{SOURCE}/tables"), format!("{SOURCE}/offsets"), format!("{SINK}/tables")] {
             println!("{path}: {}", self.get(&path).await);
         }
-        println!("{}\n{}", json!(self.problem().await), self.worker.log_tail());
+        println!("{}\n{}", json!([self.problem().await, self.sink_problem().await]), self.worker.log_tail());
         false
     }
 

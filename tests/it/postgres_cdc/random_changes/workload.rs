@@ -1,6 +1,10 @@
 //! Generates the random statements for one table.
 
+mod migrations;
+
 use fastrand::Rng;
+
+use self::migrations::Extras;
 
 /// Each column type, with values that are easy to damage.
 const TYPES: [(&str, &[&str]); 13] = [
@@ -30,17 +34,30 @@ pub(super) struct Workload {
     /// The names and types of the columns other than `id`.
     pub(super) columns: Vec<(String, &'static str)>,
     pub(super) history: Vec<String>,
+    seed: u64,
+    is_managed: bool,
+    extras: Extras,
     rng: Rng,
     last_id: u32,
     last_column: u32,
 }
 
 impl Workload {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(super) fn new(seed: u64, is_managed: bool) -> Self {
         let table = if seed.is_multiple_of(3) { format!("t{seed} \"Ü.x\"") } else { format!("t{seed}_") };
         let rng = Rng::with_seed(seed);
 
-        Workload { table, columns: Vec::new(), history: Vec::new(), rng, last_id: 0, last_column: 0 }
+        Workload {
+            table,
+            columns: Vec::new(),
+            history: Vec::new(),
+            seed,
+            is_managed,
+            extras: Extras::default(),
+            rng,
+            last_id: 0,
+            last_column: 0,
+        }
     }
 
     pub(super) fn quoted(&self) -> String {
@@ -52,7 +69,8 @@ impl Workload {
         let columns = [self.new_column(), self.new_column(), self.new_column()].join(", ");
         self.columns.push(("note".to_owned(), "text"));
 
-        let create = format!("CREATE TABLE @ (id int PRIMARY KEY, {columns}, note text)");
+        let key = format!("id int CONSTRAINT k{} PRIMARY KEY", self.seed);
+        let create = format!("CREATE TABLE @ ({key}, {columns}, note text){}", self.partitioning());
         let statements = [create, self.insert(), self.insert(), self.insert()];
 
         self.record(&statements.join("; "))
@@ -60,10 +78,19 @@ impl Workload {
 
     /// Returns a random write or schema change.
     pub(super) fn step(&mut self) -> String {
+        if self.is_managed && self.rng.u8(..4) == 0 {
+            return self.migration();
+        }
+
+        let statement = self.statement();
+        self.record(&statement)
+    }
+
+    fn statement(&mut self) -> String {
         let (id, index) = (self.rng.u32(1..=self.last_id), self.rng.usize(..self.columns.len()));
         let (column, kind) = self.columns[index].clone();
 
-        let statement = match self.rng.u8(..40) {
+        match self.rng.u8(..40) {
             0..10 => self.insert(),
             10..19 => format!("UPDATE @ SET {column} = {} WHERE id >= {id}", self.value(kind)),
             19..22 => format!("DELETE FROM @ WHERE id = {id}"),
@@ -78,9 +105,7 @@ impl Workload {
                 format!("ALTER TABLE @ ALTER {column} TYPE {wider}")
             }
             _ => self.change_without_events(index),
-        };
-
-        self.record(&statement)
+        }
     }
 
     fn change_without_events(&mut self, index: usize) -> String {

@@ -144,11 +144,19 @@ impl<'a> Planner<'a> {
         let ShapeChange { shape, previous, .. } = self.change;
         let replaced = previous.filter(|previous| previous.id != shape.id);
 
+        let is_hidden = |name: &String| {
+            let is_stated = shape.columns.iter().any(|column| column.name == *name && column.sql_type.is_some());
+            !is_stated && table.columns.iter().any(|column| column.name == *name)
+        };
+
         match (&table.partition_key, self.partition_key()) {
-            (None, None) => true,
-            (Some(_), None) => shape.partitions.is_empty() && replaced.is_none_or(|it| it.partitions.is_empty()),
-            (actual, Some(stated)) => {
-                replaced.is_none() && actual.iter().all(|actual| fragments::is_same(actual, stated, renames))
+            (None, stated) => stated.is_none() || replaced.is_none(),
+            (Some(actual), Some(stated)) => fragments::is_same(actual, stated, renames),
+            (Some(actual), None) => {
+                let had_partitions = previous.is_some_and(|previous| !previous.partitions.is_empty());
+                let has_lost_key = replaced.is_some() || fragments::words(actual).iter().any(is_hidden);
+
+                shape.partitions.is_empty() && !(had_partitions && has_lost_key)
             }
         }
     }

@@ -90,6 +90,8 @@ pub(super) struct ExistingType {
     /// `None` for a type that the sink never changes, such as an extension's.
     pub definition: Option<TypeDefinition>,
     pub is_used: bool,
+    /// Whether another table or type uses it.
+    pub is_shared: bool,
 }
 
 /// A relation or a type that has a name which a table or a partition needs.

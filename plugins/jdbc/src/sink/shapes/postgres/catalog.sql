@@ -87,7 +87,13 @@ WITH RECURSIVE own AS (
         EXISTS (
             SELECT FROM pg_depend
             WHERE refclassid = 'pg_type'::regclass AND refobjid IN (t.oid, typarray) AND deptype = 'n'
-        ) AS is_used
+        ) AS is_used,
+        EXISTS (
+            SELECT FROM pg_depend d LEFT JOIN pg_class u ON classid = 'pg_class'::regclass AND u.oid = d.objid
+            WHERE refclassid = 'pg_type'::regclass AND refobjid IN (t.oid, typarray) AND deptype = 'n'
+            AND (classid = 'pg_type'::regclass OR u.relkind IN ('r', 'p', 'c') AND NOT u.relispartition)
+            AND d.objid <> $1::text::oid
+        ) AS is_shared
     FROM json_array_elements($3::text::json) j
     CROSS JOIN json_extract_path_text(j, 'definition', 'extension', 'extension') extension
     LEFT JOIN pg_extension ON extname = extension::name

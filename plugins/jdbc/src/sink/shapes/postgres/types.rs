@@ -26,10 +26,11 @@ pub(in crate::sink) fn plan(catalog: &Catalog, stated: &CustomType, previous: Op
         let earlier = previous.iter().flat_map(|it| &it.enums).find(|it| it.name == stated.name);
         let earlier = earlier.and_then(|it| labels(&it.definition)).unwrap_or_default();
 
-        // Before version 12, a transaction cannot add a label.
+        // Before version 12, a transaction cannot add a label. Renaming one would change the rows of other tables.
         if let Some((actual, wanted)) = labels(actual).zip(labels(&stated.definition))
             && let Some(clauses) = change_labels(actual, earlier, wanted).filter(|_| existing.is_used)
             && (catalog.version >= 12 || clauses.iter().all(|clause| clause.starts_with("RENAME")))
+            && !(existing.is_shared && clauses.iter().any(|clause| clause.starts_with("RENAME")))
         {
             return Script::of(clauses.iter().map(|it| format!("ALTER TYPE {} {it}", quote(&stated.name))).collect());
         }
