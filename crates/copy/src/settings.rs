@@ -98,7 +98,10 @@ pub struct ManagedSettings {
 
 impl ManagedSettings {
     pub fn new(required: Settings<'static>) -> ManagedSettings {
-        ManagedSettings { required, defaults: Props::new() }
+        // A denied login fails a task, and may end without a change of its settings.
+        let restarts = [("restart.policy", "on-failure"), ("restart.max.attempts", "1000")];
+
+        ManagedSettings { required, defaults: Props::new() }.with_defaults(&restarts)
     }
 
     #[must_use]

@@ -203,6 +203,18 @@ impl Progress {
         table.shaped_run = None;
     }
 
+    /// Has the parked tables with these IDs dropped, if they still exist.
+    pub fn release_parked(&mut self, is_released: impl Fn(&str) -> bool) {
+        for table in &mut self.state.tables {
+            for parked in
+                table.parked.extract_if(.., |it| it.shape.as_ref().is_some_and(|shape| is_released(&shape.id)))
+            {
+                self.state.leftovers.push(parked.table);
+                self.is_dirty = true;
+            }
+        }
+    }
+
     fn forget_unwritten(&mut self, index: usize) {
         let unwritten = std::mem::take(&mut self.state.tables[index].unwritten);
 

@@ -103,6 +103,9 @@ pub(crate) struct Table {
     /// Whether the source has dropped or renamed it. Its stream continues if another table takes the name.
     #[serde(skip_serializing_if = "Not::not")]
     pub is_absent: bool,
+    /// Whether it was last absent because of a drop.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub is_dropped: bool,
     /// The last shape that the source has stated.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shape: Option<Arc<AppliedShape>>,

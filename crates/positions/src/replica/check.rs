@@ -173,6 +173,8 @@ impl<S: Store> Replica<S> {
             }
         }
 
+        self.release_parked_tables(rows.values());
+
         let found = self.store.inspect(&targets).await?;
         let other_offsets = self.other_offsets(rows);
 

@@ -1,5 +1,6 @@
 //! Drops tables, and moves them to other names and topics.
 
+use std::collections::HashSet;
 use std::slice;
 use std::time::Duration;
 
@@ -10,10 +11,11 @@ use tokio::time::Instant;
 use twox_hash::XxHash3_64;
 
 use super::Replica;
+use super::partition::row_id;
 use crate::alteration::Alteration;
 use crate::state::{Parked, State, Table, TargetName};
 use crate::step::{Handover, Treatment};
-use crate::store::{Failure, FailureKind, Store};
+use crate::store::{Failure, FailureKind, Row, Store};
 
 /// A wait for the old topic of a renamed table is reported once that topic has not advanced for this long.
 const QUIET_WAIT: Duration = Duration::from_secs(5);
@@ -91,7 +93,6 @@ impl<S: Store> Replica<S> {
             Some(id) => !self.stored_tables(id).await?.iter().any(|table| table.renames.contains(id)),
             None => false,
         };
-        self.forget_taken_tables(name, index).await?;
 
         let progress = self.progress(name);
         let table = &mut progress.state.tables[index];
@@ -115,6 +116,7 @@ impl<S: Store> Replica<S> {
             None => Some(Alteration::Drop(from)),
         };
 
+        table.is_dropped = rename_id.is_none();
         if let Some(id) = rename_id {
             table.remember_rename(id);
         }
@@ -139,13 +141,26 @@ impl<S: Store> Replica<S> {
         Ok(())
     }
 
-    async fn forget_taken_tables(&mut self, name: &TopicPartition, index: usize) -> Result<(), Failure> {
-        for parked in std::mem::take(&mut self.progress(name).state.tables[index].parked) {
-            if self.exists(&parked.table).await? {
-                self.progress(name).state.tables[index].parked.push(parked);
-            }
+    /// Gives up each parked table that has a name again, or has been dropped. Usually its new topic has taken it, but a
+    /// crash of the source can lose the shape that would have.
+    pub(super) fn release_parked_tables<'a>(&mut self, rows: impl Iterator<Item = &'a Row>) {
+        let running = self.partitions.values_mut().filter_map(|partition| partition.progress.as_mut());
+        let holders: Vec<_> =
+            running.filter(|it| it.state.tables.iter().any(|table| !table.parked.is_empty())).collect();
+        if holders.is_empty() {
+            return;
         }
-        Ok(())
+
+        // An ended copy of the same name has left rows with other IDs.
+        let is_current =
+            |row: &&Row| row.id == row_id(&self.context, &self.settings, &TopicPartition::new(&*row.topic, 0));
+        let states = rows.filter(is_current).filter_map(|row| State::decode(&row.state));
+        let tables = states.flat_map(|state| state.tables).filter(|table| !table.is_absent || table.is_dropped);
+        let settled: HashSet<String> = tables.filter_map(|table| Some(table.shape?.id.clone())).collect();
+
+        for progress in holders {
+            progress.release_parked(|id| settled.contains(id));
+        }
     }
 
     async fn arrive(&mut self, name: &TopicPartition, index: usize, rename: Rename) -> Result<(), Failure> {

@@ -55,16 +55,20 @@ struct Wait {
     until: i64,
 }
 
+pub(super) fn row_id(context: &SinkTaskContext, settings: &Settings, name: &TopicPartition) -> String {
+    let topic_id = context.topic_id(&name.topic).unwrap_or_default();
+    let owner = XxHash3_64::oneshot(settings.connector.as_bytes());
+    let log = XxHash3_64::oneshot(format!("{} {topic_id:x} {}", name.topic, name.partition).as_bytes());
+
+    format!("{owner:016x}{log:016x}")
+}
+
 impl Partition {
     pub fn new(context: &SinkTaskContext, settings: &Settings, name: &TopicPartition) -> Partition {
-        let topic_id = context.topic_id(&name.topic).unwrap_or_default();
-        let owner = XxHash3_64::oneshot(settings.connector.as_bytes());
-        let log = XxHash3_64::oneshot(format!("{} {topic_id:x} {}", name.topic, name.partition).as_bytes());
-
         Partition {
             context: context.clone(),
             name: name.clone(),
-            id: format!("{owner:016x}{log:016x}"),
+            id: row_id(context, settings, name),
             opened_at: context.read_start(name).unwrap_or(0),
             progress: None,
             has_fenced: false,

@@ -140,7 +140,9 @@ impl<S: Store> Replica<S> {
             }
 
             let alters = step.work.alteration.is_some();
-            let may_discard = step.work.has_shapes && !step.is_alone && treatment == Treatment::Write;
+            let is_owner = step.progress.state.tables.iter().all(|table| self.planner(name, treatment).owns(table));
+            let may_discard =
+                is_owner && !step.progress.state.tables.is_empty() && !step.is_alone && treatment == Treatment::Write;
             let ends_recopy = matches!(step.work.marker, Some(Marker::End(_)));
             let may_have_conflicts = self.progress(name).first_unwritten().is_some();
 

@@ -183,6 +183,21 @@ async fn table_is_copied_if_its_old_topic_stops_before_the_rename() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn parked_table_is_dropped_if_no_shape_claims_it() {
+    let mut world = World::new();
+    let mut sink = world.start_sink(true).await;
+
+    world.insert("a");
+    world.swap("a", "b");
+    world.unsent.remove("b");
+    world.swap("b", "c");
+    world.settle(&mut sink, &NAMES).await;
+
+    assert_eq!(world.target_names(), ["c"]);
+    assert_eq!(world.marked(), ["c"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn sink_that_may_not_follow_names_both_tables() {
     let mut world = World::new();
     let mut sink = world.start_sink(false).await;

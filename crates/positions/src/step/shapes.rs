@@ -9,7 +9,6 @@ use connect_change_events::{ShapeEvent, TableShape};
 use super::{Event, Planner, Step};
 use crate::alteration::{Alteration, AppliedShape, Reshape};
 use crate::progress::Progress;
-use crate::state::Parked;
 
 /// What has to be committed before a step can be planned, because it depends on another partition.
 pub(crate) enum Handover {
@@ -58,8 +57,7 @@ impl Planner<'_> {
             ShapeEvent::Renamed { table_id, rename_id } => depart(step, event.table, &table_id, Some(rename_id)),
             ShapeEvent::Dropped { table_id } => {
                 // A source may state a rename before it knows whether the table gets another name.
-                let is_dropped = |parked: &mut Parked| parked.shape.as_ref().is_some_and(|it| it.id == table_id);
-                step.progress.state.leftovers.extend(table.parked.extract_if(.., is_dropped).map(|it| it.table));
+                step.progress.release_parked(|id| id == table_id);
 
                 depart(step, event.table, &table_id, None);
             }

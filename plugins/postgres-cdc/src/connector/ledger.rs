@@ -19,7 +19,7 @@ mod survey;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use connect_api::tables::Difference::{self, ExtraRows, MissingRows, WrongValues};
 use connect_api::tables::{TableReporter, TableState, TableStatus};
@@ -44,6 +44,9 @@ use crate::records::{HISTORY_MEMO_PREFIX, RecordFactory, RowChange, SET_FULL_IDE
 use crate::stream::{Event, Lsn};
 
 const DIFFERENCES: [Difference; 3] = [MissingRows, ExtraRows, WrongValues];
+
+/// How long a lock may delay a change of the schema before the health says so.
+const LOCK_TOLERANCE: Duration = Duration::from_secs(30);
 
 /// The ledger of one task. Only that task uses it, so the lock is never contended.
 #[derive(Default)]
@@ -71,6 +74,8 @@ struct State {
     /// The commit time of the last change to each table that has changed in this batch.
     last_changes: HashMap<String, i64>,
     has_reported_placeholder: bool,
+    /// Since when each survey has found an altered table locked.
+    locked_since: Option<Instant>,
     journal: Journal,
     partitions: StatedPartitions,
 }
@@ -156,6 +161,22 @@ impl TableLedger {
 
     pub fn reporter(&self) -> TableReporter {
         self.health.tables()
+    }
+
+    fn report_locked_table(&self, table: Option<&str>) {
+        const KEY: &str = "locked table";
+
+        let since = &mut self.state.lock().locked_since;
+        let Some(table) = table.filter(|_| self.states_shapes()) else {
+            *since = None;
+            return self.health.clear(KEY);
+        };
+
+        if since.get_or_insert_with(Instant::now).elapsed() >= LOCK_TOLERANCE {
+            let message =
+                format!("{table} was altered, and its copy cannot follow until another session releases its lock");
+            self.health.set(KEY, Condition::warning(message));
+        }
     }
 
     pub fn table_oids(&self) -> Vec<u32> {

@@ -127,7 +127,7 @@ impl Structure {
                 number: number.or(numbers.and(attribute).map(|it| it.number)),
                 name: name.to_owned(),
                 sql_type: sql_type.clone().filter(|_| has_type),
-                is_nullable: column.details.as_ref().is_none_or(|details| details.is_nullable),
+                is_nullable: attribute.is_none_or(|attribute| attribute.is_nullable),
                 generation: None,
             });
         }

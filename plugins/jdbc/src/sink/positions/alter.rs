@@ -392,6 +392,11 @@ fn explain(error: SqlError, script: &Script) -> SqlError {
         return error;
     }
 
+    if error.sqlstate() == "42P16" && error.summary().contains("inherited") {
+        return error
+            .with_context("it waits for its parent to change, or for ALTER TABLE ... NO INHERIT in the target");
+    }
+
     let is_key_mismatch = error.sqlstate() == "42804" && error.summary().starts_with("foreign key");
     if script.obstacles.is_empty() || !(is_key_mismatch || OBSTACLE_STATES.contains(&error.sqlstate())) {
         return error.with_context("it cannot follow the source's schema").with_statement(script.statements.join("; "));

@@ -227,7 +227,12 @@ fn make_way(catalog: &Catalog, name: &QualifiedName, script: &mut Script) {
     create_schema(catalog, &name.schema, script);
 
     match catalog.occupant(name) {
-        Some(occupant) if catalog.is_copied_partition(name) => script.push(rename(name, &aside(occupant.oid))),
+        Some(occupant) if catalog.is_copied_partition(name) => {
+            let aside = sibling(name, aside(occupant.oid));
+
+            script.push(rename(name, &aside.name));
+            script.push(ignoring("duplicate_table", &rename(&aside, &stand_in(name).name)));
+        }
         Some(occupant) if occupant.is_type => script.push(types::set_aside(name, occupant.oid)),
         _ => {}
     }

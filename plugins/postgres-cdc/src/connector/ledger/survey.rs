@@ -91,7 +91,7 @@ impl Survey {
         self.adopt_unknown_tables(session, ledger).await;
         self.forget_absent_tables(settings, ledger);
 
-        let mut is_complete = true;
+        let mut locked = None;
         for (name, shape) in &self.shapes {
             let listed = &settings.snapshot.tables;
             let scope = Scope {
@@ -125,7 +125,7 @@ impl Survey {
             }
 
             let Some(findings) = confirm(session, findings).await? else {
-                is_complete = false;
+                locked = Some(name.as_str());
                 continue;
             };
 
@@ -150,7 +150,9 @@ impl Survey {
                 ledger.state.lock().partitions.remove(shape.oid, ids, &ledger.reporter());
             }
         }
-        Ok(is_complete)
+
+        ledger.report_locked_table(locked);
+        Ok(locked.is_none())
     }
 
     /// Returns the tables that are due for a definition event, with the most recently changed first.
