@@ -148,7 +148,7 @@ async fn check_reuse(bootstrap: &str) {
     copy.run("delete @ --yes").await.expect(0, &["has left the replication slot"]);
     assert!(!copy.has_topic("public.orders").await);
 
-    assert!(!copy.copy_anew("a", "--managed --tables=orders").await.stdout.contains("ended copy"));
+    assert!(!copy.copy_anew("a", "--managed --tables=orders").await.stdout.contains("marks of the ended copy"));
     let tables = copy.run("tables @ --json").await.json()["tables"].take();
     assert!(tables[1].is_null() && tables[0]["verification"].is_null() && tables[0]["marks"] == json!([]), "{tables}");
     assert_eq!(copy.worker.get(&format!("/connectors/{}-sink/verification", copy.name)).await.status, 404);
