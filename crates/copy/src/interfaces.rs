@@ -51,7 +51,7 @@ pub struct SourceShape {
     pub fields: Vec<usize>,
     /// The columns that the target has to compute.
     pub generated_columns: Vec<String>,
-    /// Those of them that the source states in its shapes.
+    /// The ones that the source states in its shapes.
     pub stated_generated_columns: Vec<SourceColumn>,
     /// Changes whenever the table is altered or rewritten.
     pub version: Option<String>,

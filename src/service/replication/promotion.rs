@@ -7,7 +7,7 @@
 //! 3. A request with the checkpoint checks that result, copies the counters, and stops the copy unless the source has
 //!    changed since step 1.
 //!
-//! The ends of the tables' topics show writes exactly, whereas the server's log also has those of other databases.
+//! The ends of the tables' topics show writes exactly, whereas the server's log also covers other databases.
 
 mod checkpoint;
 

@@ -11,7 +11,7 @@ use crate::error::Result;
 use crate::table::{TableFacts, TableName};
 
 const SESSION: &str = "SELECT DATABASE(), @@lower_case_table_names";
-/// Nobody has a grant for this very table, so the access to it is that to its whole database.
+/// No user has a grant for this table, so it shows the privileges on its whole database.
 const UNUSED_NAME: &str = "__connect_no_such_table";
 
 impl Connection {

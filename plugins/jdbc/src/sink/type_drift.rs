@@ -1,4 +1,4 @@
-//! Names the columns of a PostgreSQL target that queries read differently than those of a PostgreSQL source.
+//! Names the columns of a PostgreSQL target that queries read differently than in its PostgreSQL source.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

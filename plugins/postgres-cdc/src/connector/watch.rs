@@ -78,7 +78,7 @@ impl SelectedTable {
         !self.is_partitioned && (self.is_published || self.has_published_ancestor)
     }
 
-    /// Returns its OID, and those of the partitioned tables above it.
+    /// Returns its OID, and the OIDs of the partitioned tables above it.
     pub fn with_ancestors(&self) -> impl Iterator<Item = u32> {
         self.ancestors.iter().copied().chain([self.oid])
     }

@@ -100,7 +100,7 @@ fn compare_table(table: &str, source: &BTreeSet<String>, target: &BTreeSet<Strin
 fn exact_lines(postgres: &Postgres, database: &str) -> BTreeSet<String> {
     const QUERY: &str = r"
         SELECT relname, line FROM pg_class c, LATERAL (
-            SELECT concat_ws(' ', attname, format_type(atttypid, atttypmod), attgenerated,
+            SELECT concat_ws(' ', attname, attgenerated, format_type(atttypid, atttypmod),
                 (SELECT attnum = ANY(indkey) FROM pg_index WHERE indrelid = c.oid AND indisprimary))
             FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped
             UNION ALL SELECT row_lines(c.oid)) lines(line)

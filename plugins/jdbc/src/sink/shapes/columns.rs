@@ -1,4 +1,4 @@
-//! Matches the columns and the key of a shape with those of the target's table.
+//! Matches the columns and the key of a shape with the target's table.
 
 use connect_change_events::shape::{ColumnShape, Generation};
 

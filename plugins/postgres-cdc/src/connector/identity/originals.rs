@@ -22,7 +22,7 @@ use crate::copy::IDENTITY_MEMO_PREFIX as MEMO_PREFIX;
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(10);
 const RESTORE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Selects the OID of the database, and those of the tables `$1` that exist.
+/// Selects the OIDs of the database and of the tables `$1` that exist.
 const EXISTING: &str = "\
     SELECT d.oid, ARRAY(SELECT c.oid FROM pg_catalog.pg_class c WHERE c.oid = ANY($1)) \
     FROM pg_catalog.pg_database d WHERE d.datname = current_database()";

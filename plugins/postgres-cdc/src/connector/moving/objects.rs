@@ -124,7 +124,7 @@ pub(super) async fn compare(
     Ok(Comparison { findings, notes, ..Comparison::default() })
 }
 
-/// Selects those of the target's own objects that affect the application's tables.
+/// Selects the target's own objects that affect the application's tables.
 fn intrusions(wanted: &[SchemaObject], extra: &BTreeMap<(&str, &str), &SchemaObject>) -> Vec<Finding> {
     let names: BTreeSet<&String> = wanted.iter().map(|object| &object.name).collect();
 

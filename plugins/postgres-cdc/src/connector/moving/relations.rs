@@ -16,7 +16,7 @@ const LARGE_OBJECTS: &str = "SELECT oid::text || md5(lo_get(oid)) FROM pg_largeo
 /// A row of `relations.sql`.
 pub(super) struct Relation {
     pub is_sequence: bool,
-    /// Its OID, and those of the tables of which it is a partition.
+    /// Its OID, and the OIDs of the tables of which it is a partition.
     lineage: Vec<u32>,
     /// Selects the text of each row.
     rows_query: String,

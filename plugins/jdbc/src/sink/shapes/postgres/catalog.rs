@@ -14,7 +14,7 @@ pub(in crate::sink) struct Catalog {
     pub table: Option<ExistingTable>,
     pub(super) types: Vec<ExistingType>,
     occupants: Vec<Occupant>,
-    /// Those of the [related tables](Self::related_tables) that belong to this copy.
+    /// The [related tables](Self::related_tables) that belong to this copy.
     #[serde(skip)]
     pub copied: Vec<QualifiedName>,
 }
