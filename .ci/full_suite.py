@@ -15,7 +15,7 @@ RESULTS = Path("target/full/results.json")
 
 # A test in tests/it belongs to the first group whose pattern matches the start of its name.
 GROUPS = {
-    "managed-seeds": "postgres_cdc::random_changes::managed_",
+    "managed-seeds": "postgres_cdc::random_changes::managed::",
     "copy": "postgres_cdc::random_changes::|commands::verify::|commands::replicate::|commands::replicate_age::|commands::copies::",
     "copy-faults": "commands::copy_faults::",
     "databases": "postgres_cdc::|jdbc::",

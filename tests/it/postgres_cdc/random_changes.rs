@@ -5,6 +5,7 @@
 //! because the next copy would hide a fault.
 
 mod checks;
+mod managed;
 mod pipeline;
 mod traffic;
 mod workload;
@@ -270,20 +271,6 @@ async fn check_seeds(full_count: usize, options: &[String]) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn copy_ends_equal_with_json() {
     check_seeds(200, &[]).await;
-}
-
-/// `CONNECT_NODE_FIRST_SEED` skips the earlier seeds.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: runs in .ci/full"]
-async fn managed_copy_ends_equal_and_healthy() {
-    let start = std::env::var("CONNECT_NODE_FIRST_SEED").map_or(0, |seed| seed.parse().unwrap());
-
-    for first in (start..200).step_by(SEEDS_PER_RUN as usize) {
-        let seeds = first..first + SEEDS_PER_RUN;
-        println!("seeds {seeds:?}");
-
-        Run::managed(seeds).await.check(&[], &[Stage::SchemaChanges, Stage::LostSlot]).await.unwrap();
-    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

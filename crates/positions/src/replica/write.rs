@@ -140,9 +140,7 @@ impl<S: Store> Replica<S> {
             }
 
             let alters = step.work.alteration.is_some();
-            let is_owner = step.progress.state.tables.iter().all(|table| self.planner(name, treatment).owns(table));
-            let may_discard =
-                is_owner && !step.progress.state.tables.is_empty() && !step.is_alone && treatment == Treatment::Write;
+            let may_discard = treatment == Treatment::Write && !step.is_alone && self.is_managed(name, &step);
             let ends_recopy = matches!(step.work.marker, Some(Marker::End(_)));
             let may_have_conflicts = self.progress(name).first_unwritten().is_some();
 
@@ -320,6 +318,14 @@ impl<S: Store> Replica<S> {
 
         progress.doubt(index, failure.cause());
         Ok(())
+    }
+
+    /// Returns whether the sink owns the step's tables, and their stamps show that the source can copy them again.
+    fn is_managed(&self, name: &TopicPartition, step: &Step<'_>) -> bool {
+        let planner = self.planner(name, Treatment::Write);
+        let tables = &step.progress.state.tables;
+
+        !tables.is_empty() && tables.iter().all(|table| planner.owns(table) && table.stream.run() > 0)
     }
 
     /// Returns whether to pass records of which the store has rejected one, and marks their table. Waiting could be

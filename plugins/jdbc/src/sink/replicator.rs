@@ -20,7 +20,9 @@ pub(super) enum Replicator {
 
 impl Replicator {
     pub async fn start(context: SinkTaskContext, settings: SinkSettings, mut writer: BatchWriter) -> Result<Self> {
-        if let Some(remedy) = promotion_remedy(&writer.database, |sink| sink == settings.name).await? {
+        if settings.stores_positions
+            && let Some(remedy) = promotion_remedy(&writer.database, |sink| sink == settings.name).await?
+        {
             return Err(ConnectError::fatal(format!("{PROMOTED_TARGET}. {remedy}")));
         }
 

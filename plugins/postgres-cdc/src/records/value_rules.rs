@@ -52,7 +52,7 @@ impl ValueRules {
             return Some(format!("the mask or truncation of the column {column}"));
         }
 
-        if new.has_server_text && !self.is_exact {
+        if (new.has_server_text && !self.is_exact) || (self.is_exact && !new.is_exact) {
             return Some(EXACT_VALUES.to_owned());
         }
 
