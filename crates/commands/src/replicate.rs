@@ -34,19 +34,23 @@ pub struct Arguments {
     /// postgres://USER@HOST:PORT/DATABASE, or the same with mysql or mariadb. The password comes from
     /// CONNECT_NODE_SOURCE_PASSWORD, PGPASSWORD or MYSQL_PWD, .pgpass, or a prompt. It may be a config provider
     /// reference.
-    #[arg(value_name = "SOURCE_URL", required_unless_present = "update", requires = "target")]
+    #[arg(value_name = "SOURCE_URL", required = true)]
     source: Option<String>,
     /// Like the source, with CONNECT_NODE_TARGET_PASSWORD, or sqlite:PATH for a file on the worker.
-    #[arg(value_name = "TARGET_URL", required_unless_present = "update")]
+    #[arg(value_name = "TARGET_URL", required = true)]
     target: Option<String>,
     /// Let the copy keep itself equal: it sets replica identities, alters and drops its tables in the target, bounds
     /// its topics, and verifies and repairs itself.
     #[arg(long)]
     managed: bool,
-    /// Change the existing copy that has these URLs or this --name. Options that you omit stay. A list replaces the
+    /// Change the existing copy that has these URLs. Options that you omit stay. A list replaces the
     /// earlier one, and '' removes it.
     #[arg(long)]
     update: bool,
+    /// With --update, the copy to change, in place of its URLs.
+    #[arg(long, value_name = "NAME", requires = "update")]
+    #[arg(conflicts_with_all = ["source", "target", "name", "source_setting", "sink_setting", "prepare_schema"])]
+    copy: Option<String>,
     /// Copy only these tables: TABLE or SCHEMA.TABLE, separated by commas. A name may contain *.
     #[arg(long, value_name = "LIST")]
     tables: Option<String>,
@@ -69,10 +73,10 @@ pub struct Arguments {
     #[arg(long)]
     name: Option<String>,
     /// Add or override a setting of the source connector. Can be repeated.
-    #[arg(long, value_name = "NAME=VALUE", requires = "source")]
+    #[arg(long, value_name = "NAME=VALUE")]
     source_setting: Vec<String>,
     /// Add or override a setting of the sink connector. Can be repeated.
-    #[arg(long, value_name = "NAME=VALUE", requires = "source")]
+    #[arg(long, value_name = "NAME=VALUE")]
     sink_setting: Vec<String>,
     /// Do not ask for confirmation.
     #[arg(long, short)]
@@ -150,7 +154,7 @@ fn wait(client: &Client, console: &Console, plan: &ReplicationPlan, timeout: Opt
 
     watch::until_caught_up(client, console, plan, timeout).inspect_err(|error| {
         if plan.suggests_managed && error.is::<ProblemsFound>() {
-            let command = format!("connect-node replicate --update --managed --name={}", shell_word(&plan.name));
+            let command = format!("connect-node replicate --update --managed --copy={}", shell_word(&plan.name));
             console.note(format!("After `{command}`, the copy {MANAGED_BENEFITS}."));
         }
     })

@@ -32,7 +32,7 @@ impl Shop {
     }
 
     async fn update(&self, options: &[&str]) -> Finished {
-        run(&self.worker, &[&["replicate", "--update", "--name=shop", "--yes"], options].concat()).await
+        run(&self.worker, &[&["replicate", "--update", "--copy=shop", "--yes"], options].concat()).await
     }
 
     /// Returns the rows of a target table, or `None` if it does not exist.
@@ -121,7 +121,7 @@ async fn editor_of_both_connectors_makes_an_earlier_copy_managed() {
     until("the rows are copied", async || shop.rows("people").is_some_and(|rows| !rows.is_empty())).await;
 
     shop.replicate(&["--managed"]).await.expect(1, &["--update"]);
-    run(&half, &["replicate", "--update", "--name=shop", "--managed", "--yes"]).await.expect(1, &["role edit"]);
+    run(&half, &["replicate", "--update", "--copy=shop", "--managed", "--yes"]).await.expect(1, &["role edit"]);
 
     shop.update(&["--managed", "--exclude-tables=orders"]).await.expect(3, &["Make it managed first"]);
 

@@ -1,11 +1,11 @@
 //! `connect-node replicate --update`: shows what would change in a copy, and changes it.
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use connect_client::{Client, Request};
 use connect_rest_model::{ReplicationPlan, ReplicationRequest};
 
 use super::{Arguments, fetch_plan, plan_lines, print_configs, require_passed, send, wait};
-use crate::{Console, UsageError};
+use crate::Console;
 
 pub(super) fn run(
     client: &Client,
@@ -20,10 +20,9 @@ pub(super) fn run(
         fetch_plan(client, patch, "replicate --update", is_dry_run)
     };
 
-    let mut plan = match (&arguments.source, &arguments.name) {
-        (Some(_), _) => send(client, console, request, true)?,
-        (None, Some(name)) => patch(name, true)?,
-        (None, None) => bail!(UsageError("--update needs the copy's two URLs, or its --name".into())),
+    let mut plan = match &arguments.copy {
+        Some(name) => patch(name, true)?,
+        None => send(client, console, request, true)?,
     };
 
     // The user is asked for the permissions only once.
