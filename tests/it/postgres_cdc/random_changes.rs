@@ -194,6 +194,8 @@ impl Run {
     }
 
     async fn lose_slot(&mut self) -> Verdict {
+        let first_event = self.pipeline.topic_end(QUIET).await;
+
         self.pipeline.worker.kill().await;
         self.pipeline.source.drop_slot().await;
 
@@ -205,7 +207,7 @@ impl Run {
 
         self.pipeline.start_worker().await;
         let is_recovering = async || match self.pipeline.is_managed {
-            true => self.pipeline.is_copying(QUIET).await,
+            true => self.pipeline.topic_end(QUIET).await > first_event + 30,
             false => self.pipeline.take_proposed_action().await,
         };
         assert!(self.pipeline.reaches(is_recovering).await);
