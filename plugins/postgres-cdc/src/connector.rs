@@ -15,7 +15,6 @@
 //! | `scan` | reads a table in ranges of pages on several sessions, for the snapshot and the backfill |
 //! | `incremental`, `chunk` | take incremental snapshots on request while streaming continues |
 //! | `offset`, `dedup` | track the WAL position, and skip events of a resent transaction that are already in Kafka |
-//! | `runs` | stamps events with their run, sequence and position |
 //! | `structure` | builds the shapes that a managed copy follows |
 //! | `failover` | decides whether standbys get the slot |
 //! | `replay` | verifies after a server restart that the WAL is still the one that the offset belongs to |
@@ -43,7 +42,6 @@ mod altered;
 mod backfill;
 mod catalog;
 mod chunk;
-mod clock;
 mod commit_wait;
 mod connection_test;
 mod copy;
@@ -77,12 +75,10 @@ mod replay;
 mod reselect;
 mod resources;
 mod rule_check;
-mod runs;
 mod scan;
 mod server;
 mod session;
 mod settings;
-mod skipped;
 mod snapshot;
 mod snapshot_tables;
 mod standby;

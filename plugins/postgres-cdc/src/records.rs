@@ -31,17 +31,12 @@ mod context;
 mod defaults;
 mod definition;
 mod format;
-mod hash;
 mod history;
 mod messages;
 mod modes;
-mod names;
 mod oid;
 mod parse;
-mod patterns;
-mod prefixes;
 mod row;
-mod rules;
 mod settings;
 mod source;
 mod structured;
@@ -54,7 +49,9 @@ mod value_rules;
 
 use std::sync::Arc;
 
-use connect_api::{ByteString, Bytes, Header, Headers, Record, SchemaAndValue, SchemaRef, schema};
+use connect_api::{Bytes, Record};
+use connect_capture::ColumnName;
+use connect_capture::envelope::{EnvelopeFormat, run_headers};
 use connect_java_compat::hash_order;
 use parking_lot::{Mutex, MutexGuard};
 
@@ -63,16 +60,11 @@ use history::NameHistory;
 use messages::MessageSchemas;
 use source::{CONNECTOR, SourceBlockBuilder};
 
-pub(crate) use audit::{RuleAudit, RuleProblem};
+pub use connect_capture::NamePatterns;
 pub use context::{RecordContext, TransactionPosition};
 pub(crate) use defaults::TYPES_WITH_DEFAULTS;
 pub use definition::config_keys;
-pub(crate) use definition::{choice, key};
 pub(crate) use history::HISTORY_MEMO_PREFIX;
-pub(crate) use parse::{decode_hex, encode_hex};
-pub use patterns::NamePatterns;
-pub(crate) use patterns::first_names;
-pub(crate) use rules::is_transform_setting;
 pub use settings::RecordSettings;
 pub use source::{SnapshotMarker, SourcePosition};
 pub use table::{RowChange, TableRecordBuilder};
@@ -91,10 +83,8 @@ pub struct RecordFactory(Arc<SharedRecordState>);
 struct SharedRecordState {
     settings: RecordSettings,
     source: SourceBlockBuilder,
-    /// The schema of the `transaction` block.
-    transaction: SchemaRef,
+    format: Arc<EnvelopeFormat>,
     messages: MessageSchemas,
-    headers: Headers,
     history: Mutex<NameHistory>,
 }
 
@@ -102,11 +92,12 @@ impl RecordFactory {
     /// Creates a factory. `database` is the database name. `run_id` identifies this run of the task in record headers.
     pub fn new(settings: RecordSettings, database: &str, run_id: &str) -> RecordFactory {
         let source = SourceBlockBuilder::new(&settings.topics.prefix, database, settings.is_compact);
-        let transaction = context::transaction_schema();
-        let messages = MessageSchemas::new(&settings, source.schema(), &transaction);
-        let headers = if settings.has_headers { headers(&settings.topics.prefix, run_id) } else { Headers::new() };
+        let headers =
+            if settings.has_headers { run_headers(CONNECTOR, &settings.topics.prefix, run_id) } else { vec![] };
+        let format = EnvelopeFormat::new(source.schema().clone(), headers, settings.is_compact);
+        let messages = MessageSchemas::new(&settings, source.schema(), &format.transaction);
         let history = Mutex::default();
-        RecordFactory(Arc::new(SharedRecordState { settings, source, transaction, messages, headers, history }))
+        RecordFactory(Arc::new(SharedRecordState { settings, source, format, messages, history }))
     }
 
     /// Creates the record builder for a table. Create a new one whenever the table's columns change.
@@ -130,7 +121,7 @@ impl RecordFactory {
         let history = self.history();
         let origins = history.origins(oid, name);
 
-        self.0.settings.rules.includes(rules::ColumnName { table, name, type_name: "", origins })
+        self.0.settings.rules.includes(ColumnName { table, name, type_name: "", origins })
     }
 
     pub(crate) fn has_column_rules(&self) -> bool {
@@ -185,18 +176,4 @@ impl RecordFactory {
         hash_order::sort(&mut counts, |(table, _)| table);
         self.0.transaction(id, Some(&counts), time_ms)
     }
-}
-
-/// Builds the headers that identify the connector and its run. The task ID is always 0.
-fn headers(prefix: &str, run_id: &str) -> Headers {
-    let header = |name, value: &str| Header {
-        key: ByteString::from_static(name),
-        value: SchemaAndValue::new(schema::STRING.clone(), value),
-    };
-    vec![
-        header("__debezium.context.connectorLogicalName", prefix),
-        header("__debezium.context.taskId", "0"),
-        header("__debezium.context.connectorName", CONNECTOR),
-        header("__debezium.context.runId", run_id),
-    ]
 }

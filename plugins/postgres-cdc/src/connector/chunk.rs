@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use connect_api::{ConnectError, ErrorKind, Result};
+use connect_capture::now_nanos;
 use connect_jdbc::url::ServerConfig;
 use connect_jdbc::{ErrorReason, SqlError};
 use futures_util::FutureExt;
@@ -19,7 +20,6 @@ use tokio_postgres::types::Type;
 use tracing::Instrument;
 
 use super::catalog::{CatalogColumn, CatalogTable, columns, describe, tables, wal_end};
-use super::clock::now_nanos;
 use super::filter::TableFilter;
 use super::incremental::{
     Chunk, ChunkBuffer, ChunkQuery, KeyColumn, MvccSnapshot, SignalSettings, SnapshotStep, StepOutcome, Watermark,

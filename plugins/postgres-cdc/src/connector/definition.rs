@@ -3,16 +3,17 @@
 //! `health.checks.enabled`.
 
 use connect_api::{ConfigDef, ConfigKey, Importance, ParsedValue, Type, Validator};
+use connect_capture::definition::{self as shared, choice, key, list};
+pub(super) use connect_capture::definition::{
+    DATABASE_HOSTNAME, DATABASE_PASSWORD, DATABASE_PORT, DATABASE_USER, MAX_BATCH_SIZE, PROVIDE_TABLE_DEFINITIONS,
+    SKIPPED_OPERATIONS, SNAPSHOT_AUTOMATIC, SNAPSHOT_MODE, TABLE_EXCLUDE_LIST, TABLE_INCLUDE_LIST,
+};
 use connect_jdbc::health::HEALTH_CHECKS_ENABLED;
 
 use super::reselect::POST_PROCESSORS;
 use super::unsupported::{REMEDY, unsupported_keys};
-use crate::records::{choice, config_keys, key};
+use crate::records::config_keys;
 
-pub(super) const DATABASE_HOSTNAME: &str = "database.hostname";
-pub(super) const DATABASE_PORT: &str = "database.port";
-pub(super) const DATABASE_USER: &str = "database.user";
-pub(super) const DATABASE_PASSWORD: &str = "database.password";
 pub(super) const DATABASE_DBNAME: &str = "database.dbname";
 pub(super) const DATABASE_SSLMODE: &str = "database.sslmode";
 pub(super) const DATABASE_INITIAL_STATEMENTS: &str = "database.initial.statements";
@@ -38,27 +39,19 @@ pub(super) const LSN_FLUSH_MODE: &str = "lsn.flush.mode";
 /// The older form of [`LSN_FLUSH_MODE`]. If both settings are present, this one is ignored.
 pub(super) const FLUSH_LSN_SOURCE: &str = "flush.lsn.source";
 
-pub(super) const SNAPSHOT_MODE: &str = "snapshot.mode";
 pub(super) const SNAPSHOT_INCLUDE_COLLECTION_LIST: &str = "snapshot.include.collection.list";
 /// Lists the tables that have a custom snapshot query. Each query is set in `<this name>.<table>`.
 pub(super) const SNAPSHOT_SELECT_STATEMENT_OVERRIDES: &str = "snapshot.select.statement.overrides";
 pub(super) const SNAPSHOT_LOCKING_MODE: &str = "snapshot.locking.mode";
 pub(super) const SNAPSHOT_LOCK_TIMEOUT_MS: &str = "snapshot.lock.timeout.ms";
 pub(super) const SNAPSHOT_MAX_THREADS: &str = "snapshot.max.threads";
-pub(super) const SNAPSHOT_AUTOMATIC: &str = "snapshot.automatic";
 pub(super) const SNAPSHOT_DELAY_MS: &str = "snapshot.delay.ms";
 pub(super) const STREAMING_DELAY_MS: &str = "streaming.delay.ms";
 
-pub(super) const TABLE_INCLUDE_LIST: &str = "table.include.list";
-pub(super) const TABLE_EXCLUDE_LIST: &str = "table.exclude.list";
 pub(super) const SCHEMA_INCLUDE_LIST: &str = "schema.include.list";
 pub(super) const SCHEMA_EXCLUDE_LIST: &str = "schema.exclude.list";
 pub(super) const MESSAGE_PREFIX_INCLUDE_LIST: &str = "message.prefix.include.list";
 pub(super) const MESSAGE_PREFIX_EXCLUDE_LIST: &str = "message.prefix.exclude.list";
-pub(super) const SKIPPED_OPERATIONS: &str = "skipped.operations";
-pub(super) const PROVIDE_POSITIONS: &str = "provide.positions";
-pub(super) const PROVIDE_TABLE_DEFINITIONS: &str = "provide.table.definitions";
-pub(super) const PROVIDE_TABLE_SHAPES: &str = "provide.table.shapes";
 pub(super) const PROVIDE_TRANSACTION_METADATA: &str = "provide.transaction.metadata";
 
 pub(super) const SIGNAL_DATA_COLLECTION: &str = "signal.data.collection";
@@ -68,7 +61,6 @@ pub(super) const INCREMENTAL_SNAPSHOT_WATERMARKING_STRATEGY: &str = "incremental
 
 pub(super) const HEARTBEAT_INTERVAL_MS: &str = "heartbeat.interval.ms";
 pub(super) const HEARTBEAT_ACTION_QUERY: &str = "heartbeat.action.query";
-pub(super) const MAX_BATCH_SIZE: &str = "max.batch.size";
 pub(super) const MAX_QUEUE_SIZE: &str = "max.queue.size";
 pub(super) const MAX_QUEUE_SIZE_IN_BYTES: &str = "max.queue.size.in.bytes";
 
@@ -103,10 +95,6 @@ pub(super) fn monitor_definition() -> ConfigDef {
     connection().into_iter().chain(slot().into_iter().filter(is_monitored)).fold(ConfigDef::new(), ConfigDef::define)
 }
 
-fn list(name: &str, importance: Importance, documentation: &str) -> ConfigKey {
-    key(name, Type::List, importance, documentation).default_value("")
-}
-
 /// Defines a duration setting in milliseconds.
 fn milliseconds(name: &str, default: i64, documentation: &str) -> ConfigKey {
     key(name, Type::Long, Importance::Low, documentation).default_value(default).validator(Validator::at_least(0))
@@ -114,9 +102,6 @@ fn milliseconds(name: &str, default: i64, documentation: &str) -> ConfigKey {
 
 fn connection() -> Vec<ConfigKey> {
     use Importance::{High, Low, Medium};
-    let hosts = Validator::text("a host name or address, or a comma-separated list of them", |text| {
-        !text.is_empty() && !text.contains(['/', '?', ' '])
-    });
     vec![
         key(
             DATABASE_HOSTNAME,
@@ -124,13 +109,13 @@ fn connection() -> Vec<ConfigKey> {
             High,
             "Host name or address of the PostgreSQL server, or a comma-separated list of hosts to try in order.",
         )
-        .validator(hosts),
+        .validator(shared::hosts()),
         key(DATABASE_PORT, Type::Int, High, "Port of the PostgreSQL server.")
             .default_value(5432)
             .validator(Validator::between(1, 65_535)),
         key(DATABASE_USER, Type::String, High, "Name of the database user. The user needs the replication privilege.")
             .validator(Validator::non_empty()),
-        key(DATABASE_PASSWORD, Type::Password, High, "Password of the database user.").optional(),
+        shared::database_password(),
         key(DATABASE_DBNAME, Type::String, High, "Name of the database to capture changes from.")
             .validator(Validator::non_empty()),
         choice(
@@ -346,13 +331,7 @@ fn snapshot() -> Vec<ConfigKey> {
         ),
         key(SNAPSHOT_MAX_THREADS, Type::Int, Medium, "Number of sessions that read a table at once, up to 32.")
             .default_value(1),
-        key(
-            SNAPSHOT_AUTOMATIC,
-            Type::Boolean,
-            Medium,
-            "Whether to copy a table by itself when it is added, or when its rows have changed without events.",
-        )
-        .default_value(false),
+        shared::snapshot_automatic(),
         milliseconds(SNAPSHOT_DELAY_MS, 0, "How long to wait before starting the snapshot, in milliseconds."),
         milliseconds(
             STREAMING_DELAY_MS,
@@ -364,15 +343,9 @@ fn snapshot() -> Vec<ConfigKey> {
 
 fn tables() -> Vec<ConfigKey> {
     use Importance::{High, Low, Medium};
-    // Debezium also accepts `r`, although read events are never skipped.
-    let operations = Validator::list_of(&["c", "u", "d", "t", "r", "none"]);
     vec![
-        list(
-            TABLE_INCLUDE_LIST,
-            High,
-            "Regular expressions that match the tables to capture, in the form SCHEMA.TABLE.",
-        ),
-        list(TABLE_EXCLUDE_LIST, Medium, "Regular expressions that match the tables to exclude."),
+        shared::table_include_list(),
+        shared::table_exclude_list(),
         list(SCHEMA_INCLUDE_LIST, High, "Regular expressions that match the schemas to capture."),
         list(SCHEMA_EXCLUDE_LIST, Medium, "Regular expressions that match the schemas to exclude."),
         list(
@@ -385,37 +358,10 @@ fn tables() -> Vec<ConfigKey> {
             Medium,
             "Regular expressions that match the prefixes of the logical decoding messages to exclude.",
         ),
-        key(
-            SKIPPED_OPERATIONS,
-            Type::List,
-            Low,
-            "Operations to skip: c (insert), u (update), d (delete), t (truncate), or none.",
-        )
-        .default_value("t")
-        .validator(operations),
-        key(
-            PROVIDE_TABLE_DEFINITIONS,
-            Type::Boolean,
-            Low,
-            "Whether to send an event without a row for a table that is empty or whose columns have changed.",
-        )
-        .default_value(false),
-        key(
-            PROVIDE_TABLE_SHAPES,
-            Type::Boolean,
-            Low,
-            "Whether definition events state the structure, renames and drops of tables, for a sink that follows them. \
-             Requires provide.positions.",
-        )
-        .default_value(false),
-        key(
-            PROVIDE_POSITIONS,
-            Type::Boolean,
-            Low,
-            "Whether events have a header with which a sink applies each change once. Requires \
-             provide.table.definitions.",
-        )
-        .default_value(false),
+        shared::skipped_operations(),
+        shared::provide_table_definitions(),
+        shared::provide_table_shapes(),
+        shared::provide_positions(),
         key(
             POST_PROCESSORS,
             Type::String,
@@ -493,9 +439,7 @@ fn heartbeats_and_batching() -> Vec<ConfigKey> {
         .default_value(0)
         .validator(Validator::at_least(0)),
         key(HEARTBEAT_ACTION_QUERY, Type::String, Low, "SQL statement to run on each heartbeat.").optional(),
-        key(MAX_BATCH_SIZE, Type::Int, Medium, "Maximum number of events per batch.")
-            .default_value(2048)
-            .validator(Validator::at_least(1)),
+        shared::max_batch_size(),
         key(MAX_QUEUE_SIZE, Type::Int, Medium, "Maximum number of replication messages to buffer.")
             .default_value(8192)
             .validator(Validator::at_least(1)),

@@ -1,26 +1,19 @@
 //! Applies the include and exclude lists for tables and logical decoding messages.
 
 use connect_api::ParsedConfig;
+use connect_capture::{NameFilter, NamePatterns};
 use connect_change_events::is_own_table;
 
 use super::definition::{
-    MESSAGE_PREFIX_EXCLUDE_LIST, MESSAGE_PREFIX_INCLUDE_LIST, PROVIDE_TABLE_DEFINITIONS, SCHEMA_EXCLUDE_LIST,
-    SCHEMA_INCLUDE_LIST, SIGNAL_DATA_COLLECTION, TABLE_EXCLUDE_LIST, TABLE_INCLUDE_LIST,
+    MESSAGE_PREFIX_EXCLUDE_LIST, MESSAGE_PREFIX_INCLUDE_LIST, SCHEMA_EXCLUDE_LIST, SCHEMA_INCLUDE_LIST,
+    SIGNAL_DATA_COLLECTION, TABLE_EXCLUDE_LIST, TABLE_INCLUDE_LIST,
 };
 use super::partitions::TableSelection;
-use crate::records::NamePatterns;
 
 const SYSTEM_SCHEMAS: &[&str] = &["pg_catalog", "information_schema"];
 const TEMP_SCHEMA_PREFIX: &str = "pg_temp";
 /// A table that PostGIS creates in a user schema.
 const POSTGIS_TABLE: &str = "spatial_ref_sys";
-
-/// Accepts the names that are on the include list, if there is one, and not on the exclude list.
-#[derive(Debug, Clone, Default)]
-pub(super) struct NameFilter {
-    included: NamePatterns,
-    excluded: NamePatterns,
-}
 
 /// Selects the tables to capture.
 #[derive(Debug, Clone, Default)]
@@ -31,26 +24,9 @@ pub(super) struct TableFilter {
     signal_table: Option<(String, String)>,
 }
 
-impl NameFilter {
-    fn new(config: &ParsedConfig, included: &str, excluded: &str) -> Result<NameFilter, String> {
-        let names = NameFilter { included: patterns(config, included)?, excluded: patterns(config, excluded)? };
-
-        // Debezium rejects the combination. A copy needs it to select a schema without some of its tables.
-        let allows_both = excluded == TABLE_EXCLUDE_LIST && config.bool(PROVIDE_TABLE_DEFINITIONS);
-        if !allows_both && !names.included.is_empty() && !names.excluded.is_empty() {
-            return Err(format!("{excluded}: cannot be combined with {included}; remove one of them"));
-        }
-        Ok(names)
-    }
-
-    /// Builds the filter for the prefixes of logical decoding messages.
-    pub fn for_messages(config: &ParsedConfig) -> Result<NameFilter, String> {
-        NameFilter::new(config, MESSAGE_PREFIX_INCLUDE_LIST, MESSAGE_PREFIX_EXCLUDE_LIST)
-    }
-
-    pub fn includes(&self, name: &str) -> bool {
-        (self.included.is_empty() || self.included.is_match(name)) && !self.excluded.is_match(name)
-    }
+/// Builds the filter for the prefixes of logical decoding messages.
+pub(super) fn message_filter(config: &ParsedConfig) -> Result<NameFilter, String> {
+    NameFilter::new(config, MESSAGE_PREFIX_INCLUDE_LIST, MESSAGE_PREFIX_EXCLUDE_LIST)
 }
 
 impl TableFilter {
@@ -144,11 +120,6 @@ fn parse_signal_table(config: &ParsedConfig) -> Result<Option<(String, String)>,
         Some((schema, name)) => Ok(Some((schema.to_owned(), name.to_owned()))),
         None => Err(format!("{SIGNAL_DATA_COLLECTION}: {table:?} must have the form SCHEMA.TABLE")),
     }
-}
-
-/// Compiles the regular expressions of a list setting.
-pub(super) fn patterns(config: &ParsedConfig, setting: &str) -> Result<NamePatterns, String> {
-    NamePatterns::new(&config.list(setting).join(",")).map_err(|error| format!("{setting}: {error}"))
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ mod plan;
 mod setter;
 
 use connect_api::{ParsedConfig, Result};
+use connect_capture::NamePatterns;
 use serde::{Deserialize, Serialize};
 
 pub(super) use self::originals::restore;
@@ -17,7 +18,6 @@ use super::incremental::qualified;
 use super::publication::{Publication, TableName};
 use super::session::SqlSession;
 use super::watch::list_tables;
-use crate::records::NamePatterns;
 use crate::stream::identifier;
 
 /// The number of statements that a message lists.

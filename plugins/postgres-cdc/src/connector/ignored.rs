@@ -1,15 +1,9 @@
 //! Names the settings that the connector accepts but does not read.
 
 use connect_api::Props;
+use connect_capture::{RuleProblem, unknown_filters};
 
 use super::definition::{SNAPSHOT_MAX_THREADS, definition};
-use crate::records::{RuleProblem, is_transform_setting};
-
-/// An unknown setting whose name starts with one of these was probably meant to hide data.
-const FILTER_PREFIXES: [&str; 7] = ["col", "table", "exclude", "mask", "schema.ex", "schema.bl", "schema.wh"];
-
-/// The number of dot-separated parts of a name that are shown. Later ones may be a salt.
-const SHOWN_PARTS_MAX: usize = 5;
 
 /// Returns the settings without an empty `snapshot.max.threads`, which earlier releases accepted.
 pub(super) fn without_empty_threads(props: &Props) -> Props {
@@ -26,31 +20,15 @@ fn has_empty_threads(props: &Props) -> bool {
 }
 
 pub(super) fn ignored_settings(props: &Props) -> Vec<RuleProblem> {
-    let problem = |setting: &str, finding: &str, remedy: &str| RuleProblem {
-        setting: setting.to_owned(),
-        message: format!("{setting} {finding}"),
-        remedy: remedy.to_owned(),
-        is_exposing: false,
-    };
-    let mut problems = vec![];
+    let empty_threads = has_empty_threads(props).then(|| {
+        RuleProblem::for_setting(
+            SNAPSHOT_MAX_THREADS,
+            "is empty, so its default applies",
+            "Set a number, or remove it.",
+        )
+    });
 
-    if has_empty_threads(props) {
-        problems.push(problem(SNAPSHOT_MAX_THREADS, "is empty, so its default applies", "Set a number, or remove it."));
-    }
-
-    let definition = definition();
-    for name in props.keys().filter(|name| definition.key(name).is_none() && !is_transform_setting(name)) {
-        let lowercase = name.to_ascii_lowercase();
-        if !FILTER_PREFIXES.iter().any(|prefix| lowercase.starts_with(prefix)) {
-            continue;
-        }
-
-        let before_salt = &name[..lowercase.find("salt").unwrap_or(name.len())];
-        let parts: Vec<&str> = before_salt.split_terminator('.').take(SHOWN_PARTS_MAX).collect();
-        let remedy = "Correct its name, as in table.exclude.list, column.exclude.list or column.mask.with.8.chars.";
-        problems.push(problem(&parts.join("."), "is not a setting of this connector, and has no effect", remedy));
-    }
-    problems
+    empty_threads.into_iter().chain(unknown_filters(props, &definition())).collect()
 }
 
 #[cfg(test)]

@@ -9,17 +9,15 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use connect_api::{ByteString, Bytes, ConnectError, Record, Result, SourceOffset, SourcePartition, SourceRecord};
+use connect_capture::{NameFilter, RunTracker, SkippedOperations};
 use connect_change_events::CopyMarker;
 
 use self::shapes::SentShapes;
 use super::dedup::DeliveredPrefix;
-use super::filter::NameFilter;
 use super::incremental::{ChunkScheduler, SignalSettings};
 use super::ledger::TableLedger;
 use super::offset::{EventKind, Lineage, Offset, SnapshotState, TransactionCounts};
 use super::progress::IncrementalCount;
-use super::runs::RunTracker;
-use super::skipped::SkippedOperations;
 use crate::Relation;
 use crate::records::{
     RecordContext, RecordFactory, RowChange, SourcePosition, TableRecordBuilder, TransactionPosition, TypeCatalog,

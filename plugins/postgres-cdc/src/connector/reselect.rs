@@ -3,13 +3,13 @@
 //! A value can be newer than its event. The change that wrote it then follows in the stream.
 
 use connect_api::{ParsedConfig, Props};
+use connect_capture::NamePatterns;
 use connect_jdbc::Result;
 use tokio_postgres::types::Type;
 
 use super::incremental::literal;
 use super::session::{SqlSession, get};
 use super::unsupported;
-use crate::records::NamePatterns;
 use crate::stream::{Event, identifier};
 use crate::{Datum, Relation};
 

@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::iter::successors;
 
+use connect_capture::{RuleAudit, RuleProblem, first_names};
 use connect_jdbc::Result;
 use tokio_postgres::Row;
 
@@ -14,7 +15,7 @@ use super::session::{SqlSession, get};
 use super::settings::ConnectorSettings;
 use super::snapshot_tables::Candidates;
 use super::write_safety::GENERATED_MIN_VERSION;
-use crate::records::{RecordFactory, RuleAudit, RuleProblem, first_names};
+use crate::records::RecordFactory;
 use crate::{Column, Relation, ReplicaIdentity};
 
 pub(super) const SYSTEM_ID: &str = "SELECT system_identifier FROM pg_catalog.pg_control_system()";
@@ -279,15 +280,14 @@ fn table_problems(settings: &ConnectorSettings, tables: &[UserTable], captured: 
             let remedy = "To hide them, exclude both the partitioned table and its partitions.";
             let is_exposing = settings.publication.is_for_copy
                 && matched.iter().any(|table| with_captured_partition.contains(&table.relation.id));
-            problems.push(RuleProblem { is_exposing, ..problem(TABLE_EXCLUDE_LIST, entry, &finding, remedy) });
-        } else if matched.is_empty() && meant.is_empty() {
-            problems.push(problem(TABLE_EXCLUDE_LIST, entry, "matches no table", CORRECT_ENTRY));
-        } else if matched.is_empty() {
-            let remedy = format!("An entry must match SCHEMA.TABLE: write {meant}.");
             problems.push(RuleProblem {
-                is_exposing: true,
-                ..problem(TABLE_EXCLUDE_LIST, entry, "matches no table", &remedy)
+                is_exposing,
+                ..RuleProblem::for_entry(TABLE_EXCLUDE_LIST, entry, &finding, remedy)
             });
+        } else if matched.is_empty() && meant.is_empty() {
+            problems.push(RuleProblem::for_entry(TABLE_EXCLUDE_LIST, entry, "matches no table", CORRECT_ENTRY));
+        } else if matched.is_empty() {
+            problems.push(RuleProblem::for_unqualified_table(entry, &meant));
         }
     }
     problems
@@ -298,11 +298,7 @@ fn schema_problems(filter: &TableFilter, tables: &[UserTable]) -> Vec<RuleProble
     let matched = patterns.matching_entries(tables.iter().map(|table| &table.relation.schema));
 
     let unmatched = patterns.texts().iter().enumerate().filter(|(index, _)| !matched.contains(index));
-    unmatched.map(|(_, entry)| problem(SCHEMA_EXCLUDE_LIST, entry, "excludes no table", CORRECT_ENTRY)).collect()
-}
-
-fn problem(setting: &str, entry: &str, finding: &str, remedy: &str) -> RuleProblem {
-    let message = format!("the entry {entry} of {setting} {finding}");
-
-    RuleProblem { setting: setting.to_owned(), message, remedy: remedy.to_owned(), is_exposing: false }
+    unmatched
+        .map(|(_, entry)| RuleProblem::for_entry(SCHEMA_EXCLUDE_LIST, entry, "excludes no table", CORRECT_ENTRY))
+        .collect()
 }

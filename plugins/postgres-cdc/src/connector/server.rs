@@ -1,13 +1,11 @@
 //! Builds the server address and credentials from the connector settings.
 
 use connect_api::{ParsedConfig, Props};
+use connect_capture::server_url;
 use connect_jdbc::url::ServerConfig;
 use connect_jdbc::{JdbcUrl, LoginSettings};
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use super::definition::{
-    DATABASE_DBNAME, DATABASE_HOSTNAME, DATABASE_PASSWORD, DATABASE_PORT, DATABASE_SSLMODE, DATABASE_USER,
-};
+use super::definition::{DATABASE_DBNAME, DATABASE_HOSTNAME, DATABASE_PASSWORD, DATABASE_SSLMODE, DATABASE_USER};
 
 /// The settings that fix a failed login.
 pub(super) const LOGIN: LoginSettings = LoginSettings {
@@ -18,48 +16,11 @@ pub(super) const LOGIN: LoginSettings = LoginSettings {
     tls: DATABASE_SSLMODE,
 };
 
-/// The setting with the directory of the server's Unix socket.
-const UNIX_SOCKET: &str = "database.unix.socket";
-
-/// The prefixes of the settings that are also passed as driver parameters, as in Debezium. An example is
-/// `database.sslmode`. If a parameter is repeated, the last value wins.
-const PARAMETER_PREFIXES: [&str; 2] = ["driver.", "database."];
-/// The parameters that are kept out of the URL, so that they never appear in messages.
-const CREDENTIALS: [&str; 2] = ["user", "password"];
-
 /// Reads the connection settings. `props` also contains settings that have no definition.
 pub(super) fn server(config: &ParsedConfig, props: &Props) -> Result<ServerConfig, String> {
-    let port = config.int(DATABASE_PORT);
-    let hosts: Vec<String> = config.string(DATABASE_HOSTNAME).split(',').map(|host| address(host, port)).collect();
-    // The worker checks the settings that name files, so no other text may turn into a parameter.
-    let mut parameters = Vec::new();
-    for prefix in PARAMETER_PREFIXES {
-        for (name, value) in props {
-            if let Some(parameter) = name.strip_prefix(prefix).filter(|parameter| !CREDENTIALS.contains(parameter)) {
-                let [parameter, value] = [parameter, value.trim()].map(|it| utf8_percent_encode(it, NON_ALPHANUMERIC));
-                parameters.push(format!("{parameter}={value}"));
-            }
-        }
-    }
-    let database = utf8_percent_encode(config.string(DATABASE_DBNAME), NON_ALPHANUMERIC);
-    let url = format!("jdbc:postgresql://{}/{database}?{}", hosts.join(","), parameters.join("&"));
-    let (user, password) = (Some(config.string(DATABASE_USER)), config.opt_password(DATABASE_PASSWORD));
-    match JdbcUrl::parse(&url, user, password).map(|url| url.with_socket(props.get(UNIX_SOCKET))) {
-        Ok(JdbcUrl::Postgres(server)) => Ok(server),
-        Ok(other) => Err(format!("{DATABASE_HOSTNAME}: {other} is not a PostgreSQL URL")),
-        Err(error) => Err(format!("{DATABASE_HOSTNAME}: {error}")),
-    }
-}
-
-/// Adds the default port to a host that has none. IPv6 addresses may be written without brackets.
-fn address(host: &str, port: i32) -> String {
-    let host = host.trim();
-    match host.matches(':').count() {
-        0 => format!("{host}:{port}"),
-        1 => host.to_owned(),
-        _ if host.ends_with(']') => format!("{host}:{port}"),
-        _ if host.starts_with('[') => host.to_owned(),
-        _ => format!("[{host}]:{port}"),
+    match server_url(config, props, "postgresql", config.string(DATABASE_DBNAME), &[])? {
+        JdbcUrl::Postgres(server) => Ok(server),
+        other => Err(format!("{DATABASE_HOSTNAME}: {other} is not a PostgreSQL URL")),
     }
 }
 

@@ -4,22 +4,25 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use connect_api::{ConfigValue, ConnectError, ParsedConfig, Props, Result};
+use connect_capture::{
+    NamePatterns, RuleProblem, SkippedOperations, add_error, may_drop_records, mode, patterns, provides_positions,
+    provides_shapes,
+};
 use connect_jdbc::url::ServerConfig;
 
 use super::definition::{
     DATABASE_DBNAME, DATABASE_INITIAL_STATEMENTS, FLUSH_LSN_SOURCE, HEARTBEAT_ACTION_QUERY, HEARTBEAT_INTERVAL_MS,
     INCREMENTAL_SNAPSHOT_CHUNK_SIZE, INCREMENTAL_SNAPSHOT_WATERMARKING_STRATEGY, LSN_FLUSH_MODE, MAX_BATCH_SIZE,
-    MAX_QUEUE_SIZE, MAX_QUEUE_SIZE_IN_BYTES, OFFSET_MISMATCH_STRATEGY, PROVIDE_POSITIONS, PROVIDE_TABLE_DEFINITIONS,
-    PROVIDE_TABLE_SHAPES, PROVIDE_TRANSACTION_METADATA, PUBLICATION_AUTOCREATE_MODE, PUBLICATION_NAME,
-    PUBLICATION_SKIP_KEYLESS_TABLES, PUBLISH_VIA_PARTITION_ROOT, REPLICA_IDENTITY_AUTOMATIC, SIGNAL_DATA_COLLECTION,
-    SIGNAL_ENABLED_CHANNELS, SKIPPED_OPERATIONS, SLOT_DROP_ON_STOP, SLOT_FAILOVER, SLOT_FAILOVER_AUTOMATIC, SLOT_NAME,
-    SLOT_REPLACE_AUTOMATIC, SLOT_RETRY_DELAY_MS, SLOT_STREAM_PARAMS, SNAPSHOT_AUTOMATIC, SNAPSHOT_DELAY_MS,
-    SNAPSHOT_INCLUDE_COLLECTION_LIST, SNAPSHOT_LOCK_TIMEOUT_MS, SNAPSHOT_LOCKING_MODE, SNAPSHOT_MAX_THREADS,
-    SNAPSHOT_MODE, SNAPSHOT_SELECT_STATEMENT_OVERRIDES, SOURCE_CHANNEL, STATUS_UPDATE_INTERVAL_MS, STREAMING_DELAY_MS,
-    definition,
+    MAX_QUEUE_SIZE, MAX_QUEUE_SIZE_IN_BYTES, OFFSET_MISMATCH_STRATEGY, PROVIDE_TABLE_DEFINITIONS,
+    PROVIDE_TRANSACTION_METADATA, PUBLICATION_AUTOCREATE_MODE, PUBLICATION_NAME, PUBLICATION_SKIP_KEYLESS_TABLES,
+    PUBLISH_VIA_PARTITION_ROOT, REPLICA_IDENTITY_AUTOMATIC, SIGNAL_DATA_COLLECTION, SIGNAL_ENABLED_CHANNELS,
+    SKIPPED_OPERATIONS, SLOT_DROP_ON_STOP, SLOT_FAILOVER, SLOT_FAILOVER_AUTOMATIC, SLOT_NAME, SLOT_REPLACE_AUTOMATIC,
+    SLOT_RETRY_DELAY_MS, SLOT_STREAM_PARAMS, SNAPSHOT_AUTOMATIC, SNAPSHOT_DELAY_MS, SNAPSHOT_INCLUDE_COLLECTION_LIST,
+    SNAPSHOT_LOCK_TIMEOUT_MS, SNAPSHOT_LOCKING_MODE, SNAPSHOT_MAX_THREADS, SNAPSHOT_MODE,
+    SNAPSHOT_SELECT_STATEMENT_OVERRIDES, SOURCE_CHANNEL, STATUS_UPDATE_INTERVAL_MS, STREAMING_DELAY_MS, definition,
 };
 use super::failover::FailoverSettings;
-use super::filter::{NameFilter, TableFilter, patterns};
+use super::filter::{TableFilter, message_filter};
 use super::identity::ReplicaIdentityRules;
 use super::ignored::{ignored_settings, without_empty_threads};
 use super::incremental::SignalSettings;
@@ -29,9 +32,8 @@ use super::processor::EventSettings;
 use super::publication::{AutocreateMode, Publication};
 use super::reselect::Reselection;
 use super::server::server;
-use super::skipped::SkippedOperations;
 use super::unsupported::REMEDY;
-use crate::records::{NamePatterns, RecordSettings, RuleProblem};
+use crate::records::RecordSettings;
 use crate::stream::StreamOptions;
 
 /// The worker sets this if the value converter replaces null with a field's default. Its value lists the settings that
@@ -125,32 +127,9 @@ pub(super) fn validate(props: &Props) -> Vec<ConfigValue> {
         && let Err(error) =
             ConnectorSettings::from_config(&config, props).and_then(|_| RecordSettings::new(&config, props))
     {
-        let message = error.message().to_owned();
-        // The message starts with the name of the invalid setting.
-        let name = message.split(':').next().unwrap_or_default().to_owned();
-        match values.iter_mut().find(|value| value.name == name) {
-            Some(value) => value.errors.push(message),
-            None => values.push(ConfigValue { errors: vec![message], ..ConfigValue::new(name) }),
-        }
+        add_error(&mut values, &error);
     }
     values
-}
-
-fn provides_shapes(config: &ParsedConfig) -> std::result::Result<bool, String> {
-    if !config.bool(PROVIDE_TABLE_SHAPES) {
-        return Ok(false);
-    }
-    if !config.bool(PROVIDE_POSITIONS) {
-        return Err(format!("{PROVIDE_TABLE_SHAPES}: requires {PROVIDE_POSITIONS}=true"));
-    }
-
-    // The rows of an incremental snapshot, and fields with adjusted names, would not match the shapes.
-    for (setting, default) in [(SIGNAL_DATA_COLLECTION, ""), ("field.name.adjustment.mode", "none")] {
-        if config.opt_string(setting).is_some_and(|value| !value.trim().eq_ignore_ascii_case(default)) {
-            return Err(format!("{PROVIDE_TABLE_SHAPES}: cannot be combined with {setting}; remove one of them"));
-        }
-    }
-    Ok(true)
 }
 
 impl ConnectorSettings {
@@ -185,9 +164,7 @@ impl ConnectorSettings {
             || config.bool("skip.messages.without.change")
             || stream_options.options.iter().any(|(name, _)| name == "origin");
 
-        if config.bool(PROVIDE_POSITIONS) && !config.bool(PROVIDE_TABLE_DEFINITIONS) {
-            return Err(format!("{PROVIDE_POSITIONS}: requires {PROVIDE_TABLE_DEFINITIONS}=true"));
-        }
+        let provides_positions = provides_positions(config)?;
 
         Ok(ConnectorSettings {
             name: props.get("name").cloned().unwrap_or_default(),
@@ -196,10 +173,10 @@ impl ConnectorSettings {
             statements: text(DATABASE_INITIAL_STATEMENTS).map(|statements| statements.replace(";;", ";")),
             rules: StartupRules {
                 connector: props.get("name").cloned().unwrap_or_default(),
-                mode: mode_value(config, SNAPSHOT_MODE, SnapshotMode::from_setting)?,
+                mode: mode(config, SNAPSHOT_MODE, SnapshotMode::from_setting)?,
                 slot: config.string(SLOT_NAME).to_owned(),
                 database: config.string(DATABASE_DBNAME).to_owned(),
-                mismatch_strategy: mode_value(config, OFFSET_MISMATCH_STRATEGY, MismatchStrategy::from_setting)?,
+                mismatch_strategy: mode(config, OFFSET_MISMATCH_STRATEGY, MismatchStrategy::from_setting)?,
             },
             drops_slot_on_stop: config.bool(SLOT_DROP_ON_STOP),
             replaces_lost_slot: config.bool(SLOT_REPLACE_AUTOMATIC) && config.bool(SNAPSHOT_AUTOMATIC),
@@ -209,7 +186,7 @@ impl ConnectorSettings {
             },
             publication: Publication {
                 name: config.string(PUBLICATION_NAME).to_owned(),
-                autocreate_mode: mode_value(config, PUBLICATION_AUTOCREATE_MODE, AutocreateMode::from_setting)?,
+                autocreate_mode: mode(config, PUBLICATION_AUTOCREATE_MODE, AutocreateMode::from_setting)?,
                 via_partition_root: config.bool(PUBLISH_VIA_PARTITION_ROOT),
                 operations: needed_operations(&skipped, signals.as_ref()),
                 skips_keyless_tables: config.bool(PUBLICATION_SKIP_KEYLESS_TABLES),
@@ -232,13 +209,14 @@ impl ConnectorSettings {
             },
             events: EventSettings {
                 skipped,
-                messages: NameFilter::for_messages(config)?,
+                messages: message_filter(config)?,
                 provides_transaction_metadata: config.bool(PROVIDE_TRANSACTION_METADATA),
                 signals,
             },
             provides_definitions: config.bool(PROVIDE_TABLE_DEFINITIONS),
-            provides_positions: config.bool(PROVIDE_POSITIONS),
-            provides_shapes: provides_shapes(config)?,
+            provides_positions,
+            // The rows of an incremental snapshot would not match the shapes.
+            provides_shapes: provides_shapes(config, &[SIGNAL_DATA_COLLECTION])?,
             is_filtered: may_drop_records(props),
             reselection: Reselection::new(config, props)?,
             null_remedy: props.get(NULL_REMEDY).cloned(),
@@ -261,15 +239,6 @@ fn needed_operations(skipped: &SkippedOperations, signals: Option<&SignalSetting
     let carries_signals =
         |code: &str| signals.is_some_and(|signals| code == "c" || (code == "d" && signals.deletes_watermarks));
     Operations::matching(|code| !skipped.has(code) || carries_signals(code))
-}
-
-fn mode_value<T>(
-    config: &ParsedConfig,
-    setting: &str,
-    parse_value: fn(&str) -> Option<T>,
-) -> std::result::Result<T, String> {
-    let value = config.string(setting);
-    parse_value(value).ok_or_else(|| format!("{setting}: unknown mode {value:?}"))
 }
 
 /// Returns `None` if no signal table is configured or the `source` channel is disabled.
@@ -336,21 +305,6 @@ fn queries(config: &ParsedConfig, props: &Props) -> std::result::Result<HashMap<
         }
     };
     config.list(SNAPSHOT_SELECT_STATEMENT_OVERRIDES).iter().map(query).collect()
-}
-
-/// Returns whether the worker may drop a record, or send it to another topic than the table's other records.
-fn may_drop_records(props: &Props) -> bool {
-    let setting = |name: &str| props.get(name).map_or("", |value| value.trim());
-
-    let keeps_records = |alias: &str| {
-        let class = setting(&format!("transforms.{alias}.type"));
-        let kafka_class = class.strip_prefix("org.apache.kafka.connect.transforms.");
-
-        kafka_class.is_some_and(|name| !matches!(name, "Filter" | "TimestampRouter"))
-    };
-    let mut aliases = setting("transforms").split(',').map(str::trim).filter(|alias| !alias.is_empty());
-
-    setting("errors.tolerance").eq_ignore_ascii_case("all") || !aliases.all(keeps_records)
 }
 
 #[cfg(test)]

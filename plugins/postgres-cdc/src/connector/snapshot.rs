@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use connect_api::tables::{self, TableStatus};
 use connect_api::{Condition, ConnectError, Record, Result, SourceOffset, SourcePartition, SourceRecord};
+use connect_capture::now_nanos;
 use connect_change_events::ShapeEvent;
 use connect_jdbc::{ErrorReason, SqlError};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -17,7 +18,6 @@ use tokio::time::{Instant, sleep, timeout_at};
 pub(super) use self::sessions::SnapshotSessions;
 use super::altered::{TableState, check_table};
 use super::catalog::{CatalogTable, columns};
-use super::clock::now_nanos;
 use super::ledger::TableLedger;
 use super::offset::{BackfillState, Cursor, Lineage, Offset, PagePosition, SnapshotState};
 use super::processor::warn_about_omitted_columns;

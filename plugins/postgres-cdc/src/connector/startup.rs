@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use connect_api::health::Waiting;
 use connect_api::{ConnectError, OffsetStorageReader, Remedy, Result, SourcePartition};
+use connect_capture::{RunTracker, TaskHealth, now_nanos};
 use connect_change_events::Phase;
 use tokio::time::{Instant, sleep};
 use tokio_postgres::Row;
@@ -13,11 +14,10 @@ use super::altered::BEFORE_TABLE;
 use super::backfill::Backfill;
 use super::catalog::{self, CatalogTable};
 use super::chunk::{ChunkReader, ChunkSource};
-use super::clock::now_nanos;
 use super::commit_wait::current_snapshot;
 use super::definition::SNAPSHOT_DELAY_MS;
 use super::failover::SlotFailover;
-use super::health::TaskHealth;
+use super::health::CREATE_SLOT;
 use super::incremental::SignalSettings;
 use super::ledger::{Shape, SnapshotStart, TableLedger, filled_parts, load_shapes};
 use super::liveness::with_response_timeout;
@@ -28,7 +28,6 @@ use super::processor::ChangeProcessor;
 use super::reader_mark;
 use super::replay::ReplayVerifier;
 use super::rule_check;
-use super::runs::RunTracker;
 use super::session::{BackendProcess, SqlSession, get};
 use super::settings::ConnectorSettings;
 use super::snapshot::{PendingTable, SnapshotOffsets, SnapshotPoint, SnapshotReader, SnapshotSessions};
@@ -327,7 +326,7 @@ impl SourceOpener {
         session: &SqlSession,
         replication_session: &mut stream::ReplicationSession,
     ) -> Result<CreatedSlot> {
-        let _waiting = self.health.waiting_for_slot();
+        let _waiting = self.health.waiting_for_server_to(CREATE_SLOT);
 
         let slot = &self.settings.rules.slot;
         let creates_failover_slot = self.failover.is_wanted(session).await?;
@@ -419,7 +418,7 @@ impl SourceOpener {
         let (exported, _replication_session) = match base {
             SnapshotBase::EndOfLog => (None, None),
             SnapshotBase::NewSlot | SnapshotBase::ReplacedSlot | SnapshotBase::TemporarySlot => {
-                let _waiting = self.health.waiting_for_slot();
+                let _waiting = self.health.waiting_for_server_to(CREATE_SLOT);
                 let mut replication_session = self.replication_session().await?;
                 if base == SnapshotBase::ReplacedSlot {
                     replication_session.drop_slot(&self.settings.rules.slot).await?;

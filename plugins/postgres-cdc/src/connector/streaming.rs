@@ -8,16 +8,15 @@ use std::future::pending;
 use std::time::Duration;
 
 use connect_api::{ConnectError, Result, SourceOffset, SourcePartition, SourceRecord};
+use connect_capture::{TaskHealth, now_nanos};
 use connect_jdbc::ErrorReason;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::backfill::Backfill;
 use super::catalog::wal_end;
 use super::chunk::ChunkReader;
-use super::clock::now_nanos;
 use super::commit_wait::CommitWait;
 use super::flushed::FlushedLsn;
-use super::health::TaskHealth;
 use super::incremental::StepOutcome;
 use super::lag::Lag;
 use super::ledger::Survey;
@@ -426,7 +425,7 @@ impl StreamReader {
     pub fn report(&self, health: &TaskHealth, has_proven_itself: bool) {
         let time_to_doubt = SILENCE_SUSPICIOUS.checked_sub(self.changes.time_since_last_receive());
         if time_to_doubt.is_none() && self.has_probe_failed {
-            return health.unresponsive();
+            return health.unresponsive(SILENCE_SUSPICIOUS);
         }
 
         health.set_backlog(self.lag.backlog(self.offset().resume_lsn()));

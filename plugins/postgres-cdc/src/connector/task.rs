@@ -10,6 +10,7 @@ use connect_api::{
     ConnectError, FieldMap, PluginMetrics, Props, Result, SourceOffset, SourcePartition, SourceRecord, SourceTask,
     SourceTaskContext, async_trait,
 };
+use connect_capture::RunTracker;
 use connect_jdbc::ErrorReason;
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout};
@@ -17,13 +18,12 @@ use tokio::time::{Instant, sleep, timeout};
 use super::catalog::{self, CatalogTable};
 use super::definition::STREAMING_DELAY_MS;
 use super::failover::SlotFailover;
-use super::health::TaskHealth;
+use super::health::task_health;
 use super::lag::LagMetrics;
 use super::ledger::{Survey, TableLedger};
 use super::offset::Offset;
 use super::plan::SnapshotMode;
 use super::read_through::PendingSurvey;
-use super::runs::RunTracker;
 use super::session::SqlSession;
 use super::settings::ConnectorSettings;
 use super::snapshot::SnapshotReader;
@@ -119,7 +119,7 @@ impl SourceTask for PostgresConnectorTask {
         let offsets = context.offset_storage_reader().clone();
         let records = Arc::new(RecordFactory::new(record_settings, &settings.rules.database, &new_uuid()));
         let metrics = Arc::new(LagMetrics::new(prefix, &settings.rules.slot));
-        let health = TaskHealth::new(context.health().clone(), &settings.server);
+        let health = task_health(context.health().clone(), &settings.server);
 
         // Unlike the memos, the offset reader waits out an outage of Kafka.
         offsets.offset(&partition).await?;

@@ -6,14 +6,12 @@
 //! A rejection also selects Debezium's JAR if it is installed. A setting that leaves this list must keep doing so,
 //! which `src/runtime/plugin_runtime/tests/released.rs` checks.
 
-use connect_api::{ConfigKey, Importance, ParsedValue, Type, Validator};
+use connect_api::ConfigKey;
+use connect_capture::UnsupportedSetting;
 
 /// The remedy for any unsupported setting.
 pub(super) const REMEDY: &str =
     "To use Debezium itself, put its JAR in plugin.path and set java.process=connector (docs/guides/java-plugins.md)";
-
-/// A setting's name, its accepted no-op values, and a description of the feature.
-struct UnsupportedSetting(&'static str, &'static [&'static str], &'static str);
 
 const UNSUPPORTED: &[UnsupportedSetting] = &[
     UnsupportedSetting("notification.enabled.channels", &[""], "Notifications"),
@@ -51,24 +49,7 @@ const UNSUPPORTED: &[UnsupportedSetting] = &[
 
 /// Returns definitions that accept only the no-op values and give a remedy for all others.
 pub(super) fn unsupported_keys() -> Vec<ConfigKey> {
-    let key = |UnsupportedSetting(name, no_op_values, feature): &UnsupportedSetting| {
-        let (no_op_values, feature) = (*no_op_values, *feature);
-        let validator = Validator::new(format!("one of {}", no_op_values.join(", ")), move |_, value| match value {
-            Some(ParsedValue::String(text)) if !no_op_values.iter().any(|word| text.eq_ignore_ascii_case(word)) => {
-                Err(format!("{feature} is not supported. {REMEDY}"))
-            }
-            _ => Ok(()),
-        });
-        ConfigKey::new(
-            name,
-            Type::String,
-            Importance::Low,
-            &format!("{feature} is not supported. Values that enable it are rejected."),
-        )
-        .optional()
-        .validator(validator)
-    };
-    UNSUPPORTED.iter().map(key).collect()
+    UNSUPPORTED.iter().map(|setting| setting.key(REMEDY)).collect()
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Defines the record metadata that is not part of the change itself: its position and the current time.
 
-use connect_api::{ByteString, SchemaBuilder, SchemaRef, Struct, Value, schema};
+use connect_api::{ByteString, SchemaRef, Struct, Value};
 
 use super::source::SourcePosition;
 
@@ -29,11 +29,6 @@ pub struct TransactionPosition {
 }
 
 impl RecordContext<'_> {
-    /// Returns the current time in milliseconds, microseconds and nanoseconds.
-    pub(super) fn times(&self) -> [Value; 3] {
-        [1_000_000, 1000, 1].map(|unit| Value::Int64(self.now.div_euclid(unit)))
-    }
-
     /// Builds the `transaction` block. `earlier_events` is the number of earlier events produced by the same change.
     pub(super) fn transaction_block(&self, schema: &SchemaRef, earlier_events: usize) -> connect_api::Result<Value> {
         let Some(position) = self.transaction else { return Ok(Value::Null) };
@@ -47,16 +42,4 @@ impl RecordContext<'_> {
         ];
         Struct::from_values(schema.clone(), values).map(Value::from)
     }
-}
-
-/// Returns the schema of the `transaction` block.
-pub(super) fn transaction_schema() -> SchemaRef {
-    SchemaBuilder::new_struct()
-        .optional()
-        .name("event.block")
-        .version(1)
-        .field("id", schema::STRING.clone())
-        .field("total_order", schema::INT64.clone())
-        .field("data_collection_order", schema::INT64.clone())
-        .build()
 }

@@ -2,6 +2,7 @@
 
 use connect_api::schema::{self, logical};
 use connect_api::{SchemaBuilder, SchemaType};
+use connect_capture::envelope::enumeration;
 use connect_change_events::server_text;
 
 use super::modes::{BinaryMode, DecimalMode, HstoreMode, IntervalMode, TimeUnit};
@@ -173,11 +174,6 @@ impl ValueFormat {
 /// Builds a primitive schema with a logical name.
 fn named(schema_type: SchemaType, name: &str) -> SchemaBuilder {
     SchemaBuilder::new(schema_type).name(name).version(1)
-}
-
-/// Builds an enum schema from comma-separated labels.
-pub(super) fn enumeration(labels: &str) -> SchemaBuilder {
-    named(SchemaType::String, "io.debezium.data.Enum").parameter("allowed", labels)
 }
 
 fn named_struct(name: &str, version: i32, doc: &str) -> SchemaBuilder {

@@ -4,14 +4,14 @@
 //! *origins* of each column: the qualified names under which a rule has hidden it. Rules are also matched against
 //! those, so removing a rule still releases the column.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::RangeInclusive;
 
 use connect_api::tables::{MEMO_BYTES_MAX, TableReporter};
+use connect_capture::{ColumnRules, Origins};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::rules::ColumnRules;
 use crate::Relation;
 
 /// Precedes a table's OID in the key of its memo.
@@ -19,8 +19,6 @@ pub(crate) const HISTORY_MEMO_PREFIX: &str = "__names:";
 
 /// The number of names that are kept to recognize one column in old changes.
 const COLUMN_NAMES_MAX: usize = 16;
-
-pub(super) type Origins = BTreeSet<String>;
 
 /// What the history knows about the columns of a relation.
 #[derive(Default)]
@@ -307,8 +305,17 @@ fn merge(into: &mut BTreeMap<String, Origins>, from: &BTreeMap<String, Origins>)
 
 #[cfg(test)]
 mod tests {
-    use super::super::rules::tests::rules;
+    use connect_api::ConfigDef;
+    use connect_api::testing::props;
+
     use super::*;
+
+    fn excluding(list: &str) -> ColumnRules {
+        let props = props([("column.exclude.list", list)]);
+        let definition = connect_capture::definition::columns().into_iter().fold(ConfigDef::new(), ConfigDef::define);
+
+        ColumnRules::new(&definition.parse(&props).unwrap(), &props).unwrap()
+    }
 
     /// Numbers the columns. A hyphen is a dropped one.
     fn numbered(columns: &str) -> Vec<(i32, &str)> {
@@ -317,7 +324,7 @@ mod tests {
 
     #[test]
     fn rule_follows_its_column_and_no_other() {
-        let rules = rules([("column.exclude.list", "s.t.ssn")]).unwrap();
+        let rules = excluding("s.t.ssn");
 
         // The states of the catalog, the relations in the stream, and what is sent of the last one.
         for (catalogs, relations, expected) in [
@@ -351,7 +358,7 @@ mod tests {
 
     #[test]
     fn name_that_fits_a_visible_column_too_is_doubtful() {
-        let rules = rules([("column.exclude.list", "s.t.ssn")]).unwrap();
+        let rules = excluding("s.t.ssn");
         let mut table = TableHistory::default();
         table.observe(&rules, "s.t", &numbered("id ssn"));
         table.observe(&rules, "s.t", &numbered("id - city"));
@@ -362,7 +369,7 @@ mod tests {
 
     #[tokio::test]
     async fn restored_database_is_matched_by_names_and_not_by_oids() {
-        let rules = rules([("column.exclude.list", "s.t.ssn")]).unwrap();
+        let rules = excluding("s.t.ssn");
         let mut old = NameHistory::default();
         old.set_server(1);
         old.observe(&rules, 7, "s.t", &numbered("id ssn"));

@@ -2,6 +2,7 @@
 //! boundaries.
 
 use connect_api::{ByteString, Bytes, Record, SchemaAndValue, SchemaBuilder, SchemaRef, Struct, Value, schema};
+use connect_capture::envelope::times;
 
 use super::context::RecordContext;
 use super::parse::encode_binary;
@@ -84,14 +85,14 @@ impl SharedRecordState {
         context: &RecordContext<'_>,
     ) -> connect_api::Result<Record> {
         let content = vec![Value::text(prefix), encode_binary(self.settings.modes.binary, content)];
-        let [now_ms, ..] = context.times();
+        let [now_ms, ..] = times(context.now);
         let no_table = ByteString::new();
         let earlier_events = 0;
         let values = vec![
             Value::text("m"),
             now_ms,
             self.source.block(context.position, &no_table, &no_table)?,
-            context.transaction_block(&self.transaction, earlier_events)?,
+            context.transaction_block(&self.format.transaction, earlier_events)?,
             Struct::from_values(self.messages.content.clone(), content)?.into(),
         ];
         let topic = self.settings.topics.for_messages();

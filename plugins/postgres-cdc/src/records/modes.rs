@@ -1,40 +1,17 @@
 //! Defines enums for the settings that take one of a fixed set of values.
 
 use connect_api::{SchemaBuilder, SchemaType};
-
-macro_rules! modes {
-    ($($(#[$doc:meta])* $name:ident { $($(#[$variant_doc:meta])* $variant:ident => $word:literal),* $(,)? })*) => {
-        $(
-            $(#[$doc])*
-            #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-            pub(super) enum $name {
-                $($(#[$variant_doc])* $variant),*
-            }
-
-            impl $name {
-                pub const WORDS: &'static [&'static str] = &[$($word),*];
-
-                /// Parses a setting value, ignoring case.
-                pub fn parse(word: &str) -> Option<Self> {
-                    $(if word.eq_ignore_ascii_case($word) {
-                        return Some($name::$variant);
-                    })*
-                    None
-                }
-            }
-        )*
-    };
-}
+use connect_capture::modes;
 
 modes! {
     /// `decimal.handling.mode`
-    DecimalMode {
+    pub(super) DecimalMode {
         Precise => "precise",
         Double => "double",
         Text => "string",
     }
     /// `time.precision.mode`
-    TimeMode {
+    pub(super) TimeMode {
         /// Uses the precision of the column.
         Adaptive => "adaptive",
         /// Like `Adaptive`, but times of day always use microseconds.
@@ -49,34 +26,26 @@ modes! {
         Structured => "structured",
     }
     /// `interval.handling.mode`
-    IntervalMode {
+    pub(super) IntervalMode {
         /// Microseconds, using the average month length.
         Number => "numeric",
         /// ISO 8601 strings.
         Text => "string",
     }
     /// `hstore.handling.mode`
-    HstoreMode {
+    pub(super) HstoreMode {
         Json => "json",
         Map => "map",
     }
     /// `binary.handling.mode`
-    BinaryMode {
+    pub(super) BinaryMode {
         Bytes => "bytes",
         Base64 => "base64",
         Base64UrlSafe => "base64-url-safe",
         Hex => "hex",
     }
-    /// `schema.name.adjustment.mode`, `field.name.adjustment.mode`
-    NameMode {
-        Unchanged => "none",
-        /// Replaces characters that Avro does not allow with `_`.
-        Avro => "avro",
-        /// Replaces characters that Avro does not allow with a Unicode escape.
-        AvroUnicode => "avro_unicode",
-    }
     /// `event.converting.failure.handling.mode`
-    FailureMode {
+    pub(super) FailureMode {
         /// Fails the task if a value cannot be converted.
         Fail => "fail",
         /// Sends null and logs a warning.

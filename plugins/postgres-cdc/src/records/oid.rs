@@ -1,5 +1,7 @@
 //! Defines the object IDs (OIDs) of built-in PostgreSQL types, and computes their column sizes.
 
+use connect_capture::ColumnSize;
+
 pub(super) const BOOL: u32 = 16;
 pub(super) const BYTEA: u32 = 17;
 /// The single-byte `"char"` type.
@@ -59,38 +61,30 @@ const MODIFIER_OFFSET: i32 = 4;
 /// The default fractional second precision.
 const DEFAULT_FRACTION_DIGITS: i32 = 6;
 
-/// A column's length and scale, as reported by the PostgreSQL JDBC driver.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct ColumnSize {
-    pub length: i32,
-    pub scale: i32,
-}
-
-impl ColumnSize {
-    pub fn for_type(type_oid: u32, modifier: i32) -> ColumnSize {
-        let (length, scale) = match type_oid {
-            BOOL | CHAR => (1, 0),
-            INT2 => (5, 0),
-            INT4 | OID => (10, 0),
-            INT8 => (19, 0),
-            FLOAT4 => (8, 8),
-            FLOAT8 => (17, 17),
-            NUMERIC if modifier == NO_MODIFIER => (NUMERIC_WIDTH, 0),
-            NUMERIC => numeric(modifier.saturating_sub(MODIFIER_OFFSET)),
-            BPCHAR | VARCHAR if modifier != NO_MODIFIER => (modifier.saturating_sub(MODIFIER_OFFSET), 0),
-            BIT | VARBIT if modifier != NO_MODIFIER => (modifier, 0),
-            DATE => (13, 0),
-            TIME => (8 + fraction_width(modifier), fraction_digits(modifier)),
-            TIMETZ => (14 + fraction_width(modifier), fraction_digits(modifier)),
-            TIMESTAMP => (22 + fraction_width(modifier), fraction_digits(modifier)),
-            TIMESTAMPTZ => (28 + fraction_width(modifier), fraction_digits(modifier)),
-            // The upper 16 bits encode the interval's fields.
-            INTERVAL if modifier != NO_MODIFIER => (49, modifier & 0xffff),
-            INTERVAL => (49, DEFAULT_FRACTION_DIGITS),
-            _ => (UNBOUNDED, 0),
-        };
-        ColumnSize { length, scale }
-    }
+/// Returns a column's length and scale, as reported by the PostgreSQL JDBC driver.
+pub(super) fn column_size(type_oid: u32, modifier: i32) -> ColumnSize {
+    let (length, scale) = match type_oid {
+        BOOL | CHAR => (1, 0),
+        INT2 => (5, 0),
+        INT4 | OID => (10, 0),
+        INT8 => (19, 0),
+        FLOAT4 => (8, 8),
+        FLOAT8 => (17, 17),
+        NUMERIC if modifier == NO_MODIFIER => (NUMERIC_WIDTH, 0),
+        NUMERIC => numeric(modifier.saturating_sub(MODIFIER_OFFSET)),
+        BPCHAR | VARCHAR if modifier != NO_MODIFIER => (modifier.saturating_sub(MODIFIER_OFFSET), 0),
+        BIT | VARBIT if modifier != NO_MODIFIER => (modifier, 0),
+        DATE => (13, 0),
+        TIME => (8 + fraction_width(modifier), fraction_digits(modifier)),
+        TIMETZ => (14 + fraction_width(modifier), fraction_digits(modifier)),
+        TIMESTAMP => (22 + fraction_width(modifier), fraction_digits(modifier)),
+        TIMESTAMPTZ => (28 + fraction_width(modifier), fraction_digits(modifier)),
+        // The upper 16 bits encode the interval's fields.
+        INTERVAL if modifier != NO_MODIFIER => (49, modifier & 0xffff),
+        INTERVAL => (49, DEFAULT_FRACTION_DIGITS),
+        _ => (UNBOUNDED, 0),
+    };
+    ColumnSize { length, scale }
 }
 
 /// Decodes precision and scale. The precision is in the upper 16 bits, and the scale is a signed 11-bit value.
@@ -120,7 +114,7 @@ mod tests {
     use super::*;
 
     fn size(type_oid: u32, modifier: i32) -> (i32, i32) {
-        let ColumnSize { length, scale } = ColumnSize::for_type(type_oid, modifier);
+        let ColumnSize { length, scale } = column_size(type_oid, modifier);
         (length, scale)
     }
 

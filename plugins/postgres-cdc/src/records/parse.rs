@@ -21,7 +21,6 @@ pub(super) use outcome::build_struct;
 use outcome::{INVALID_NUMBER, ParseResult};
 
 pub(super) use binary::encode_binary;
-pub(crate) use binary::{decode_hex, encode_hex};
 
 impl ValueFormat {
     /// Parses `text` into a value of the column's schema.

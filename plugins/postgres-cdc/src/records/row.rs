@@ -5,14 +5,13 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use connect_api::{ByteString, ConnectError, SchemaBuilder, SchemaRef, SchemaType, Struct, Value};
+use connect_capture::{ColumnName, ColumnSize, ColumnTransform, SOURCE_TYPE};
 use connect_change_events::server_text::{array_elements, unescape};
 
 use super::SET_FULL_IDENTITY;
 use super::definition::{COLUMN_EXCLUDE_LIST, EVENT_CONVERTING_FAILURE_HANDLING_MODE, MESSAGE_KEY_COLUMNS};
 use super::format::ValueFormat;
 use super::modes::FailureMode;
-use super::oid::ColumnSize;
-use super::rules::{ColumnName, ColumnTransform, SOURCE_TYPE};
 use super::settings::RecordSettings;
 use super::types::TypeCatalog;
 use crate::{Column, ColumnDetails, Datum};

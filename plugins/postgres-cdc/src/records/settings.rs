@@ -1,6 +1,7 @@
 //! Parses the record format settings.
 
 use connect_api::{Bytes, ConnectError, ParsedConfig, Props};
+use connect_capture::{ColumnRules, NameMode, TopicNames, hex, mode};
 use connect_change_events::Placeholder;
 
 use super::definition::{
@@ -10,10 +11,7 @@ use super::definition::{
     SKIP_MESSAGES_WITHOUT_CHANGE, SKIP_NULLABLE_INDEXES, TIME_PRECISION_MODE, TOMBSTONES_ON_DELETE, TOPIC_DELIMITER,
     TOPIC_HEARTBEAT_NAME, TOPIC_HEARTBEAT_PREFIX, TOPIC_PREFIX, TOPIC_TRANSACTION, UNAVAILABLE_VALUE_PLACEHOLDER,
 };
-use super::modes::{BinaryMode, DecimalMode, FailureMode, HstoreMode, IntervalMode, NameMode, TimeMode};
-use super::names::TopicNames;
-use super::parse::decode_hex;
-use super::rules::ColumnRules;
+use super::modes::{BinaryMode, DecimalMode, FailureMode, HstoreMode, IntervalMode, TimeMode};
 use super::value_rules::mode_values;
 
 /// The validated settings defined by [`config_keys`](super::config_keys).
@@ -67,7 +65,7 @@ impl RecordSettings {
     fn parse(config: &ParsedConfig, props: &Props) -> Result<RecordSettings, String> {
         let placeholder = config.string(UNAVAILABLE_VALUE_PLACEHOLDER);
         let placeholder = match placeholder.strip_prefix("hex:") {
-            Some(digits) => decode_hex(digits).ok_or_else(|| {
+            Some(digits) => hex::decode(digits).ok_or_else(|| {
                 format!("{UNAVAILABLE_VALUE_PLACEHOLDER}: hex: must be followed by hexadecimal digits")
             })?,
             None => placeholder.as_bytes().to_vec(),
@@ -110,11 +108,6 @@ fn topics(config: &ParsedConfig) -> TopicNames {
         transactions: config.string(TOPIC_TRANSACTION).to_owned(),
         heartbeats: heartbeats.unwrap_or_else(|| [heartbeat_prefix, prefix].join(delimiter)),
     }
-}
-
-fn mode<T>(config: &ParsedConfig, setting: &str, parse: fn(&str) -> Option<T>) -> Result<T, String> {
-    let word = config.string(setting);
-    parse(word).ok_or_else(|| format!("{setting}: unknown mode {word:?}"))
 }
 
 #[cfg(test)]

@@ -1,12 +1,9 @@
 //! Builds the `source` block of a record, which gives a change's time and its position (LSN) in the write-ahead log
 //! (WAL).
 
-use connect_api::{ByteString, SchemaBuilder, SchemaRef, Struct, Value, schema};
+use connect_api::{ByteString, SchemaRef, Struct, Value, schema};
+use connect_capture::envelope::{self, VERSION};
 
-use super::format::enumeration;
-
-/// The Debezium release whose record format is reproduced.
-const VERSION: &str = "3.7.1.Final";
 pub(super) const CONNECTOR: &str = "postgresql";
 
 /// The fields that `compact.envelope` keeps.
@@ -141,17 +138,7 @@ fn sequence(position: &SourcePosition) -> String {
 }
 
 fn source_schema(is_compact: bool) -> SchemaRef {
-    let snapshot = enumeration("true,first,first_in_data_collection,last_in_data_collection,last,false,incremental");
     let fields = [
-        ("version", schema::STRING.clone()),
-        ("connector", schema::STRING.clone()),
-        ("name", schema::STRING.clone()),
-        ("ts_ms", schema::INT64.clone()),
-        ("snapshot", snapshot.default_value("false").optional().build()),
-        ("db", schema::STRING.clone()),
-        ("sequence", schema::OPTIONAL_STRING.clone()),
-        ("ts_us", schema::OPTIONAL_INT64.clone()),
-        ("ts_ns", schema::OPTIONAL_INT64.clone()),
         ("schema", schema::STRING.clone()),
         ("table", schema::STRING.clone()),
         ("txId", schema::OPTIONAL_INT64.clone()),
@@ -161,7 +148,5 @@ fn source_schema(is_compact: bool) -> SchemaRef {
         ("origin_lsn", schema::OPTIONAL_INT64.clone()),
     ];
 
-    let builder = SchemaBuilder::new_struct().name("io.debezium.connector.postgresql.Source").version(1);
-    let kept = fields.into_iter().filter(|(name, _)| !is_compact || COMPACT_FIELDS.contains(name));
-    kept.fold(builder, |builder, (name, schema)| builder.field(name, schema)).build()
+    envelope::source_schema(CONNECTOR, fields, |name| !is_compact || COMPACT_FIELDS.contains(&name))
 }

@@ -2,16 +2,15 @@
 
 use std::sync::Arc;
 
-use connect_api::{
-    ByteString, Header, Headers, Record, SchemaAndValue, SchemaBuilder, SchemaRef, Struct, Value, schema,
-};
-use connect_change_events::{generated_columns_header, key_columns_header};
+use connect_api::{ByteString, Header, Record, SchemaAndValue, SchemaBuilder, Value};
+use connect_capture::ColumnName;
+use connect_capture::envelope::{CREATE, DELETE, Envelope, EventParts, READ, TRUNCATE, UPDATE};
+use connect_change_events::generated_columns_header;
 use parking_lot::Mutex;
 
 use super::context::RecordContext;
 use super::history::Resolution;
 use super::row::{ColumnReader, RowReader, column_name};
-use super::rules::ColumnName;
 use super::source::{SnapshotMarker, SourcePosition};
 use super::types::TypeCatalog;
 use super::{RecordSettings, SharedRecordState, ValueRules};
@@ -37,18 +36,9 @@ pub enum RowChange<'a> {
     Truncate,
 }
 
-/// Values of the `op` field.
-const READ: &str = "r";
-const CREATE: &str = "c";
-const UPDATE: &str = "u";
-const DELETE: &str = "d";
-const TRUNCATE: &str = "t";
-const DEFINITION: &str = "s";
-
 /// Builds the records for one version of a table. The records share their schemas.
 pub struct TableRecordBuilder {
     shared: Arc<SharedRecordState>,
-    topic: ByteString,
     /// The table's schema and name.
     table: (ByteString, ByteString),
     /// The name as `SCHEMA.TABLE`.
@@ -57,7 +47,7 @@ pub struct TableRecordBuilder {
     key_positions: Vec<usize>,
     key: Option<RowReader>,
     value: RowReader,
-    envelope: SchemaRef,
+    envelope: Envelope,
     /// The `source` block of the last row that a snapshot has read.
     snapshot_source: Mutex<Option<(SourcePosition, Value)>>,
     /// Whether the server sends all key columns of the old row.
@@ -68,17 +58,8 @@ pub struct TableRecordBuilder {
     with_null_elements: Option<Box<TableRecordBuilder>>,
 }
 
-/// The parts of a change event before it is wrapped in an envelope.
-struct ChangeEvent {
-    operation: &'static str,
-    key: SchemaAndValue,
-    before: Value,
-    after: Value,
-    headers: Headers,
-}
-
 /// The events of one change: none, one, or two if the row's key changes.
-type ChangeEvents = [Option<ChangeEvent>; 2];
+type ChangeEvents = [Option<EventParts>; 2];
 
 impl TableRecordBuilder {
     pub(super) fn new(
@@ -142,9 +123,11 @@ impl TableRecordBuilder {
         let key =
             if key_columns.is_empty() { None } else { Some(RowReader::new(&table, named_struct("Key"), key_columns)?) };
 
-        let envelope = envelope(named_struct("Envelope"), value.schema(), &shared);
+        // A tombstone with a partial key could delete a different row.
+        let has_tombstones = settings.emits_tombstones && has_full_old_keys;
+        let envelope = Envelope::new(&shared.format, &topic, named_struct("Envelope"), value.schema(), has_tombstones);
+
         Ok(TableRecordBuilder {
-            topic: topic.into(),
             table: (relation.schema.as_str().into(), relation.name.as_str().into()),
             name: table,
             relation: Arc::new(relation.clone()),
@@ -179,7 +162,7 @@ impl TableRecordBuilder {
     }
 
     pub(crate) fn topic(&self) -> &str {
-        &self.topic
+        self.envelope.topic()
     }
 
     pub(crate) fn relation(&self) -> &Arc<Relation> {
@@ -267,10 +250,10 @@ impl TableRecordBuilder {
             RowChange::Update { old: None, new } => single_event(self.event(UPDATE, new)?),
             RowChange::Update { old: Some(old), new } => self.update(old, new)?,
             RowChange::Delete(row) => {
-                single_event(ChangeEvent::new(DELETE, self.key(row, None)?, self.value.read(row, None)?, Value::Null))
+                single_event(EventParts::new(DELETE, self.key(row, None)?, self.value.read(row, None)?, Value::Null))
             }
             RowChange::Truncate => {
-                single_event(ChangeEvent::new(TRUNCATE, SchemaAndValue::NULL, Value::Null, Value::Null))
+                single_event(EventParts::new(TRUNCATE, SchemaAndValue::NULL, Value::Null, Value::Null))
             }
         };
         let mut count = 0;
@@ -289,11 +272,7 @@ impl TableRecordBuilder {
         generated_columns: &[String],
         context: &RecordContext<'_>,
     ) -> connect_api::Result<()> {
-        let fields: Vec<&str> =
-            self.key.iter().flat_map(|key| key.schema().fields()).map(|field| &*field.name).collect();
-
-        let mut event = ChangeEvent::new(DEFINITION, SchemaAndValue::NULL, Value::Null, Value::Null);
-        event.headers.push(key_columns_header(&fields));
+        let mut event = EventParts::definition(self.key.as_ref().map(RowReader::schema));
         event.headers.extend(generated_columns_header(generated_columns));
 
         self.push(out, event, context, 0)
@@ -311,8 +290,8 @@ impl TableRecordBuilder {
     }
 
     /// Builds an event without a `before` row.
-    fn event(&self, operation: &'static str, row: &[Datum]) -> connect_api::Result<ChangeEvent> {
-        Ok(ChangeEvent::new(operation, self.key(row, None)?, Value::Null, self.value.read(row, None)?))
+    fn event(&self, operation: &'static str, row: &[Datum]) -> connect_api::Result<EventParts> {
+        Ok(EventParts::new(operation, self.key(row, None)?, Value::Null, self.value.read(row, None)?))
     }
 
     fn update(&self, old: &[Datum], new: &[Datum]) -> connect_api::Result<ChangeEvents> {
@@ -322,16 +301,9 @@ impl TableRecordBuilder {
         }
         let (old_key, new_key) = (self.key(old, None)?, self.key(new, Some(old))?);
         if !self.has_full_old_keys || old_key.value == new_key.value {
-            return Ok(single_event(ChangeEvent::new(UPDATE, new_key, before, after)));
+            return Ok(single_event(EventParts::new(UPDATE, new_key, before, after)));
         }
-        let header = |name, key: &SchemaAndValue| Header { key: ByteString::from_static(name), value: key.clone() };
-        let (new_key_header, old_key_header) =
-            (header("__debezium.newkey", &new_key), header("__debezium.oldkey", &old_key));
-        let mut deletion = ChangeEvent::new(DELETE, old_key, before, Value::Null);
-        deletion.headers.push(new_key_header);
-        let mut creation = ChangeEvent::new(CREATE, new_key, Value::Null, after);
-        creation.headers.push(old_key_header);
-        Ok([Some(deletion), Some(creation)])
+        Ok(EventParts::key_change(old_key, new_key, before, after).map(Some))
     }
 
     fn key(&self, row: &[Datum], before: Option<&[Datum]>) -> connect_api::Result<SchemaAndValue> {
@@ -364,44 +336,18 @@ impl TableRecordBuilder {
     fn push(
         &self,
         out: &mut Vec<Record>,
-        event: ChangeEvent,
+        event: EventParts,
         context: &RecordContext<'_>,
         earlier_events: usize,
     ) -> connect_api::Result<()> {
-        let ChangeEvent { operation, key, before, after, mut headers } = event;
+        let source = self.source_block(context.position)?;
+        let transaction = context.transaction_block(&self.shared.format.transaction, earlier_events)?;
 
-        let mut values = Vec::with_capacity(self.envelope.fields().len());
-        values.extend([
-            before,
-            after,
-            self.source_block(context.position)?,
-            context.transaction_block(&self.shared.transaction, earlier_events)?,
-            Value::String(ByteString::from_static(operation)),
-        ]);
-        if !self.shared.settings.is_compact {
-            values.extend(context.times());
-        }
-
-        let value = Struct::from_values(self.envelope.clone(), values)?;
-        headers.extend_from_slice(&self.shared.headers);
-        let mut record = Record::new(self.topic.clone(), SchemaAndValue::new(self.envelope.clone(), value));
-        (record.key, record.headers) = (key, headers);
-        // A tombstone with a partial key could delete a different row.
-        let has_tombstone = operation == DELETE && self.shared.settings.emits_tombstones && self.has_full_old_keys;
-        let tombstone = has_tombstone.then(|| Record { value: SchemaAndValue::NULL, ..record.clone() });
-        out.push(record);
-        out.extend(tombstone);
-        Ok(())
+        self.envelope.push(out, event, source, transaction, || context.now)
     }
 }
 
-impl ChangeEvent {
-    fn new(operation: &'static str, key: SchemaAndValue, before: Value, after: Value) -> ChangeEvent {
-        ChangeEvent { operation, key, before, after, headers: Headers::new() }
-    }
-}
-
-fn single_event(event: ChangeEvent) -> ChangeEvents {
+fn single_event(event: EventParts) -> ChangeEvents {
     [Some(event), None]
 }
 
@@ -425,23 +371,4 @@ pub(super) fn key_positions(settings: &RecordSettings, table: &str, relation: &R
     // With REPLICA IDENTITY FULL, every column is flagged as a key, so the flags do not define a record key.
     let has_key = relation.identity != ReplicaIdentity::Full;
     columns.filter(|(_, column)| has_key && column.is_key).map(|(position, _)| position).collect()
-}
-
-fn envelope(builder: SchemaBuilder, row: &SchemaRef, shared: &SharedRecordState) -> SchemaRef {
-    let builder = builder
-        .version(2)
-        .field("before", row.clone())
-        .field("after", row.clone())
-        .field("source", shared.source.schema().clone())
-        .field("transaction", shared.transaction.clone())
-        .field("op", schema::STRING.clone());
-    if shared.settings.is_compact {
-        return builder.build();
-    }
-
-    builder
-        .field("ts_ms", schema::OPTIONAL_INT64.clone())
-        .field("ts_us", schema::OPTIONAL_INT64.clone())
-        .field("ts_ns", schema::OPTIONAL_INT64.clone())
-        .build()
 }

@@ -3,7 +3,7 @@
 mod recorded;
 
 use connect_api::testing::props;
-use connect_api::{Bytes, ConfigDef, ErrorKind, Props, Value};
+use connect_api::{Bytes, ConfigDef, ErrorKind, Props, SchemaAndValue, Value};
 
 use super::*;
 use crate::{Column, ColumnDetails, Datum, ReplicaIdentity, Tuple, TypeKind};

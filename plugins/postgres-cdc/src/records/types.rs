@@ -2,10 +2,11 @@
 
 use std::collections::HashMap;
 
+use connect_capture::{ColumnSize, ColumnTransform};
+
 use super::format::{JSON, LTREE, Shape, TSVECTOR, UUID, ValueFormat, XML};
 use super::modes::{BinaryMode, DecimalMode, TimeMode};
-use super::oid::{self, ColumnSize, NO_MODIFIER};
-use super::rules::ColumnTransform;
+use super::oid::{self, NO_MODIFIER};
 use super::settings::{RecordSettings, TypeModes};
 use super::structured::TemporalKind;
 use crate::{Column, Relation, TypeKind};
@@ -133,7 +134,7 @@ impl TypeModes {
             Some(ValueFormat::Vector | ValueFormat::HalfVector | ValueFormat::SparseVector) => {
                 ColumnSize { length: base_type.modifier, scale: 0 }
             }
-            _ => ColumnSize::for_type(element_oid, base_type.modifier),
+            _ => oid::column_size(element_oid, base_type.modifier),
         };
         (value_format, size)
     }
@@ -162,7 +163,7 @@ impl TypeModes {
     }
 
     fn built_in(&self, type_oid: u32, modifier: i32) -> Option<ValueFormat> {
-        let size = ColumnSize::for_type(type_oid, modifier);
+        let size = oid::column_size(type_oid, modifier);
         if self.times == TimeMode::Structured
             && let Some(kind) = TemporalKind::for_type(type_oid)
         {

@@ -2,9 +2,9 @@
 //! change them. This module converts `unavailable.value.placeholder` to a value that matches the column's schema.
 
 use connect_api::{Bytes, Decimal, Field, Logical, Schema, SchemaRef, SchemaType, Value};
+use connect_capture::name_based_uuid;
 
 use super::format::{UUID, ValueFormat};
-use super::hash::name_based_uuid;
 use super::parse::build_struct;
 
 impl ValueFormat {

@@ -11,11 +11,7 @@ use super::definition::{
 };
 use super::format::ValueFormat;
 use super::row::ColumnReader;
-use super::rules::ColumnTransform;
 use super::settings::RecordSettings;
-
-/// A hash is described by this many digits of one result. They show a new salt, but are too few to identify it.
-const CHECK_DIGITS: usize = 4;
 
 /// This is stored as JSON. Fields may only be added, and another text for the same rule would mark tables.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,7 +30,7 @@ pub(crate) struct ValueRules {
 
 impl ValueRules {
     pub(super) fn new(settings: &RecordSettings, columns: &[ColumnReader]) -> ValueRules {
-        let rule = |reader: &ColumnReader| Some((reader.column.clone(), describe(reader.transform.as_ref()?)?));
+        let rule = |reader: &ColumnReader| Some((reader.column.clone(), reader.transform.as_ref()?.describe()?));
         let applies = |setting| columns.iter().any(|it| modes_of(&it.value_format, &it.type_name).contains(&setting));
         let modes = settings.mode_values.iter().filter(|(setting, _)| applies(*setting));
 
@@ -95,15 +91,6 @@ pub(super) fn mode_values(config: &ParsedConfig) -> Vec<(&'static str, String)> 
     let mut values = modes.map(|setting| (setting, config.string(setting).to_ascii_lowercase())).to_vec();
     values.push((MONEY_FRACTION_DIGITS, config.short(MONEY_FRACTION_DIGITS).to_string()));
     values
-}
-
-fn describe(transform: &ColumnTransform) -> Option<String> {
-    match transform {
-        ColumnTransform::Truncate(length) => Some(format!("truncate {length}")),
-        ColumnTransform::Mask(mask) => Some(format!("mask {}", mask.len())),
-        ColumnTransform::Hash(hash) => Some(format!("hash {:.CHECK_DIGITS$}", hash.hex_digest("rule").ok()?)),
-        ColumnTransform::PropagateSourceType => None,
-    }
 }
 
 /// Returns the settings that can give a column another format.

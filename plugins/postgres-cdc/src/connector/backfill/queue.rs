@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use connect_api::CopyRequest;
 use connect_api::tables::{TableState, TableStatus};
+use connect_capture::Failures;
 use connect_jdbc::{ErrorReason, SqlError};
 use tokio::time::Instant;
 
@@ -19,10 +20,6 @@ use crate::connector::settings::ConnectorSettings;
 /// The maximum number of request IDs in an offset.
 const REQUESTS_MAX: usize = 32;
 
-const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
-/// Locks and schema changes pass, so a table has a problem only after this many failures in a row.
-const SILENT_FAILURES_MAX: u32 = 5;
 /// An automatic copy waits for this multiple of the time that the table's last copy took.
 const REST_PER_COPY_DURATION: u32 = 2;
 
@@ -34,12 +31,6 @@ pub(super) struct Work {
     pub repair: Option<(String, Vec<Vec<String>>)>,
     /// Whether the last attempt failed in a way that fewer sessions may avoid.
     pub prefers_one_session: bool,
-}
-
-struct Failures {
-    count: u32,
-    retry_at: Instant,
-    last: SqlError,
 }
 
 #[derive(Default)]
@@ -188,7 +179,7 @@ impl CopyQueue {
     }
 
     fn is_ready(&self, oid: u32) -> bool {
-        self.tables.contains_key(&oid) && self.failures.get(&oid).is_none_or(|it| it.retry_at <= Instant::now())
+        self.tables.contains_key(&oid) && self.failures.get(&oid).is_none_or(Failures::is_ready)
     }
 
     pub fn next_repair(&self) -> Option<&(u32, CopyRequest)> {
@@ -208,17 +199,18 @@ impl CopyQueue {
             None => (tables.find(|oid| self.is_ready(*oid))?, None),
         };
 
-        let prefers_one_session = self.failures.get(&oid).is_some_and(|it| it.last.reason() != ErrorReason::Contention);
+        let prefers_one_session =
+            self.failures.get(&oid).is_some_and(|it| it.last_reason() != Some(ErrorReason::Contention));
         Some(Work { oid, name: self.shape(oid)?.table_name(), repair, prefers_one_session })
     }
 
     pub fn on_failure(&mut self, oid: u32, error: SqlError) {
-        let count = self.failures.get(&oid).map_or(0, |failures| failures.count);
-        let delay = connect_backoff::exponential(RETRY_DELAY_MIN, count.min(16), RETRY_DELAY_MAX);
-
         let table = self.shape(oid).map(Shape::table_name);
+        let failures = self.failures.entry(oid).or_default();
+        let delay = failures.next_delay();
+
         tracing::info!(table, %error, ?delay, "cannot read the existing rows of a table now; will retry");
-        self.failures.insert(oid, Failures { count: count + 1, retry_at: Instant::now() + delay, last: error });
+        failures.record(error);
     }
 
     pub fn on_progress(&mut self, oid: u32) {
@@ -258,14 +250,7 @@ impl CopyQueue {
 
     /// Returns why a table keeps failing.
     pub fn problem(&self, oid: u32) -> Option<String> {
-        let error = &self.failures.get(&oid).filter(|failures| failures.count > SILENT_FAILURES_MAX)?.last;
-
-        // The message of a data error can quote a value.
-        let reason = match error.reason() {
-            ErrorReason::Data => format!("SQLSTATE {}", error.sqlstate()),
-            _ => error.to_string(),
-        };
-        Some(format!("its existing rows cannot be read: {reason}. The task keeps retrying"))
+        self.failures.get(&oid)?.problem()
     }
 
     /// Lists the tables that wait for their turn.

@@ -8,6 +8,7 @@ use std::future::pending;
 use std::num::NonZeroU32;
 
 use connect_api::{Result, SourceRecord};
+use connect_capture::now_nanos;
 use connect_change_events::CopyMarker;
 use connect_jdbc::{ErrorReason, SqlError};
 use tokio::time::Instant;
@@ -17,7 +18,6 @@ use super::plan::CopyPlan;
 use super::streamed::StreamedTransactions;
 use crate::Datum;
 use crate::connector::catalog::wal_end;
-use crate::connector::clock::now_nanos;
 use crate::connector::incremental::MvccSnapshot;
 use crate::connector::ledger::BackfillStart;
 use crate::connector::offset::{Cursor, PagePosition};

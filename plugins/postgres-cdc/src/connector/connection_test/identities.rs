@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use connect_api::Result;
+use connect_capture::first_names;
 
 use super::Checks;
 use super::tables::names;
@@ -11,7 +12,6 @@ use crate::connector::identity::{LOCK_TIMEOUT_MS, needed_changes, statement_list
 use crate::connector::plan::SnapshotMode;
 use crate::connector::table_status::unpublishable_tables;
 use crate::connector::watch::{SelectedTable, assume_safe};
-use crate::records::first_names;
 
 const HAS_LARGE_OBJECTS: &str = "SELECT FROM pg_catalog.pg_largeobject_metadata LIMIT 1";
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashSet};
 
 use connect_api::{CapturedTables, Result};
+use connect_capture::{NamePatterns, first_names};
 use connect_jdbc::{Product, fingerprint_query};
 
 use super::Checks;
@@ -13,7 +14,6 @@ use crate::connector::privileges::{self, UnreadableTable};
 use crate::connector::publication::AutocreateMode;
 use crate::connector::snapshot_tables::{self, Candidates};
 use crate::connector::watch::{SelectedTable, list_tables};
-use crate::records::{NamePatterns, first_names};
 use crate::stream::identifier;
 
 /// The maximum number of tables or list entries that a message names.

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use connect_api::Result;
+use connect_capture::first_names;
 use tokio_postgres::types::Type;
 
 use super::Checks;
@@ -10,7 +11,7 @@ use super::tables::Tables;
 use crate::connector::reselect::{self, POST_PROCESSORS};
 use crate::connector::session::get;
 use crate::connector::watch::SelectedTable;
-use crate::records::{RecordFactory, TYPES_WITH_DEFAULTS, first_names};
+use crate::records::{RecordFactory, TYPES_WITH_DEFAULTS};
 
 /// Selects the nullable columns of the tables `$1` that have a default, and an enum type or one of the types `$2`.
 const NULLABLE_WITH_DEFAULT: &str = "\

@@ -1,11 +1,11 @@
 //! Parses signals, which are rows that users insert into the table named by `signal.data.collection` to control
 //! incremental snapshots. Each signal has an ID, a type and data.
 
+use connect_capture::NamePatterns;
 use serde_json::Value as Json;
 
 use super::super::offset::RequestedTable;
 use crate::Datum;
-use crate::records::NamePatterns;
 
 /// The signal types of watermarks, the rows that the connector itself writes before and after it reads a chunk of a
 /// table.

@@ -3,10 +3,10 @@
 //! Offsets store them in Debezium's format: a Java-serialized `Object[]`, hex-encoded. Integers, strings and UUIDs use
 //! their own Java classes. Values of all other types are stored as strings.
 
+use connect_capture::hex;
 use tokio_postgres::types::Type;
 
 use crate::Datum;
-use crate::records::{decode_hex, encode_hex};
 
 const HEADER: &[u8] = b"\xac\xed\0\x05";
 // The type codes of Java's serialization format.
@@ -57,12 +57,12 @@ pub(super) fn encode(key: Option<&[KeyValue]>) -> String {
             key.iter().for_each(|value| value.write(&mut bytes));
         }
     }
-    encode_hex(&bytes)
+    hex::encode(&bytes)
 }
 
 /// Decodes a key from an offset. Fails if it contains a value of an unsupported class.
 pub(super) fn decode(hex: &str) -> Result<Option<RowKey>, &'static str> {
-    let bytes = decode_hex(hex).ok_or("the key is not hex-encoded")?;
+    let bytes = hex::decode(hex).ok_or("the key is not hex-encoded")?;
     let mut reader = JavaObjectReader { rest: &bytes, handles: vec![] };
     reader.key().ok_or("the key contains values of classes other than Integer, Long, String and UUID")
 }
@@ -326,13 +326,13 @@ mod tests {
         for digits in ["", "ac", "zz", "aced0005", "aced000573", "aced00057570"] {
             assert!(decode(digits).is_err(), "{digits}");
         }
-        let good = decode_hex(KEY_WITH_BACK_REFERENCES).unwrap();
+        let good = hex::decode(KEY_WITH_BACK_REFERENCES).unwrap();
         for index in 0..good.len() {
-            assert!(decode(&encode_hex(&good[..index])).is_err(), "truncated at {index}");
+            assert!(decode(&hex::encode(&good[..index])).is_err(), "truncated at {index}");
             for byte in [0, 0x70, 0x71, 0x7f, 0xff] {
                 let mut other = good.clone();
                 other[index] = byte;
-                if let Ok(Some(key)) = decode(&encode_hex(&other)) {
+                if let Ok(Some(key)) = decode(&hex::encode(&other)) {
                     assert_eq!(key.len(), 4, "{byte:x} at {index}");
                 }
             }

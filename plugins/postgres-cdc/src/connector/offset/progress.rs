@@ -12,10 +12,10 @@
 use std::collections::VecDeque;
 
 use connect_api::{ByteString, FieldMap, Value};
+use connect_capture::NamePatterns;
 use serde_json::{Value as Json, json};
 
 use super::key::{self, KeyValue, RowKey};
-use crate::records::NamePatterns;
 
 const PRIMARY_KEY: &str = "incremental_snapshot_primary_key";
 const MAXIMUM_KEY: &str = "incremental_snapshot_maximum_key";

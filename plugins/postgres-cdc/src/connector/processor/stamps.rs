@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use connect_api::{Record, Result};
+use connect_capture::RunTracker;
 
 use super::ChangeProcessor;
-use crate::connector::runs::RunTracker;
 use crate::records::{RecordContext, RowChange, TableRecordBuilder};
 
 impl ChangeProcessor {

@@ -102,7 +102,7 @@ pub(super) fn processor(settings: &[(&str, &str)], offset: Offset) -> ChangeProc
     let records = RecordFactory::new(RecordSettings::new(&config, &all).unwrap(), "shop", "run-1");
     let events = EventSettings {
         skipped: SkippedOperations::new(config.list("skipped.operations")),
-        messages: NameFilter::for_messages(&config).unwrap(),
+        messages: crate::connector::filter::message_filter(&config).unwrap(),
         provides_transaction_metadata: config.bool("provide.transaction.metadata"),
         signals: Some(signals()),
     };

@@ -1,15 +1,14 @@
 //! Begins a resumed [run](crate::connector::runs) with an event for each captured table.
 
 use connect_api::{Result, SourceRecord};
+use connect_capture::{RunTracker, now_nanos};
 use connect_change_events::Phase;
 use connect_jdbc::ErrorReason;
 use futures_util::future::try_join_all;
 
 use super::StreamReader;
 use crate::connector::catalog::{self, CatalogTable};
-use crate::connector::clock::now_nanos;
 use crate::connector::ledger::{Shape, load_shapes};
-use crate::connector::runs::RunTracker;
 use crate::connector::session::SqlSession;
 use crate::connector::settings::ConnectorSettings;
 use crate::records::{RecordFactory, TableRecordBuilder, TypeCatalog};

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use connect_api::{ConnectError, Result, SourceRecord};
+use connect_capture::now_nanos;
 use connect_jdbc::ErrorReason;
 
 use super::{BATCH_BYTES_MAX, StreamReader};
 use crate::connector::backfill::changed_tables;
 use crate::connector::catalog::{CatalogColumn, describe, keyed_columns};
-use crate::connector::clock::now_nanos;
 use crate::connector::commit_wait::CommitWait;
 use crate::connector::ledger::{Shape, Survey, initial_values};
 use crate::connector::reselect::{self, BATCH_ROWS_MAX, POST_PROCESSORS, changes_key, omitted_positions};

@@ -3,11 +3,10 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 use connect_api::{ByteString, Bytes, Value};
+use connect_capture::hex;
 
 use super::ParseResult;
 use crate::records::modes::BinaryMode;
-
-const HEX: &[u8; 16] = b"0123456789abcdef";
 
 /// Parses a `bytea` value such as `\x00ff`.
 pub(super) fn bytes(mode: BinaryMode, text: &ByteString) -> ParseResult {
@@ -15,7 +14,7 @@ pub(super) fn bytes(mode: BinaryMode, text: &ByteString) -> ParseResult {
     if mode == BinaryMode::Hex {
         return Ok(Value::String(text.slice_ref(digits)));
     }
-    let bytes = decode_hex(digits).ok_or("invalid hexadecimal digits")?;
+    let bytes = hex::decode(digits).ok_or("invalid hexadecimal digits")?;
     Ok(encode_binary(mode, bytes.into()))
 }
 
@@ -25,7 +24,7 @@ pub(in crate::records) fn encode_binary(mode: BinaryMode, bytes: Bytes) -> Value
         BinaryMode::Bytes => Value::Bytes(bytes),
         BinaryMode::Base64 => Value::from(STANDARD.encode(&bytes)),
         BinaryMode::Base64UrlSafe => Value::from(URL_SAFE.encode(&bytes)),
-        BinaryMode::Hex => Value::from(encode_hex(&bytes)),
+        BinaryMode::Hex => Value::from(hex::encode(&bytes)),
     }
 }
 
@@ -40,25 +39,4 @@ pub(super) fn bits(text: &str) -> ParseResult {
         bytes.pop();
     }
     Ok(Value::Bytes(bytes.into()))
-}
-
-/// Encodes bytes as lowercase hexadecimal.
-pub(crate) fn encode_hex(bytes: &[u8]) -> String {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
-    digits.map(|digit| char::from(HEX[usize::from(digit)])).collect()
-}
-
-/// Decodes a hexadecimal string.
-pub(crate) fn decode_hex(digits: &str) -> Option<Vec<u8>> {
-    let (pairs, []) = digits.as_bytes().as_chunks::<2>() else { return None };
-    pairs.iter().map(|[high, low]| Some((nibble(*high)? << 4) | nibble(*low)?)).collect()
-}
-
-fn nibble(digit: u8) -> Option<u8> {
-    match digit {
-        b'0'..=b'9' => Some(digit - b'0'),
-        b'a'..=b'f' => Some(digit - b'a' + 10),
-        b'A'..=b'F' => Some(digit - b'A' + 10),
-        _ => None,
-    }
 }

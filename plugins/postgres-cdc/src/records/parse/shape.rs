@@ -1,8 +1,9 @@
 //! Parses geometric types and encodes them in the Open Geospatial Consortium's well-known binary (WKB) format.
 
 use connect_api::{SchemaRef, Value};
+use connect_capture::hex;
 
-use super::{ParseResult, build_struct, decode_hex};
+use super::{ParseResult, build_struct};
 use crate::records::format::Shape;
 
 type Point = [f64; 2];
@@ -69,7 +70,7 @@ pub(super) fn shape(schema: &SchemaRef, text: &str, shape: Shape) -> ParseResult
 /// Parses a PostGIS geometry, whose text form is hex-encoded extended WKB: a byte order marker, four bytes of geometry
 /// type and, optionally, four bytes of SRID come first.
 pub(super) fn geometry(schema: &SchemaRef, text: &str) -> ParseResult {
-    let bytes = decode_hex(text).ok_or(INVALID_SHAPE)?;
+    let bytes = hex::decode(text).ok_or(INVALID_SHAPE)?;
     let (&order, [t1, t2, t3, t4, s1, s2, s3, s4, ..]) = bytes.split_first().ok_or(INVALID_SHAPE)? else {
         return Err(INVALID_SHAPE);
     };

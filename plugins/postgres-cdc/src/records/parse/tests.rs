@@ -1,6 +1,7 @@
 //! Tests for parsing each type from PostgreSQL's text output.
 
 use connect_api::{Bytes, Decimal};
+use connect_capture::hex;
 
 use super::*;
 use crate::records::format::Shape;
@@ -304,7 +305,7 @@ fn wkb_hex(value_format: &ValueFormat, text: &str) -> String {
         panic!("failed to parse {text} as {value_format:?}")
     };
     let Some(Value::Bytes(bytes)) = found.get("wkb") else { panic!("{text} has no wkb field") };
-    encode_hex(bytes)
+    hex::encode(bytes)
 }
 
 #[test]

@@ -11,7 +11,7 @@ type Prefix = Vec<Option<char>>;
 type Shape = (usize, Vec<usize>);
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct PrefixIndex(HashMap<Shape, HashMap<Prefix, Vec<usize>>>);
+pub struct PrefixIndex(HashMap<Shape, HashMap<Prefix, Vec<usize>>>);
 
 impl PrefixIndex {
     /// Adds an expression. Returns true if it consists of its prefix only, so that a hit needs no further matching.

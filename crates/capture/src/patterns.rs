@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use connect_api::java_text::rust_pattern;
 use fancy_regex::Regex;
 
-use super::prefixes::PrefixIndex;
+use crate::prefixes::PrefixIndex;
 
 /// The maximum number of names in a message.
-const NAMES_MAX: usize = 20;
+pub(crate) const NAMES_MAX: usize = 20;
 
 /// Regular expressions that match whole names, ignoring case.
 #[derive(Debug, Clone, Default)]
@@ -26,7 +26,7 @@ impl NamePatterns {
     }
 
     /// Returns the expressions of a comma-separated list.
-    pub(crate) fn entries(list: &str) -> Vec<String> {
+    pub fn entries(list: &str) -> Vec<String> {
         split(list)
     }
 
@@ -55,17 +55,17 @@ impl NamePatterns {
     }
 
     /// Returns the expressions as they were written.
-    pub(crate) fn texts(&self) -> &[String] {
+    pub fn texts(&self) -> &[String] {
         &self.texts
     }
 
     /// Returns the indexes of the expressions that match any of the names.
-    pub(crate) fn matching_entries<'a>(&self, names: impl IntoIterator<Item = &'a String>) -> BTreeSet<usize> {
+    pub fn matching_entries<'a>(&self, names: impl IntoIterator<Item = &'a String>) -> BTreeSet<usize> {
         names.into_iter().flat_map(|name| self.matches(name)).collect()
     }
 
     /// Returns whether an expression spells out this name.
-    pub(crate) fn has_literal(&self, name: &str) -> bool {
+    pub fn has_literal(&self, name: &str) -> bool {
         self.matches(name).any(|position| self.expressions[position].is_none())
     }
 
@@ -80,7 +80,7 @@ impl NamePatterns {
 }
 
 /// Lists the first of the names for a message.
-pub(crate) fn first_names(mut names: impl Iterator<Item = String>) -> String {
+pub fn first_names(mut names: impl Iterator<Item = String>) -> String {
     let first: Vec<String> = names.by_ref().take(NAMES_MAX).collect();
 
     match names.count() {

@@ -1,16 +1,16 @@
 //! Applies the per-column settings, which decide which columns appear in records and keys and how their values are
 //! transformed.
 
-use connect_api::{ByteString, ParsedConfig, Props, SchemaBuilder, Value};
+use std::collections::BTreeSet;
 
-use super::definition::{
+use connect_api::{ByteString, ParsedConfig, Props, SchemaBuilder, SchemaType, Value};
+
+use crate::definition::{
     COLUMN_EXCLUDE_LIST, COLUMN_INCLUDE_LIST, COLUMN_PROPAGATE_SOURCE_TYPE, DATATYPE_PROPAGATE_SOURCE_TYPE,
     MESSAGE_KEY_COLUMNS,
 };
-use super::hash::{SALT, SaltedHash};
-use super::history::Origins;
-use super::oid::{ColumnSize, NO_MODIFIER};
-use super::patterns::NamePatterns;
+use crate::hash::{SALT, SaltedHash};
+use crate::patterns::NamePatterns;
 
 const TRUNCATE: &str = "column.truncate.to.";
 const MASK: &str = "column.mask.with.";
@@ -19,20 +19,36 @@ const HASH: &str = "column.mask.hash.";
 const CHARACTERS: &str = ".chars";
 
 /// The schema parameter with the type of a column.
-pub(super) const SOURCE_TYPE: &str = "__debezium.source.column.type";
+pub const SOURCE_TYPE: &str = "__debezium.source.column.type";
+
+/// A hash is described by this many digits of one result. They show a new salt, but are too few to identify it.
+const CHECK_DIGITS: usize = 4;
+
+/// The qualified names under which a rule has hidden a column. Rules match them too, and so follow renames.
+pub type Origins = BTreeSet<String>;
+
+/// A column's length and scale, as a JDBC driver reports them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ColumnSize {
+    pub length: i32,
+    pub scale: i32,
+}
+
+impl ColumnSize {
+    pub const NO_LENGTH: i32 = -1;
+}
 
 /// The names by which settings refer to a column.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct ColumnName<'a> {
+pub struct ColumnName<'a> {
     /// The schema-qualified table name.
     pub table: &'a str,
     pub name: &'a str,
     pub type_name: &'a str,
-    /// See [`history`](super::history).
     pub origins: Option<&'a Origins>,
 }
 
-pub(super) struct ColumnRules {
+pub struct ColumnRules {
     included: NamePatterns,
     excluded: NamePatterns,
     /// `message.key.columns`, with one entry per listed column.
@@ -43,13 +59,13 @@ pub(super) struct ColumnRules {
 
 /// What a setting does to the columns that it matches.
 #[derive(Clone, Copy)]
-pub(super) enum RuleKind<'a> {
+pub enum RuleKind<'a> {
     Selection,
     Exclusion,
     Transform(&'a ColumnTransform),
 }
 
-pub(super) struct TransformRule {
+pub struct TransformRule {
     /// The setting's name, without a salt.
     pub setting: String,
     patterns: NamePatterns,
@@ -60,7 +76,7 @@ pub(super) struct TransformRule {
 
 /// A transformation of a column's values or schema.
 #[derive(Clone)]
-pub(super) enum ColumnTransform {
+pub enum ColumnTransform {
     /// Truncates strings and bytes to this length.
     Truncate(u16),
     /// Replaces every string with this mask.
@@ -121,6 +137,11 @@ impl ColumnRules {
     /// A copy propagates the source types of all columns, which in Debezium's order would disable every hash.
     pub fn adapt_to_copy(&mut self) {
         self.is_for_copy = true;
+        self.prefer_hiding();
+    }
+
+    /// Gives hashes precedence over the propagation of source types.
+    pub fn prefer_hiding(&mut self) {
         self.transforms.sort_by_key(|rule| rule.transform.strength() == 0);
     }
 
@@ -141,7 +162,7 @@ impl ColumnRules {
         filters.into_iter().chain(transforms).filter(|(_, patterns, _)| !patterns.is_empty())
     }
 
-    fn hiding_patterns(&self) -> impl Iterator<Item = &NamePatterns> {
+    pub fn hiding_patterns(&self) -> impl Iterator<Item = &NamePatterns> {
         self.lists().filter(|(.., kind)| !matches!(kind, RuleKind::Selection)).map(|(_, patterns, _)| patterns)
     }
 
@@ -206,7 +227,7 @@ impl ColumnRules {
 }
 
 /// Returns whether a setting's name encodes a mask or a truncation.
-pub(crate) fn is_transform_setting(name: &str) -> bool {
+pub fn is_transform_setting(name: &str) -> bool {
     ColumnTransform::from_setting_name(name).is_some()
 }
 
@@ -262,6 +283,25 @@ impl ColumnTransform {
         matches!(self, ColumnTransform::Mask(_) | ColumnTransform::Hash(_))
     }
 
+    /// Describes how values are changed. The result is stored, so it must stay the same for the same rule.
+    pub fn describe(&self) -> Option<String> {
+        match self {
+            ColumnTransform::Truncate(length) => Some(format!("truncate {length}")),
+            ColumnTransform::Mask(mask) => Some(format!("mask {}", mask.len())),
+            ColumnTransform::Hash(hash) => Some(format!("hash {:.CHECK_DIGITS$}", hash.hex_digest("rule").ok()?)),
+            ColumnTransform::PropagateSourceType => None,
+        }
+    }
+
+    /// Returns whether the transform changes values of this type.
+    pub fn changes(&self, schema_type: &SchemaType) -> bool {
+        match schema_type {
+            SchemaType::String => self.strength() > 0,
+            SchemaType::Bytes => matches!(self, ColumnTransform::Truncate(_)),
+            _ => false,
+        }
+    }
+
     fn precedence(&self) -> usize {
         match self {
             ColumnTransform::Truncate(_) => 0,
@@ -281,7 +321,7 @@ impl ColumnTransform {
             ColumnTransform::Mask(_) | ColumnTransform::Hash(_) => schema.parameter("masked", "true"),
             ColumnTransform::PropagateSourceType => {
                 let mut schema = schema.parameter(SOURCE_TYPE, column.type_name.to_uppercase());
-                if size.length != NO_MODIFIER {
+                if size.length != ColumnSize::NO_LENGTH {
                     schema = schema.parameter("__debezium.source.column.length", size.length.to_string());
                 }
                 schema
@@ -325,19 +365,18 @@ fn truncated(text: &str, length: usize) -> &str {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+mod tests {
     use connect_api::ConfigDef;
     use connect_api::testing::props;
 
-    use super::super::definition::config_keys;
     use super::*;
+    use crate::definition::columns;
 
     const SIZE: ColumnSize = ColumnSize { length: 20, scale: 0 };
 
-    pub(in crate::records) fn rules<const N: usize>(settings: [(&str, &str); N]) -> Result<ColumnRules, String> {
-        let mut props = props(settings);
-        props.insert("topic.prefix".to_owned(), "shop".to_owned());
-        let definition = config_keys().into_iter().fold(ConfigDef::new(), ConfigDef::define);
+    fn rules<const N: usize>(settings: [(&str, &str); N]) -> Result<ColumnRules, String> {
+        let props = props(settings);
+        let definition = columns().into_iter().fold(ConfigDef::new(), ConfigDef::define);
         ColumnRules::new(&definition.parse(&props).unwrap(), &props)
     }
 

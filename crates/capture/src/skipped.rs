@@ -2,13 +2,13 @@
 
 use connect_api::{Record, Value};
 
+use crate::envelope::{DELETE, TRUNCATE};
+
 /// The operations to skip, as the `op` codes used in records.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct SkippedOperations(Vec<String>);
+pub struct SkippedOperations(Vec<String>);
 
 const NONE: &str = "none";
-const TRUNCATE: &str = "t";
-const DELETE: &str = "d";
 
 impl SkippedOperations {
     /// Takes the setting's values, which its validator has already checked.

@@ -1,13 +1,13 @@
 //! Builds the names of topics, schemas and fields.
 
-use super::modes::NameMode;
+use crate::modes::NameMode;
 
 /// Kafka's limit for topic names.
 const MAX_TOPIC_BYTES: usize = 249;
 
 /// Builds the topic names of a connector.
-#[derive(Debug, Clone)]
-pub(super) struct TopicNames {
+#[derive(Debug, Clone, Default)]
+pub struct TopicNames {
     pub prefix: String,
     pub delimiter: String,
     /// `topic.transaction`
@@ -31,7 +31,7 @@ impl TopicNames {
         [&*self.prefix, &self.transactions].join(&*self.delimiter)
     }
 
-    /// Returns the topic for `pg_logical_emit_message`, which ignores `topic.delimiter`.
+    /// Returns the topic for messages that applications write to the log, which ignores `topic.delimiter`.
     pub fn for_messages(&self) -> String {
         format!("{}.message", self.prefix)
     }

@@ -2,7 +2,7 @@
 
 use openssl::hash::{MessageDigest, hash};
 
-use super::parse::encode_hex;
+use crate::hex;
 
 /// The header of a Java serialization stream.
 const STREAM_HEADER: [u8; 4] = [0xac, 0xed, 0, 5];
@@ -10,12 +10,12 @@ const SHORT_TEXT: u8 = 0x74;
 const LONG_TEXT: u8 = 0x7c;
 
 /// Precedes the salt in a setting's name.
-pub(super) const SALT: &str = ".with.salt.";
+pub const SALT: &str = ".with.salt.";
 
 /// The hash function that a `column.mask.hash.[v2.]ALGORITHM.with.salt.SALT` setting selects. It does not implement
 /// `Debug`, because the salt is a secret.
 #[derive(Clone)]
-pub(super) struct SaltedHash {
+pub struct SaltedHash {
     algorithm: MessageDigest,
     salt: Vec<u8>,
     /// Whether to hash the Java serialization of the string (version 1) instead of its UTF-8 bytes.
@@ -43,7 +43,7 @@ impl SaltedHash {
             bytes.extend_from_slice(text.as_bytes());
         }
         let digest = hash(self.algorithm, &bytes).map_err(|_| "OpenSSL does not support this hash algorithm")?;
-        Ok(encode_hex(&digest))
+        Ok(hex::encode(digest))
     }
 }
 
@@ -74,12 +74,12 @@ fn write_serialized(out: &mut Vec<u8>, text: &str) {
 }
 
 /// Returns a name-based UUID (Java: `UUID.nameUUIDFromBytes`), or `None` if OpenSSL does not allow MD5.
-pub(super) fn name_based_uuid(name: &[u8]) -> Option<String> {
+pub fn name_based_uuid(name: &[u8]) -> Option<String> {
     let mut bytes = hash(MessageDigest::md5(), name).ok()?.to_vec();
     // Set version 3 and the variant bits.
     bytes[6] = (bytes[6] & 0x0f) | 0x30;
     bytes[8] = (bytes[8] & 0x3f) | 0x80;
-    let digits = encode_hex(&bytes);
+    let digits = hex::encode(bytes);
     let groups = [0..8, 8..12, 12..16, 16..20, 20..32];
     Some(groups.map(|part| &digits[part]).join("-"))
 }

@@ -10,7 +10,7 @@ use connect_api::{Record, SourceRecord};
 use connect_change_events::{ChangeEvent, Phase, Position, Stamper};
 use parking_lot::Mutex;
 
-use super::clock::now_nanos;
+use crate::clock::now_nanos;
 
 /// Holds the first run of the latest task. Release 0.4.0 takes a memo with any other prefix for a table.
 const MEMO_KEY: &str = "__names:run";
@@ -19,7 +19,7 @@ const RUNS_PER_TASK: u64 = 1_000_000;
 const NANOS_PER_MICRO: u64 = 1000;
 
 /// The runs of one task. Only that task uses them, so the lock is never contended.
-pub(super) struct RunTracker {
+pub struct RunTracker {
     first: u64,
     is_filtered: bool,
     current: Mutex<Option<Run>>,

@@ -1,0 +1,241 @@
+//! Finds out what the column rules do to the captured tables, and which of their entries have no effect.
+
+use connect_api::{ConnectionTest, SchemaType};
+
+use crate::definition::{COLUMN_EXCLUDE_LIST, MESSAGE_KEY_COLUMNS, TABLE_EXCLUDE_LIST};
+use crate::patterns::{NAMES_MAX, NamePatterns, first_names};
+use crate::rules::{ColumnRules, ColumnTransform, Origins, RuleKind, TransformRule};
+
+/// The subjects in a connection test.
+const COLUMNS: &str = "columns";
+const SETTINGS: &str = "settings";
+
+/// A setting, or an entry of one, that does not do what it says.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RuleProblem {
+    pub setting: String,
+    pub message: String,
+    pub remedy: String,
+    /// Whether values are sent that the rule is clearly meant to hide.
+    pub is_exposing: bool,
+}
+
+impl RuleProblem {
+    pub fn for_setting(setting: &str, finding: &str, remedy: &str) -> RuleProblem {
+        let message = format!("{setting} {finding}");
+
+        RuleProblem { setting: setting.to_owned(), message, remedy: remedy.to_owned(), is_exposing: false }
+    }
+
+    pub fn for_entry(setting: &str, entry: &str, finding: &str, remedy: &str) -> RuleProblem {
+        let message = format!("the entry {entry} of {setting} {finding}");
+
+        RuleProblem { setting: setting.to_owned(), message, remedy: remedy.to_owned(), is_exposing: false }
+    }
+
+    /// Describes an entry of `table.exclude.list` that matches the tables in `meant` only without their schema.
+    pub fn for_unqualified_table(entry: &str, meant: &str) -> RuleProblem {
+        let remedy = format!("An entry must match SCHEMA.TABLE: write {meant}.");
+
+        RuleProblem {
+            is_exposing: true,
+            ..RuleProblem::for_entry(TABLE_EXCLUDE_LIST, entry, "matches no table", &remedy)
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub struct RuleAudit {
+    /// The qualified names of the columns on which the rules have each effect.
+    pub excluded: Vec<String>,
+    pub masked: Vec<String>,
+    pub truncated: Vec<String>,
+    pub problems: Vec<RuleProblem>,
+}
+
+pub struct AuditedColumn<'a> {
+    /// `SCHEMA.TABLE.COLUMN`, `TABLE.COLUMN` and `COLUMN`.
+    pub names: [String; 3],
+    pub origins: Origins,
+    pub is_key: bool,
+    pub is_included: bool,
+    /// `None` if records omit the column's type.
+    pub schema_type: Option<SchemaType>,
+    pub rule: Option<&'a TransformRule>,
+}
+
+/// Why a rule has no effect on a column that it matches.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Obstacle {
+    Key,
+    Type,
+    OtherRule,
+}
+
+impl RuleAudit {
+    pub fn new(rules: &ColumnRules, columns: &[AuditedColumn<'_>]) -> RuleAudit {
+        let mut audit = RuleAudit::default();
+
+        for column in columns.iter().filter(|column| column.is_hidden()) {
+            let list = match column.rule {
+                _ if !column.is_included => &mut audit.excluded,
+                Some(rule) if rule.transform.is_mask() => &mut audit.masked,
+                _ => &mut audit.truncated,
+            };
+            list.push(column.names[0].clone());
+        }
+
+        for (setting, patterns, kind) in rules.lists() {
+            let list = AuditedList { setting, patterns, kind, is_for_copy: rules.is_for_copy() };
+            audit.problems.extend(list.problems(columns));
+        }
+        audit
+    }
+
+    /// Lists the effects and the problems in a connection test.
+    pub fn report(self, test: &ConnectionTest) {
+        for (effect, columns) in [("exclude", self.excluded), ("mask", self.masked), ("truncate", self.truncated)] {
+            if !columns.is_empty() {
+                test.passed(COLUMNS, format!("the rules {effect} {}", first_names(columns.into_iter())));
+            }
+        }
+
+        for problem in self.problems.iter().take(NAMES_MAX) {
+            test.warning(SETTINGS, &problem.setting, &problem.message, &problem.remedy);
+        }
+
+        if let Some(next) = self.problems.get(NAMES_MAX) {
+            let message = format!("{} more entries have no effect", self.problems.len() - NAMES_MAX);
+            test.warning(SETTINGS, &next.setting, message, "Correct the others, and test again.");
+        }
+    }
+}
+
+impl AuditedColumn<'_> {
+    fn is_hidden(&self) -> bool {
+        !self.is_key && (!self.is_included || self.rule.is_some_and(|rule| self.is_changed_by(&rule.transform)))
+    }
+
+    fn is_changed_by(&self, transform: &ColumnTransform) -> bool {
+        self.schema_type.as_ref().is_some_and(|schema_type| transform.changes(schema_type))
+    }
+
+    fn obstacle(&self, kind: RuleKind<'_>) -> Option<Obstacle> {
+        match kind {
+            RuleKind::Selection => None,
+            _ if self.is_key => Some(Obstacle::Key),
+            RuleKind::Exclusion => None,
+            _ if !self.is_included || self.schema_type.is_none() => None,
+            RuleKind::Transform(transform) if !self.is_changed_by(transform) => Some(Obstacle::Type),
+            RuleKind::Transform(transform) => {
+                let is_weaker = |rule: &TransformRule| rule.transform.strength() < transform.strength();
+                self.rule.is_some_and(is_weaker).then_some(Obstacle::OtherRule)
+            }
+        }
+    }
+}
+
+impl RuleKind<'_> {
+    /// Returns whether the setting is for private values. A truncation usually only limits their size.
+    pub fn is_for_privacy(self) -> bool {
+        match self {
+            RuleKind::Selection => false,
+            RuleKind::Exclusion => true,
+            RuleKind::Transform(transform) => transform.is_mask(),
+        }
+    }
+}
+
+/// The entries of one setting.
+struct AuditedList<'a> {
+    setting: &'a str,
+    patterns: &'a NamePatterns,
+    kind: RuleKind<'a>,
+    is_for_copy: bool,
+}
+
+type Columns<'a> = Vec<&'a AuditedColumn<'a>>;
+
+impl AuditedList<'_> {
+    fn problems(&self, columns: &[AuditedColumn<'_>]) -> Vec<RuleProblem> {
+        let follows_renames = !matches!(self.kind, RuleKind::Selection);
+        let mut matched: Vec<Columns<'_>> = vec![vec![]; self.patterns.texts().len()];
+        let mut renamed = matched.clone();
+        let mut meant = matched.clone();
+
+        for column in columns {
+            let current = self.patterns.matching_entries(&column.names[..1]);
+            let former = self.patterns.matching_entries(column.origins.iter().filter(|_| follows_renames));
+
+            for entry in current.union(&former) {
+                matched[*entry].push(column);
+            }
+            for entry in former.iter().filter(|_| current.is_empty()) {
+                renamed[*entry].push(column);
+            }
+            for entry in self.patterns.matching_entries(&column.names[1..]) {
+                meant[entry].push(column);
+            }
+        }
+
+        let mut problems = vec![];
+        for (index, entry) in self.patterns.texts().iter().enumerate() {
+            if matched[index].is_empty() {
+                problems.push(self.unmatched(entry, &meant[index]));
+            }
+
+            if !renamed[index].is_empty() {
+                let finding = format!("still applies to {} after a rename, or as a partition", names(&renamed[index]));
+                let remedy = "Write the new name. To send the values, make the entry stop matching the old one.";
+                problems.push(self.problem(entry, &finding, remedy.to_owned()));
+            }
+
+            for obstacle in [Obstacle::Key, Obstacle::Type, Obstacle::OtherRule] {
+                problems.extend(self.obstructed(entry, &matched[index], obstacle));
+            }
+        }
+        problems
+    }
+
+    fn problem(&self, entry: &str, finding: &str, remedy: String) -> RuleProblem {
+        RuleProblem::for_entry(self.setting, entry, finding, &remedy)
+    }
+
+    /// `meant` has the columns that the entry matches without their schema or table.
+    fn unmatched(&self, entry: &str, meant: &Columns<'_>) -> RuleProblem {
+        let remedy = match meant.is_empty() {
+            true => {
+                "An entry must match SCHEMA.TABLE.COLUMN. If the column was renamed, write the new name.".to_owned()
+            }
+            false => format!("An entry must match SCHEMA.TABLE.COLUMN, as in {}.", names(meant)),
+        };
+
+        let is_exposing = self.kind.is_for_privacy() && meant.iter().any(|column| !column.is_hidden());
+        RuleProblem { is_exposing, ..self.problem(entry, "matches no captured column", remedy) }
+    }
+
+    fn obstructed(&self, entry: &str, matched: &Columns<'_>, obstacle: Obstacle) -> Option<RuleProblem> {
+        let columns: Columns<'_> =
+            matched.iter().copied().filter(|it| it.obstacle(self.kind) == Some(obstacle)).collect();
+        let other_setting = columns.first()?.rule.map_or("", |rule| &rule.setting);
+
+        let (cause, remedy) = match obstacle {
+            Obstacle::Key => {
+                ("record keys are sent as they are", format!("Choose another key with {MESSAGE_KEY_COLUMNS}."))
+            }
+            Obstacle::Type => ("the values are not strings", format!("Use {COLUMN_EXCLUDE_LIST} instead.")),
+            Obstacle::OtherRule => ("another rule takes precedence", format!("Leave them out of {other_setting}.")),
+        };
+        let finding = format!("does not hide {}, because {cause}", names(&columns));
+
+        // A broad pattern may match such columns by the way, and a key may be left out of the value only to save space.
+        let is_exposing = self.kind.is_for_privacy()
+            && matched.iter().all(|column| column.obstacle(self.kind).is_some())
+            && (self.is_for_copy || obstacle != Obstacle::Key);
+        Some(RuleProblem { is_exposing, ..self.problem(entry, &finding, remedy) })
+    }
+}
+
+fn names(columns: &Columns<'_>) -> String {
+    first_names(columns.iter().map(|column| column.names[0].clone()))
+}

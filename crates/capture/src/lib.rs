@@ -1,0 +1,38 @@
+//! Holds what the CDC connectors share: Debezium's settings, names and envelope, the column rules, the stamps of runs,
+//! and health reports. It talks to no database.
+
+mod audit;
+mod clock;
+pub mod definition;
+pub mod envelope;
+mod failures;
+mod filter;
+mod hash;
+mod health;
+pub mod hex;
+mod modes;
+mod names;
+mod patterns;
+mod prefixes;
+mod rules;
+mod runs;
+mod server;
+mod settings;
+mod skipped;
+mod unsupported;
+
+pub use audit::{AuditedColumn, RuleAudit, RuleProblem};
+pub use clock::now_nanos;
+pub use failures::Failures;
+pub use filter::{NameFilter, patterns};
+pub use hash::name_based_uuid;
+pub use health::TaskHealth;
+pub use modes::{NameMode, mode};
+pub use names::TopicNames;
+pub use patterns::{NamePatterns, first_names};
+pub use rules::{ColumnName, ColumnRules, ColumnSize, ColumnTransform, Origins, SOURCE_TYPE, TransformRule};
+pub use runs::RunTracker;
+pub use server::server_url;
+pub use settings::{add_error, may_drop_records, provides_positions, provides_shapes};
+pub use skipped::SkippedOperations;
+pub use unsupported::{UnsupportedSetting, unknown_filters};

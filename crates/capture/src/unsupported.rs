@@ -1,0 +1,58 @@
+//! Rejects or names the settings that a connector does not implement.
+
+use connect_api::{ConfigDef, ConfigKey, Importance, ParsedValue, Props, Type, Validator};
+
+use crate::audit::RuleProblem;
+use crate::rules::is_transform_setting;
+
+/// An unknown setting whose name starts with one of these was probably meant to hide data.
+const FILTER_PREFIXES: [&str; 7] = ["col", "table", "exclude", "mask", "schema.ex", "schema.bl", "schema.wh"];
+
+/// The number of dot-separated parts of a name that are shown. Later ones may be a salt.
+const SHOWN_PARTS_MAX: usize = 5;
+
+/// A setting's name, its accepted no-op values, and a description of the feature.
+#[derive(Clone, Copy)]
+pub struct UnsupportedSetting(pub &'static str, pub &'static [&'static str], pub &'static str);
+
+impl UnsupportedSetting {
+    pub fn accepts(self, value: &str) -> bool {
+        self.1.iter().any(|word| value.eq_ignore_ascii_case(word))
+    }
+
+    /// Returns a definition that accepts only the no-op values, and gives the remedy for all others.
+    pub fn key(self, remedy: &'static str) -> ConfigKey {
+        let UnsupportedSetting(name, no_op_values, feature) = self;
+        let validator = Validator::new(format!("one of {}", no_op_values.join(", ")), move |_, value| match value {
+            Some(ParsedValue::String(text)) if !self.accepts(text) => {
+                Err(format!("{feature} is not supported. {remedy}"))
+            }
+            _ => Ok(()),
+        });
+
+        let documentation = format!("{feature} is not supported. Values that enable it are rejected.");
+        ConfigKey::new(name, Type::String, Importance::Low, &documentation).optional().validator(validator)
+    }
+}
+
+/// Names the undefined settings that resemble a filter or a mask.
+pub fn unknown_filters(props: &Props, definition: &ConfigDef) -> Vec<RuleProblem> {
+    let mut problems = vec![];
+
+    for name in props.keys().filter(|name| definition.key(name).is_none() && !is_transform_setting(name)) {
+        let lowercase = name.to_ascii_lowercase();
+        if !FILTER_PREFIXES.iter().any(|prefix| lowercase.starts_with(prefix)) {
+            continue;
+        }
+
+        let before_salt = &name[..lowercase.find("salt").unwrap_or(name.len())];
+        let parts: Vec<&str> = before_salt.split_terminator('.').take(SHOWN_PARTS_MAX).collect();
+        let remedy = "Correct its name, as in table.exclude.list, column.exclude.list or column.mask.with.8.chars.";
+        problems.push(RuleProblem::for_setting(
+            &parts.join("."),
+            "is not a setting of this connector, and has no effect",
+            remedy,
+        ));
+    }
+    problems
+}
