@@ -1,0 +1,164 @@
+//! Reads the rows with given keys. The keys are in the normal form of `verify`, and may come from the target.
+
+use std::net::{Ipv4Addr, Ipv6Addr};
+
+use connect_api::Value;
+use connect_jdbc::{ErrorReason, Result, SqlError};
+use mysql_async::Value as SqlValue;
+
+use super::key::{literal, to_text};
+use super::select::Select;
+use super::wait_until_visible;
+use crate::catalog::{self, Description};
+use crate::hex;
+use crate::log::LogOffset;
+use crate::session::Session;
+use crate::table::{Change, Column, ColumnType, Row, TableDefinition, quote};
+use crate::values::read_value;
+
+const RESULT_BYTES_MAX: usize = 256 << 20;
+
+/// Returns an [`Absent`](Change::Absent) for each key that no row has exactly, and then the rows that the server
+/// considers equal. In a target that ignores case, the former may delete the latter.
+pub(crate) async fn look_up(
+    session: &mut Session,
+    definition: &TableDefinition,
+    keys: &[Vec<String>],
+    streamed: Option<&LogOffset>,
+) -> Result<Vec<Change>> {
+    if keys.is_empty() {
+        return Ok(Vec::new());
+    }
+    if let Some(streamed) = streamed {
+        wait_until_visible(session, streamed).await?;
+    }
+
+    let table = catalog::describe(session, &definition.name).await?;
+    let parsed: Option<(Vec<Row>, Vec<String>)> = keys.iter().map(|key| parse_key(definition, &table, key)).collect();
+    let (mut absent, conditions) = parsed.ok_or_else(|| rejected("a requested key does not fit the table's key"))?;
+
+    let select = Select::new(definition.clone());
+    let clauses = format!("WHERE {}", conditions.join(" OR "));
+    let found = select.run(session, "SELECT", &clauses, usize::MAX, RESULT_BYTES_MAX).await?;
+    if found.last.is_some() {
+        return Err(rejected("the requested rows are too large to be read together"));
+    }
+
+    for row in &found.rows {
+        absent.retain(|key| definition.key.iter().any(|index| key.values[*index] != row.values[*index]));
+    }
+
+    // The row may exist, with the bytes that this character has replaced.
+    let mut strings = absent.iter().flat_map(|key| &key.values).filter_map(Value::as_str);
+    if strings.any(|string| string.contains(char::REPLACEMENT_CHARACTER)) {
+        return Err(rejected("a requested key has an invalid character"));
+    }
+
+    Ok(absent.into_iter().map(Change::Absent).chain(found.rows.into_iter().map(Change::Read)).collect())
+}
+
+fn rejected(cause: &str) -> SqlError {
+    SqlError::new(ErrorReason::Rejected, format!("{cause}; copy the whole table again"))
+}
+
+/// Returns a row that has only the key, and the condition that selects it.
+fn parse_key(definition: &TableDefinition, table: &Description, key: &[String]) -> Option<(Row, String)> {
+    if key.is_empty() || key.len() != definition.key.len() {
+        return None;
+    }
+
+    let mut row = Row { values: vec![Value::Null; definition.columns.len()], lossy_columns: Vec::new() };
+    let mut conditions = Vec::new();
+
+    for (index, text) in definition.key.iter().zip(key) {
+        let (value, condition) = parse_part(&definition.columns[*index], table, text)?;
+
+        row.values[*index] = value;
+        conditions.push(condition);
+    }
+    Some((row, conditions.join(" AND ")))
+}
+
+fn parse_part(column: &Column, table: &Description, text: &str) -> Option<(Value, String)> {
+    use ColumnType::*;
+
+    let name = quote(&column.name);
+    match &column.column_type {
+        // An invalid value has the number 0, and reads as an empty label.
+        Enum { .. } if text.is_empty() => Some((String::new().into(), format!("({name} = '' OR {name} = 0)"))),
+        Char { .. } | VarChar { .. } | Text { .. } | Enum { .. } | Set { .. } => {
+            let stored = table.column(&column.name)?;
+            let [charset, collation] =
+                [&stored.charset, &stored.collation].map(|name| quote(if name.is_empty() { "binary" } else { name }));
+
+            // An implicit conversion would fail for a character that the column cannot hold.
+            let string = format!("CONVERT(_utf8mb4 x'{}' USING {charset}) COLLATE {collation}", hex::encode(text));
+            Some((text.to_owned().into(), format!("{name} = {string}")))
+        }
+        other => {
+            let raw = parse_value(other, text)?;
+            let literal = literal(other, &to_text(other, &raw))?;
+            let value = read_value(column, raw).ok().filter(|value| !value.is_null())?;
+
+            Some((value, format!("{name} = {literal}")))
+        }
+    }
+}
+
+/// Returns the value as a query would.
+fn parse_value(column_type: &ColumnType, text: &str) -> Option<SqlValue> {
+    use ColumnType::*;
+
+    Some(match column_type {
+        Integer { .. } | Year => text.parse().map(SqlValue::Int).or_else(|_| text.parse().map(SqlValue::UInt)).ok()?,
+        Decimal { .. } => SqlValue::Bytes(text.into()),
+        Float => SqlValue::Float(text.parse().ok()?),
+        Double => SqlValue::Double(text.parse().ok()?),
+        Bit { .. } => SqlValue::UInt(u64::from_str_radix(text, 2).ok()?),
+        Date | DateTime { .. } | Timestamp { .. } => {
+            let time: jiff::civil::DateTime = text.parse().ok()?;
+            let [month, day, hour, minute, second] =
+                [time.month(), time.day(), time.hour(), time.minute(), time.second()].map(i8::unsigned_abs);
+            let micros = time.subsec_nanosecond().unsigned_abs() / 1000;
+
+            SqlValue::Date(time.year().try_into().ok()?, month, day, hour, minute, second, micros)
+        }
+        Time { .. } => {
+            let (hours, rest) = text.strip_prefix('-').unwrap_or(text).split_once(':')?;
+            let hours: u32 = hours.parse().ok()?;
+            let time: jiff::civil::Time = format!("{:02}:{rest}", hours % 24).parse().ok()?;
+
+            let [hour, minute, second] = [time.hour(), time.minute(), time.second()].map(i8::unsigned_abs);
+            let micros = time.subsec_nanosecond().unsigned_abs() / 1000;
+            SqlValue::Time(text.starts_with('-'), hours / 24, hour, minute, second, micros)
+        }
+        Uuid => SqlValue::Bytes(uuid::Uuid::parse_str(text).ok()?.as_bytes().into()),
+        Inet4 => SqlValue::Bytes(text.parse::<Ipv4Addr>().ok()?.octets().into()),
+        Inet6 => SqlValue::Bytes(text.parse::<Ipv6Addr>().ok()?.octets().into()),
+        Binary { .. } | VarBinary { .. } | Blob { .. } => SqlValue::Bytes(hex::decode(text.strip_prefix("\\x")?)?),
+        _ => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_valid_keys_become_conditions() {
+        for (column_type, text, expected) in [
+            (ColumnType::Bit { bits: 4 }, "0101", Some("`k` = 5")),
+            (ColumnType::Time { precision: 1 }, "-838:59:58.5", Some("`k` = '-838:59:58.500000'")),
+            (ColumnType::DateTime { precision: 0 }, "2024-01-31", Some("`k` = '2024-01-31'")),
+            (ColumnType::VarBinary { length: 4 }, "\\x00ff", Some("`k` = _binary x'00ff'")),
+            (ColumnType::Decimal { precision: 5, scale: 2 }, "1 OR 1", None),
+            (ColumnType::Double, "NaN", None),
+            (ColumnType::Date, "2024-02-30", None),
+        ] {
+            let column = Column { name: "k".into(), column_type, is_nullable: false };
+            let condition = parse_part(&column, &Description::default(), text).map(|(_, condition)| condition);
+
+            assert_eq!(condition.as_deref(), expected);
+        }
+    }
+}
