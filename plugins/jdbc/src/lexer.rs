@@ -2,8 +2,9 @@
 
 use crate::dialect::Product;
 
+/// The lexical class of a token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum TokenKind {
+pub enum TokenKind {
     /// A keyword, an unquoted identifier or a number.
     Word,
     /// A string literal or a quoted identifier.
@@ -15,8 +16,9 @@ pub(crate) enum TokenKind {
     BlockComment,
 }
 
+/// A slice of a statement.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Token<'a> {
+pub struct Token<'a> {
     pub kind: TokenKind,
     pub text: &'a str,
     /// Byte offset in the statement.
@@ -39,15 +41,24 @@ impl Token<'_> {
 
 /// Returns all tokens, which concatenate to `sql`. An unterminated literal or comment extends to the end.
 pub(crate) fn tokens(sql: &str, product: Product) -> Vec<Token<'_>> {
-    let (mut tokens, mut start, mut depth) = (Vec::new(), 0, 0_usize);
-    while let Some((kind, length)) = first_token(&sql[start..], product) {
+    scan(sql, |rest| first_token(rest, product)).collect()
+}
+
+/// Splits `sql` lazily, with a function like [`first_token`].
+pub fn scan(sql: &str, mut first: impl FnMut(&str) -> Option<(TokenKind, usize)>) -> impl Iterator<Item = Token<'_>> {
+    let (mut start, mut depth) = (0, 0_usize);
+
+    std::iter::from_fn(move || {
+        let (kind, length) = first(&sql[start..])?;
         let text = &sql[start..start + length];
+
         depth = depth.saturating_sub(usize::from(text == ")"));
-        tokens.push(Token { kind, text, start, depth });
+        let token = Token { kind, text, start, depth };
+
         depth += usize::from(text == "(");
         start += length;
-    }
-    tokens
+        Some(token)
+    })
 }
 
 /// Returns all tokens except whitespace and comments.
@@ -87,7 +98,8 @@ pub(crate) fn main_keyword<'a>(code: &[Token<'a>]) -> Option<Token<'a>> {
     code.windows(2).find(starts_statement).map(|pair| pair[1])
 }
 
-fn first_token(sql: &str, product: Product) -> Option<(TokenKind, usize)> {
+/// Returns the kind and the length of the first token, or `None` if `sql` is empty.
+pub fn first_token(sql: &str, product: Product) -> Option<(TokenKind, usize)> {
     let (is_postgres, is_mysql) = (product == Product::Postgres, product == Product::MySql);
     let run_length = |matches: fn(char) -> bool| sql.find(|c| !matches(c)).unwrap_or(sql.len());
     // In MySQL, `1--1` is a subtraction.
@@ -117,14 +129,14 @@ fn is_word_char(c: char) -> bool {
 }
 
 /// What a backslash does between quotes.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Backslash {
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Backslash {
     Escapes,
     IsLiteral,
 }
 
 /// Returns the length of a quoted literal or identifier, including its quotes. `sql` must start with the opening quote.
-fn quoted_length(sql: &str, backslash: Backslash) -> usize {
+pub fn quoted_length(sql: &str, backslash: Backslash) -> usize {
     let bytes = sql.as_bytes();
     let (quote, mut index) = (bytes[0], 1);
     while let Some(&byte) = bytes.get(index) {
