@@ -16,6 +16,7 @@ RESULTS = Path("target/full/results.json")
 # A test in tests/it belongs to the first group whose pattern matches the start of its name.
 GROUPS = {
     "managed-seeds": "postgres_cdc::random_changes::managed::",
+    "mariadb": "mysql_cdc::",
     "copy": "postgres_cdc::random_changes::|commands::verify::|commands::replicate::|commands::replicate_age::|commands::copies::",
     "copy-faults": "commands::copy_faults::",
     "databases": "postgres_cdc::|jdbc::",
@@ -32,6 +33,7 @@ PARTITIONS = {"java": 2, "other": 2}
 # These parts repeat tests in another environment, which .ci/run-part sets up.
 REPEATS = {
     "oldest-postgres": "postgres_cdc::|commands::(copies|masks|replicate|verify)::",
+    "mysql": "mysql_cdc::|commands::copies::",
     "mirror-records": "mirror::(records_|data_loss::|failover::|failures::|obstacles::)",
 }
 

@@ -5,6 +5,7 @@ export NEXTEST_VERSION=0.9.132 CARGO_DENY_VERSION=0.19.0
 export MDBOOK_VERSION=0.5.2 LYCHEE_VERSION=0.23.0
 # The oldest and the newest version that connect-node supports.
 export OLDEST_POSTGRES=10 NEWEST_POSTGRES=18
+export TESTED_MYSQL=8.4
 # Tools are installed here once and shared by all clones.
 export TOOL_CACHE=${XDG_CACHE_HOME:-$HOME/.cache}/connect-node-ci
 
@@ -98,6 +99,13 @@ prefer_newest_postgres() {
     if [[ -z ${CONNECT_NODE_TEST_POSTGRES:-} ]] && command -v micromamba >/dev/null; then
         select_postgres "$NEWEST_POSTGRES"
     fi
+}
+
+# Makes the tests of the MySQL source use MySQL from conda-forge instead of Debian's MariaDB.
+select_mysql() {
+    (install_conda_packages "mysql-$TESTED_MYSQL" "mysql-server=$TESTED_MYSQL")
+
+    export CONNECT_NODE_TEST_MYSQL=$TOOL_CACHE/mysql-$TESTED_MYSQL/bin/mysqld
 }
 
 # Puts a newer Node.js on the PATH if the installed one is too old for oidc-provider and Azurite, as Debian's is.

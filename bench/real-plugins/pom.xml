@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- The plugins of this benchmark and of jar-connectors. Each profile is one plugin directory. -->
+<!-- The plugins of this benchmark, jar-connectors and mysql. Each profile is one plugin directory. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0"
          xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"
          xsi:schemaLocation="http://maven.apache.org/POM/4.0.0 http://maven.apache.org/xsd/maven-4.0.0.xsd">
@@ -16,6 +16,16 @@
         <dependency>
           <groupId>io.debezium</groupId>
           <artifactId>debezium-connector-mariadb</artifactId>
+          <version>3.7.1.Final</version>
+        </dependency>
+      </dependencies>
+    </profile>
+    <profile>
+      <id>mysql</id>
+      <dependencies>
+        <dependency>
+          <groupId>io.debezium</groupId>
+          <artifactId>debezium-connector-mysql</artifactId>
           <version>3.7.1.Final</version>
         </dependency>
       </dependencies>

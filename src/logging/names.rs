@@ -9,11 +9,12 @@ const PROGRAM: &str = "connect_node";
 
 /// The components that are separate crates. Each logs under the target `connect_<name>`, for which
 /// `connect_node::<name>` is an alias.
-const CRATES: [&str; 48] = [
+const CRATES: [&str; 50] = [
     "access",
     "backend",
     "backoff",
     "basic",
+    "capture",
     "change_events",
     "client",
     "cluster",
@@ -42,6 +43,7 @@ const CRATES: [&str; 48] = [
     "metrics",
     "mirror",
     "mirror_batches",
+    "mysql_cdc",
     "object_store",
     "offset_moves",
     "pipeline",

@@ -4,11 +4,14 @@ use connect_copy::{CopyConnector, CopySource, CopyTarget};
 
 use super::{InstalledPlugin, Registry, debezium};
 
+/// Of the sources for one URL, a new copy gets the first that can serve it.
 pub(super) const SOURCES: &[&dyn CopySource] = &[
     #[cfg(feature = "changes")]
     &connect_postgres_cdc::PostgresSource,
     &debezium::MYSQL,
     &debezium::MARIADB,
+    #[cfg(feature = "mysql-changes")]
+    &connect_mysql_cdc::MySqlSource,
 ];
 
 pub(super) const TARGETS: &[&dyn CopyTarget] = &[

@@ -43,6 +43,11 @@ const ONE_DATABASE: Settings = &[
 const MYSQL_UTC_SESSION: Settings =
     &[("driver.connectionTimeZone", "+00:00"), ("driver.forceConnectionTimeZoneToSession", "true")];
 
+const LIMITATIONS: &str = "A copy on Debezium's connector can be wrong without being named: it misses cascading foreign \
+                           keys and migrations that rewrite rows, changes some values, and cannot copy a table again. \
+                           To use the built-in source instead, create the copy with --managed. If it exists already, \
+                           end it first with `connect-node delete`.";
+
 pub(super) struct BinlogSource {
     product: Product,
     class: &'static str,
@@ -103,6 +108,10 @@ impl CopySource for BinlogSource {
         server::endpoint(database, configure)
     }
 
+    fn limitations(&self) -> Option<&'static str> {
+        cfg!(feature = "mysql-changes").then_some(LIMITATIONS)
+    }
+
     fn plan(&self, copy: &NewCopy<'_>, source: &mut PlannedConnector) {
         // Real servers usually have small IDs.
         let server_id = (1_000_000_000 + copy.id % 1_000_000_000).to_string();
@@ -119,6 +128,11 @@ impl CopySource for BinlogSource {
 
         source.creates.push("nothing in the database, but the first snapshot briefly locks its tables".to_owned());
         add_schema_history(copy, source);
+    }
+
+    #[cfg(feature = "mysql-changes")]
+    fn reader(&self) -> Option<connect_copy::OpenSource> {
+        Some(connect_mysql_cdc::jar_verification_source)
     }
 }
 

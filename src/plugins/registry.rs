@@ -41,6 +41,10 @@ const JDBC_PLUGINS: &[Plugin] = &[];
 const CDC_PLUGINS: &[Plugin] = connect_postgres_cdc::PLUGINS;
 #[cfg(not(feature = "changes"))]
 const CDC_PLUGINS: &[Plugin] = &[];
+#[cfg(feature = "mysql-changes")]
+const MYSQL_CDC_PLUGINS: &[Plugin] = &[connect_mysql_cdc::PLUGIN];
+#[cfg(not(feature = "mysql-changes"))]
+const MYSQL_CDC_PLUGINS: &[Plugin] = &[];
 /// The MirrorMaker connectors, if the feature is enabled.
 #[cfg(feature = "mirror")]
 const MIRROR_PLUGINS: &[Plugin] = connect_mirror::PLUGINS;
@@ -105,8 +109,8 @@ struct AdvertisedNames {
     chain: OnceLock<Arc<BTreeSet<String>>>,
 }
 
-const BUILT_IN_CONNECTORS: [&[Plugin]; 5] =
-    [connect_basic::PLUGINS, JDBC_PLUGINS, CDC_PLUGINS, OBJECT_STORE_PLUGINS, MIRROR_PLUGINS];
+const BUILT_IN_CONNECTORS: [&[Plugin]; 6] =
+    [connect_basic::PLUGINS, JDBC_PLUGINS, CDC_PLUGINS, MYSQL_CDC_PLUGINS, OBJECT_STORE_PLUGINS, MIRROR_PLUGINS];
 
 impl InstalledPlugin {
     /// Returns whether a custom worker has added this connector.
@@ -295,7 +299,7 @@ impl Registry {
     /// 1. Native plugins under their primary class names, without header converters derived from converters.
     /// 2. All native plugins.
     /// 3. Native plugins, programs and Java plugins.
-    /// 4. The built-in classes that give way to JARs, and the expressions, which the groups above exclude.
+    /// 4. The built-in classes that give way to JARs, the expressions and the MySQL source, which the others exclude.
     ///
     /// A later group therefore cannot shadow a name or make it ambiguous, and adding a JAR affects only the plugins
     /// of the last group.
@@ -411,9 +415,10 @@ fn gives_way_to_jar(class: &str) -> bool {
     JAR_FIRST_CLASS_NAMES.contains(&class) || MIRROR_PLUGINS.iter().any(|plugin| plugin.class == class)
 }
 
-/// The expressions come last, because existing configurations may use their short names for classes in JARs.
+/// These plugins come last, because existing configurations may use their short names for classes in JARs.
 fn is_searched_last(class: &str) -> bool {
-    gives_way_to_jar(class) || connect_expressions::PLUGINS.iter().any(|plugin| plugin.class == class)
+    gives_way_to_jar(class)
+        || connect_expressions::PLUGINS.iter().chain(MYSQL_CDC_PLUGINS).any(|plugin| plugin.class == class)
 }
 
 /// Returns `found`, or searches `plugins` if the name was unknown.

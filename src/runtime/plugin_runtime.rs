@@ -25,7 +25,7 @@ use connect_config::worker::with_prefix;
 use connect_schema_registry::registry::login::{is_registry_converter, uses_identity_provider};
 
 /// The package of connectors that have no Java implementation. `plugin.runtime=java` applies only to their chain.
-const NATIVE_ONLY_PACKAGE: &str = "connect.node.";
+pub(crate) const NATIVE_ONLY_PACKAGE: &str = "connect.node.";
 
 /// The implementation that a connector or task runs, for its status.
 #[derive(Debug)]

@@ -27,7 +27,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tracing::Instrument;
 
-use self::checker::{Checker, RoundPermits};
+use self::checker::{Checker, RoundPermits, WantingSources};
 use self::sink::SinkFollower;
 use self::source::SourceFollower;
 use self::store::TaskKey;
@@ -75,6 +75,7 @@ struct Followers {
     /// By the offset of a connector's configuration.
     roles: HashMap<i64, Option<CopyRole>>,
     targets: watch::Sender<Targets>,
+    wanting_sources: watch::Sender<WantingSources>,
     /// Dropping a set stops its work.
     running: BTreeMap<(TaskKey, Duty), (LocalTask, JoinSet<()>)>,
     permits: RoundPermits,
@@ -84,6 +85,7 @@ struct Followers {
 enum Duty {
     Follow,
     Verify,
+    CheckWanted,
 }
 
 impl ConnectService {
@@ -133,6 +135,10 @@ impl Followers {
         let sinks = connectors.iter().filter(|(.., role)| *role == CopyRole::Sink);
         self.targets.send_replace(sinks.map(|(name, offset, _)| ((*name).to_owned(), *offset)).collect());
 
+        let sources = connectors.iter().filter(|(.., role)| *role != CopyRole::Sink);
+        let wanted = sources.map(|(name, ..)| ((*name).to_owned(), context.wanted_checks(name)));
+        self.wanting_sources.send_replace(wanted.filter(|(_, tables)| !tables.is_empty()).collect());
+
         let progress = context.copy_progress();
         let mut earlier = std::mem::take(&mut self.running);
 
@@ -140,11 +146,15 @@ impl Followers {
             let is_followed = role != CopyRole::Sink || !progress.sources_of(name).is_empty();
             let is_verified = role == CopyRole::Sink
                 && context.state.connector(name).is_some_and(|entry| entry.config.get(INTERVAL).is_some());
+            let may_be_wanted = role == CopyRole::Sink && !self.wanting_sources.borrow().is_empty();
 
             for (number, metrics) in context.deps.metrics.tasks_of(name) {
                 let task = LocalTask { key: (name.to_owned(), number), metrics, config_offset };
-                let duties =
-                    [is_followed.then_some(Duty::Follow), (is_verified && number == 0).then_some(Duty::Verify)];
+                let duties = [
+                    is_followed.then_some(Duty::Follow),
+                    (is_verified && number == 0).then_some(Duty::Verify),
+                    (may_be_wanted && number == 0).then_some(Duty::CheckWanted),
+                ];
 
                 for duty in duties.into_iter().flatten() {
                     let key = (task.key.clone(), duty);
@@ -175,11 +185,11 @@ impl Followers {
 
     fn start(&self, service: ConnectService, task: &LocalTask, role: CopyRole, duty: Duty) -> JoinSet<()> {
         let span = tracing::error_span!("connector", connector = task.key.0);
+        let checker = |service| Checker { service, task: task.clone(), permits: self.permits.clone() };
 
         let following = match role {
-            _ if duty == Duty::Verify => {
-                Checker { service, task: task.clone(), permits: self.permits.clone() }.run().boxed()
-            }
+            _ if duty == Duty::Verify => checker(service).run().boxed(),
+            _ if duty == Duty::CheckWanted => checker(service).run_wanted(self.wanting_sources.subscribe()).boxed(),
             CopyRole::Sink => service.keep_following(task.clone(), SinkFollower::new(task.clone())).boxed(),
             CopyRole::Source { states_positions, copies_automatically } => {
                 let forwarder =

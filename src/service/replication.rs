@@ -29,6 +29,7 @@ use tokio::sync::Semaphore;
 
 use super::{HerderError, HerderResult, RequestContext, TrialConfig};
 use crate::runtime::connector_plugin;
+use connectors::{source_for, source_of_class, sources_for};
 use options::{CopyConfigs, TABLE_LIST, has_rules};
 use plan::{Planner, is_same_connector};
 
@@ -40,11 +41,7 @@ impl RequestContext {
         is_dry_run: bool,
         test_slots: &Semaphore,
     ) -> HerderResult<ReplicationPlan> {
-        let planner =
-            Planner::new(request, &self.deps.registry(), &self.deps.config).map_err(HerderError::BadRequest)?;
-        let former = planner.with_former_locations().map_err(HerderError::BadRequest)?;
-
-        let existing = self.find_existing(&planner).or_else(|| self.find_existing(&former));
+        let (planner, existing) = self.choose_planner(request).map_err(HerderError::BadRequest)?;
         if request.update {
             return self.update_found(&planner, existing, is_dry_run, test_slots).boxed().await;
         }
@@ -80,13 +77,42 @@ impl RequestContext {
         Ok(plan)
     }
 
-    /// Returns the plan whose connectors exist already.
-    fn find_existing(&self, planner: &Planner<'_>) -> Option<ReplicationPlan> {
-        let mut plans = planner.names().into_iter().map(|name| planner.plan(&name));
+    /// Also returns the plan of the copy if it exists already. It keeps its source, whichever a new copy would get.
+    fn choose_planner<'a>(
+        &'a self,
+        request: &'a ReplicationRequest,
+    ) -> Result<(Planner<'a>, Option<ReplicationPlan>), String> {
+        let registry = self.deps.registry();
+        let new_planner = |source| Planner::new(request, source, &registry, &self.deps.config);
 
-        plans.find(|it| {
-            self.matches_stored(planner.source, &it.source) == Some(true)
-                && self.matches_stored(planner.target, &it.sink) == Some(true)
+        for source in sources_for(&registry, &request.source.url) {
+            let current = new_planner(source)?;
+            let former = current.with_former_locations();
+
+            for planner in [current, former] {
+                if let Some(name) = self.find_existing(&planner) {
+                    let plan = planner.with_options()?.plan(&name);
+                    return Ok((new_planner(source)?.with_options()?, Some(plan)));
+                }
+            }
+        }
+
+        Ok((new_planner(source_for(&registry, request)?)?.with_options()?, None))
+    }
+
+    /// Returns the name of the plan whose connectors exist already.
+    fn find_existing(&self, planner: &Planner<'_>) -> Option<String> {
+        let has_same_source = |config: Props| {
+            let source = source_of_class(&self.deps.registry(), &planner.request.source.url, &config);
+            source.is_ok_and(|source| source.classes() == planner.source.classes())
+        };
+
+        planner.names().into_iter().find(|name| {
+            let plan = planner.plan(name);
+
+            self.matches_stored(planner.source, &plan.source) == Some(true)
+                && self.matches_stored(planner.target, &plan.sink) == Some(true)
+                && self.stored_settings(&plan.source.name).is_some_and(has_same_source)
         })
     }
 

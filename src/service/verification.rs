@@ -18,8 +18,9 @@ use serde::{Deserialize, Serialize};
 use super::errors::connector_not_found;
 use super::observe::Observation;
 use super::{HerderError, HerderResult, RequestContext};
+pub(super) use marks::WantedChecks;
 pub(super) use pipeline::CommitQuery;
-pub(super) use round::Round;
+pub(super) use round::{Purpose, Round, require_compared};
 pub(super) use setup::SinkTopics;
 
 /// What to do with the verification of a sink.
@@ -116,6 +117,10 @@ impl RequestContext {
         if status.id != id || status.is_running() {
             let message = "only the latest verification can be repaired, once it has ended";
             return Err(HerderError::Conflict(message.to_owned()));
+        }
+
+        if let Some(obstacle) = status.repair_obstacle {
+            return Err(HerderError::BadRequest(obstacle));
         }
 
         for repair in repairs {

@@ -36,10 +36,10 @@ use crate::support::process::{WAIT_TIMEOUT, Worker, binary, free_port};
 
 /// The result of a command that has ended.
 #[derive(Debug)]
-struct Finished {
-    code: Option<i32>,
-    stdout: String,
-    stderr: String,
+pub(crate) struct Finished {
+    pub code: Option<i32>,
+    pub stdout: String,
+    pub stderr: String,
 }
 
 impl Finished {
@@ -54,12 +54,12 @@ impl Finished {
     }
 
     /// Returns whether the command exited with `code` and printed all of `texts`, to either stream.
-    fn shows(&self, code: i32, texts: &[&str]) -> bool {
+    pub fn shows(&self, code: i32, texts: &[&str]) -> bool {
         self.code == Some(code) && texts.iter().all(|text| self.stdout.contains(text) || self.stderr.contains(text))
     }
 
     #[track_caller]
-    fn expect(self, code: i32, texts: &[&str]) -> Finished {
+    pub fn expect(self, code: i32, texts: &[&str]) -> Finished {
         assert!(self.shows(code, texts), "expected exit code {code} and {texts:?}, but got {self:#?}");
         self
     }
@@ -70,7 +70,7 @@ impl Finished {
         assert!(!self.stdout.contains(is_raw) && !self.stderr.contains(is_raw), "{self:#?}");
     }
 
-    fn json(&self) -> Value {
+    pub fn json(&self) -> Value {
         serde_json::from_str(&self.stdout).unwrap_or_else(|error| panic!("{error}: {self:#?}"))
     }
 }
@@ -81,7 +81,7 @@ fn command(url: &str, arguments: &[&str]) -> Command {
     command
 }
 
-async fn run(url: &str, arguments: &[&str]) -> Finished {
+pub(crate) async fn run(url: &str, arguments: &[&str]) -> Finished {
     Finished::of(&mut command(url, arguments)).await
 }
 

@@ -53,6 +53,7 @@ mod mirror;
 #[cfg(feature = "mirror")]
 mod mirror_command;
 mod monitoring;
+mod mysql_cdc;
 mod no_transactions;
 #[cfg(feature = "object-store")]
 mod object_restore;

@@ -121,6 +121,7 @@ const PLUGIN_LABELS = new Map([
   ['FileStream', 'File'],
   ['Postgres', 'PostgreSQL'],
   ['MySql', 'MySQL'],
+  ['MySqlCdc', 'MySQL'],
   ['MariaDb', 'MariaDB'],
   ['MongoDb', 'MongoDB'],
   ['SqlServer', 'SQL Server'],

@@ -57,7 +57,7 @@ pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
 
     if promotion.promoted {
         let command = format!("connect-node delete {} --drop-resources", shell_word(name));
-        promotion.notes.push(format!("The source's replication slot retains WAL until you run `{command}`."));
+        promotion.notes.push(format!("End the copy with `{command}`. Until then, a PostgreSQL source retains WAL."));
     }
 
     if arguments.json {

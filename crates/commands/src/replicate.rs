@@ -40,7 +40,7 @@ pub struct Arguments {
     #[arg(value_name = "TARGET_URL", required = true)]
     target: Option<String>,
     /// Let the copy keep itself equal: it sets replica identities, alters and drops its tables in the target, bounds
-    /// its topics, and verifies and repairs itself.
+    /// its topics, and verifies and repairs itself. A new managed copy never uses a JAR.
     #[arg(long)]
     managed: bool,
     /// Change the existing copy that has these URLs. Options that you omit stay. A list replaces the

@@ -15,7 +15,7 @@ pub struct Arguments {
     /// The tables, named as by `tables`. Every consumer of their topics receives the rows again.
     #[arg(value_name = "TABLE", required_unless_present = "all")]
     tables: Vec<String>,
-    /// Copy all tables, and restart a failed task. This recovers from a lost replication slot.
+    /// Copy all tables, and restart a failed task. This recovers from a lost replication slot or binary log.
     #[arg(long, conflicts_with = "tables")]
     all: bool,
     /// Print JSON.

@@ -69,6 +69,10 @@ struct ColumnPair {
 }
 
 impl ColumnPair {
+    fn has(&self, content: Content) -> bool {
+        self.source == content || self.target == content
+    }
+
     fn form(&self, field_type: &FieldType) -> Form {
         match field_type {
             FieldType::Array(elements) => Form::Array(Box::new(self.form(elements))),
@@ -80,6 +84,7 @@ impl ColumnPair {
             // `decimal.handling.mode` can turn these into floats or strings.
             _ if self.source == Content::Decimal => Form::Number,
             FieldType::Boolean => Form::Boolean,
+            FieldType::Int16 if self.target == Content::Boolean => Form::Boolean,
             FieldType::Int16 | FieldType::Int32 | FieldType::Int64 if self.target == Content::Integer => Form::Exact,
             FieldType::Int16 | FieldType::Int32 | FieldType::Int64 | FieldType::Decimal(_) => Form::Number,
             FieldType::Float32 => Form::Float32,
@@ -90,11 +95,11 @@ impl ColumnPair {
             | FieldType::Timestamp(_)
             | FieldType::ZonedTimestamp => Form::Time(field_type.clone()),
             FieldType::Interval(unit) => Form::Interval(*unit),
-            _ if self.source == Content::PaddedText || self.target == Content::PaddedText => Form::Padded,
+            _ if self.has(Content::PaddedText) => Form::Padded,
             // The column parses the string that it gets.
             FieldType::Text if self.target == Content::Temporal => Form::Time(FieldType::ZonedTimestamp),
             FieldType::Text if self.target == Content::Boolean => Form::Boolean,
-            _ if self.target == Content::ParsedJson && !self.shares_notation && !self.is_array => Form::Json,
+            _ if self.has(Content::ParsedJson) && !self.shares_notation && !self.is_array => Form::Json,
             _ => Form::Exact,
         }
     }

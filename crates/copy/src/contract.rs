@@ -94,6 +94,11 @@ pub trait CopySource: CopyConnector {
     /// Adds the settings that differ between copies of one database, and lists what the connector will create.
     fn plan(&self, _copy: &NewCopy<'_>, _source: &mut PlannedConnector) {}
 
+    /// Says in whole sentences what its copies lack, and how to get that.
+    fn limitations(&self) -> Option<&'static str> {
+        None
+    }
+
     /// Returns whether it takes Debezium's exclusions and masks, and its connection test has a warning with the subject
     /// `settings` that quotes each entry without an effect.
     fn checks_rules(&self) -> bool {

@@ -39,6 +39,11 @@ pub trait Source: Send + Sync {
 
     /// Returns whether a committed offset covers the existing rows of a table, and all changes before `position`.
     fn has_sent(&self, offset: &FieldMap, table: &str, position: &LogPosition) -> bool;
+
+    /// Like [`Source::has_sent`], for a source that also has to query its database.
+    async fn has_caught_up(&self, offset: &FieldMap, table: &str, position: &LogPosition) -> Result<bool> {
+        Ok(self.has_sent(offset, table, position))
+    }
 }
 
 /// The definition of a source table. Its numbers are positions in `columns`.
@@ -192,7 +197,7 @@ pub trait Pipeline: Send + Sync {
     /// Gives the source some time to notice the schema changes so far, which its log does not show.
     async fn await_schema_changes(&self);
 
-    /// Called before a table is read. Returns whether the source may still be copying or repairing it.
+    /// Called before a table is read. Returns whether the connectors must catch up first, as during a repair.
     fn begin(&mut self, table: &VerifiedTable) -> bool;
 
     /// Waits until the sink has written what the source table had at the time of the call.

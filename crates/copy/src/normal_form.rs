@@ -86,7 +86,8 @@ impl Form {
 
 fn write_number(text: &str, out: &mut Vec<u8>) -> Option<()> {
     if text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'.' | b'-')) {
-        return out.write_all(trim_fraction(text).as_bytes()).ok();
+        let number = trim_fraction(text);
+        return out.write_all(if number == "-0" { b"0" } else { number.as_bytes() }).ok();
     }
     if text.contains('$') {
         return write_number(&text.replace(['$', ','], ""), out);

@@ -5,6 +5,11 @@ use connect_api::Props;
 /// Names and values.
 pub type Settings<'a> = &'a [(&'a str, &'a str)];
 
+pub const DEFINITIONS: &str = "provide.table.definitions";
+pub const POSITIONS: &str = "provide.positions";
+pub const AUTOMATIC_COPIES: &str = "snapshot.automatic";
+pub const SHAPES: &str = "provide.table.shapes";
+
 /// The size limit of a change event, 64 MiB. Brokers accept requests of 100 MiB by default.
 const RECORD_BYTES_MAX: &str = "67108864";
 
@@ -31,6 +36,18 @@ const SOURCE: Settings = &[
 
 const DEBEZIUM_EVENTS: Settings =
     &[("skipped.operations", "none"), ("decimal.handling.mode", "precise"), ("column.propagate.source.type", ".*")];
+
+const SELF_REPAIR: Settings = &[(DEFINITIONS, "true"), (POSITIONS, "true"), (AUTOMATIC_COPIES, "true")];
+
+const MANAGED: Settings = &[(DEFINITIONS, "true"), (POSITIONS, "true"), (AUTOMATIC_COPIES, "true"), (SHAPES, "true")];
+
+/// Schemas and metadata would otherwise be most of each record.
+const SMALL_RECORDS: Settings = &[
+    ("key.converter.schemas.compress", "true"),
+    ("value.converter.schemas.compress", "true"),
+    ("compact.envelope", "true"),
+    ("extended.headers.enabled", "false"),
+];
 
 const SINK: Settings = &[
     ("key.converter.allow.long.strings", "true"),
@@ -62,6 +79,16 @@ impl Recommended {
             .with_general(DEBEZIUM_EVENTS)
             .with_copy_only(&[("tombstones.on.delete", "false")])
             .explained("Send no tombstone after a delete. Compacted topics and some other sinks need one.")
+    }
+
+    /// Returns what the built-in CDC connectors have in common.
+    pub fn built_in_source() -> Recommended {
+        Recommended::debezium_source()
+            .with_copy_only(SELF_REPAIR)
+            .explained("Send table definitions and positions, so that the sink applies each change once and removes stale rows.")
+            .explained("Copy a new or marked table without a request. A value that cannot be converted marks its table.")
+            .with_copy_only(SMALL_RECORDS)
+            .explained("Compress JSON schemas and omit some metadata. Kafka's Java converter cannot read such records.")
     }
 
     /// Returns what every sink needs.
@@ -102,6 +129,11 @@ impl ManagedSettings {
         let restarts = [("restart.policy", "on-failure"), ("restart.max.attempts", "1000")];
 
         ManagedSettings { required, defaults: Props::new() }.with_defaults(&restarts)
+    }
+
+    /// Returns what the built-in CDC connectors have in common.
+    pub fn built_in_source() -> ManagedSettings {
+        ManagedSettings::new(MANAGED)
     }
 
     #[must_use]

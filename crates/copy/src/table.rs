@@ -41,7 +41,7 @@ impl Verifier {
         findings.intended = self.intended_differences(&plan);
 
         let table = &mut findings.table;
-        let is_copying = self.pipeline.begin(table);
+        let must_catch_up = self.pipeline.begin(table);
         self.job.set_activity(format!("{}: opening its copy", table.name));
 
         table.ignored_columns.clone_from(&plan.ignored_columns);
@@ -50,7 +50,7 @@ impl Verifier {
         let fields = plan.compared_fields();
         let mut target = self.target.open(&plan.sample, &fields).await?;
         let generated = &plan.source.shape().stated_generated_columns;
-        if is_copying || !target.is_complete() || !target.mismatched_columns(&fields, generated).is_empty() {
+        if must_catch_up || !target.is_complete() || !target.mismatched_columns(&fields, generated).is_empty() {
             self.catch_up(table, &plan).await?;
             target = self.target.open(&plan.sample, &fields).await?;
         }

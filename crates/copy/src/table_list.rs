@@ -95,6 +95,11 @@ pub fn literal(name: &str) -> String {
     name.chars().map(escape).collect()
 }
 
+/// The inverse of [`literal`].
+pub fn literal_name(expression: &str) -> Option<String> {
+    unescape(expression).filter(|name| literal(name) == expression)
+}
+
 /// Returns the name that an expression matches. A bare dot counts as a dot, which is how people write these settings.
 fn unescape(expression: &str) -> Option<String> {
     let mut characters = expression.chars().peekable();

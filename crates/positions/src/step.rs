@@ -26,6 +26,8 @@ pub(crate) enum Treatment {
     Skip,
     /// Skip them without a further mark.
     Discard,
+    /// Discard them, and keep them out of a repeated copy's work table too.
+    Omit,
 }
 
 pub(crate) struct Step<'a> {
@@ -216,7 +218,7 @@ impl Planner<'_> {
         let is_read = event.change.operation == Operation::Read;
         step.has_reads |= is_read;
 
-        if !self.settings.deletes_stale_rows {
+        if !self.settings.deletes_stale_rows || self.treatment == Treatment::Omit {
             return self.apply(step, event);
         }
 
@@ -269,7 +271,7 @@ impl Planner<'_> {
                 step.progress.conflicts.push(event.record.clone());
             }
             Treatment::Skip => step.progress.mark(event.table, Difference::MissingRows, skipped(event.record)),
-            Treatment::Discard => {}
+            Treatment::Discard | Treatment::Omit => {}
         }
     }
 

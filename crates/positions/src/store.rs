@@ -80,6 +80,8 @@ pub struct Failure {
     pub kind: FailureKind,
     /// The index of the work that has caused it, if that is known.
     pub work: Option<usize>,
+    /// Whether the target cannot hold a value, so that neither waiting nor another copy would help.
+    pub is_unstorable: bool,
     error: Arc<ConnectError>,
     /// The status of a table that waits for this reason.
     pub status: Box<TableStatus>,
@@ -89,7 +91,7 @@ impl Failure {
     pub fn new(kind: FailureKind, error: ConnectError) -> Failure {
         let status = TableStatus::new(TableState::Waiting).with_problem(error.message());
 
-        Failure { kind, work: None, error: Arc::new(error), status: Box::new(status) }
+        Failure { kind, work: None, is_unstorable: false, error: Arc::new(error), status: Box::new(status) }
     }
 
     pub(crate) fn cause(&self) -> &str {

@@ -40,6 +40,9 @@ pub struct Verification {
     pub activity: Option<String>,
     /// Why it has failed.
     pub error: Option<String>,
+    /// Why the source cannot repair differences, and what to do instead. Absent if it can.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repair_obstacle: Option<String>,
     pub tables: Vec<VerifiedTable>,
 }
 

@@ -9,8 +9,11 @@ use std::time::Duration;
 use connect_api::{CapturedTables, ConnectionTest, Password, Props};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use self::rules::{SUBJECT, ServerFacts};
+use self::rules::SUBJECT;
+pub use self::rules::{RETENTION_DAYS_MIN, SECONDS_PER_DAY, ServerFacts};
 use crate::{Database, Dialect, JdbcUrl, Product, Result, Row, Select, Settings, fingerprint_query};
+
+pub use rules::constraint_actions;
 
 /// The connectors that read a binary log.
 pub const CLASSES: [&str; 2] =
@@ -22,7 +25,7 @@ const TIMEOUT: Duration = Duration::from_secs(8);
 const CHILD_TABLES_MAX: usize = 2000;
 
 /// Debezium's TLS settings, and the driver parameters that they stand for.
-const TLS_SETTINGS: [(&str, &str); 5] = [
+pub const TLS_SETTINGS: [(&str, &str); 5] = [
     ("database.ssl.mode", "sslMode"),
     ("database.ssl.truststore", "trustCertificateKeyStoreUrl"),
     ("database.ssl.truststore.password", "trustCertificateKeyStorePassword"),

@@ -127,6 +127,15 @@ impl SqlError {
         matches!(self.reason, ErrorReason::Data | ErrorReason::ForeignKey)
     }
 
+    pub(crate) fn unstorable(message: String) -> SqlError {
+        SqlError::data(message).with_codes("54000", None)
+    }
+
+    /// Returns whether a value is beyond the database's types or limits, as opposed to violating a constraint.
+    pub(crate) fn is_unstorable(&self) -> bool {
+        self.is_row_error() && (self.sqlstate().starts_with("22") || self.sqlstate() == "54000")
+    }
+
     /// Returns true if the user lacks a privilege for the statement.
     pub(crate) fn is_denied(&self) -> bool {
         self.sqlstate() == INSUFFICIENT_PRIVILEGE || matches!(self.number, Some(1142 | 1143))
@@ -175,7 +184,8 @@ impl SqlError {
         &self.sqlstate
     }
 
-    pub(crate) fn number(&self) -> Option<u16> {
+    /// Returns MySQL's error number.
+    pub fn number(&self) -> Option<u16> {
         self.number
     }
 

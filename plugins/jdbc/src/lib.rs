@@ -48,7 +48,8 @@ mod grants;
 mod granularity;
 pub mod health;
 mod joins;
-mod lexer;
+#[doc(hidden)]
+pub mod lexer;
 mod login;
 #[cfg(feature = "mysql")]
 mod mysql;
@@ -79,6 +80,8 @@ pub use fingerprint::fingerprint_query;
 pub use grants::administrator_remedy;
 pub use granularity::Granularity;
 pub use login::LoginSettings;
+#[cfg(feature = "mysql")]
+pub use mysql::{abort_mysql, connect_mysql, to_sql_error as mysql_error};
 #[cfg(feature = "postgres")]
 #[doc(hidden)]
 pub use postgres::decode_postgres;
@@ -94,8 +97,12 @@ pub use sink::{JdbcSinkConnector, JdbcSinkTask, MoveTarget, verification_target}
 pub use sqlite::decode_sqlite;
 pub use table::{Column, Table, TableFilter, TableKind, TableName};
 pub use url::JdbcUrl;
+pub use watchdog::Watchdog;
 pub use write::{Write, WriteAction};
 pub use zone::Zone;
+
+/// The schema parameter of a field in which null stands for MySQL's zero date, because its column is `NOT NULL`.
+pub const ZERO_DATE_PARAMETER: &str = "__connect.zero.date";
 
 /// The connector plugins of this crate.
 pub const PLUGINS: &[connect_api::Plugin] = &[source::CONFLUENT, source::AIVEN, sink::CONFLUENT, sink::AIVEN];

@@ -12,9 +12,8 @@ mod tls;
 mod values;
 mod write;
 
-use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::Poll;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use mysql_async::prelude::Queryable;
@@ -25,7 +24,7 @@ use crate::settings::Settings;
 use crate::url::{Host, JdbcUrl, ServerConfig, TlsMode};
 use crate::watchdog::{Activity, Watchdog, request_age};
 
-use errors::to_sql_error;
+pub use errors::to_sql_error;
 
 /// Idle time before TCP keepalive probes start. Without them, a server that disappears during a query would never be
 /// detected.
@@ -37,13 +36,32 @@ const SET_UTC_TIME_ZONE: &str = "SET time_zone = '+00:00'";
 const SET_AUTOCOMMIT: &str = "SET autocommit = 1";
 /// Makes a string that is too long for its column an error instead of truncating it, as Java's drivers do.
 const SET_STRICT_MODE: &str = "SET sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'STRICT_TRANS_TABLES')";
-/// Skips foreign keys, keeps a zero in an `AUTO_INCREMENT` column, and limits the wait for a locked row.
+/// Skips foreign keys, keeps a zero in a date or `AUTO_INCREMENT` column, and limits the wait for a locked row.
 const SET_REPLICA: &str = "SET foreign_key_checks = 0, innodb_lock_wait_timeout = @@lock_wait_timeout, \
-                           sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'NO_AUTO_VALUE_ON_ZERO')";
+                           sql_mode = CONCAT_WS(',', NULLIF(REPLACE(REPLACE(@@sql_mode, 'NO_ZERO_DATE,', ''), \
+                           'TRADITIONAL,', ''), ''), 'NO_AUTO_VALUE_ON_ZERO')";
 /// The number of prepared statements that the driver caches. It is small because a prepared statement with many
 /// parameters uses a lot of server memory.
 const STATEMENT_CACHE_SIZE: usize = 8;
 const LIMITS_QUERY: &str = "SELECT @@max_allowed_packet, @@wait_timeout";
+/// The protocol's limit on the size of a packet.
+const PACKET_BYTES_MAX: usize = 1 << 30;
+
+/// Opens a connection for direct use of the driver. It accepts packets above the server's `max_allowed_packet`, which
+/// does not limit the events of the binary log.
+pub async fn connect_mysql(server: &ServerConfig) -> Result<(Conn, Watchdog)> {
+    let settings = Arc::new(Settings::new(JdbcUrl::MySql(server.clone())));
+    let connection = Connection::open_any_host(&settings, server, Some(PACKET_BYTES_MAX)).await?;
+    let watchdog = connection.watchdog();
+
+    Ok((connection.conn, watchdog))
+}
+
+/// Closes the socket without reading pending data. Normally the driver reads all remaining rows before it closes a
+/// connection. It skips that only if a call was cancelled midway, so this function starts a call and cancels it.
+pub fn abort_mysql(mut conn: Conn) {
+    let _ = conn.ping().as_mut().poll(&mut Context::from_waker(Waker::noop()));
+}
 
 /// A MySQL session.
 pub(crate) struct Connection {
@@ -61,9 +79,20 @@ pub(crate) struct Connection {
 
 impl Connection {
     pub async fn open(settings: &Arc<Settings>, server: &ServerConfig) -> Result<Connection> {
+        Connection::open_any_host(settings, server, None).await
+    }
+
+    async fn open_any_host(
+        settings: &Arc<Settings>,
+        server: &ServerConfig,
+        packet_limit: Option<usize>,
+    ) -> Result<Connection> {
         let mut last_error = SqlError::settings("the URL has no host");
         for host in &server.hosts {
-            let attempt = tokio::time::timeout(server.connect_timeout, Connection::open_host(settings, server, host));
+            let attempt = tokio::time::timeout(
+                server.connect_timeout,
+                Connection::open_host(settings, server, host, packet_limit),
+            );
             let timed_out = || SqlError::new(ErrorReason::Unreachable, "timed out connecting to the server");
             match attempt.await.unwrap_or_else(|_| Err(timed_out())) {
                 Ok(connection) => return Ok(connection),
@@ -73,8 +102,13 @@ impl Connection {
         Err(last_error)
     }
 
-    async fn open_host(settings: &Arc<Settings>, server: &ServerConfig, host: &Host) -> Result<Connection> {
-        let mut conn = connect(server, host).await?;
+    async fn open_host(
+        settings: &Arc<Settings>,
+        server: &ServerConfig,
+        host: &Host,
+        packet_limit: Option<usize>,
+    ) -> Result<Connection> {
+        let mut conn = connect(server, host, packet_limit).await?;
         if let Some(wait) = settings.lock_timeout {
             let statement = format!("SET lock_wait_timeout = {}", wait.as_secs().max(1));
             conn.query_drop(statement.as_str()).await.map_err(|error| to_sql_error(&error))?;
@@ -128,18 +162,6 @@ impl Connection {
         let micros = text.and_then(|text| text.parse().ok());
         micros.ok_or_else(|| SqlError::new(ErrorReason::Rejected, "the query for the server time returned no value"))
     }
-
-    /// Closes the socket without reading pending data. Normally the driver reads all remaining rows before it closes a
-    /// connection. It skips that only if a call was cancelled midway. This method therefore starts a call and cancels
-    /// it.
-    async fn close(mut self) {
-        let mut call = self.conn.ping();
-        poll_fn(|context| {
-            let _ = call.as_mut().poll(context);
-            Poll::Ready(())
-        })
-        .await;
-    }
 }
 
 /// Kills a connection's query from a second connection. Closing the connection is not enough, because a server that is
@@ -147,7 +169,7 @@ impl Connection {
 async fn cancel(settings: &Settings, host: &Host, connection_id: u32) {
     let JdbcUrl::MySql(server) = &settings.url else { return };
     let kill = async {
-        let killed = connect(server, host).await?.query_drop(format!("KILL QUERY {connection_id}")).await;
+        let killed = connect(server, host, None).await?.query_drop(format!("KILL QUERY {connection_id}")).await;
         killed.map_err(|error| to_sql_error(&error))
     };
     // Ignore errors: either the server is unreachable or the query has already ended.
@@ -164,7 +186,7 @@ async fn server_identity(conn: &mut Conn) -> Option<String> {
 async fn probe_activity(settings: Arc<Settings>, host: Host, id: u32, server_id: Option<String>) -> Activity {
     let JdbcUrl::MySql(server) = &settings.url else { return Activity::Unknown };
     let half_interval = settings.probe_interval / 2;
-    let mut conn = match tokio::time::timeout(half_interval, connect(server, &host)).await {
+    let mut conn = match tokio::time::timeout(half_interval, connect(server, &host, None)).await {
         Ok(Ok(conn)) => conn,
         Ok(Err(_)) => return Activity::Unknown,
         Err(_) => return Activity::Absent,
@@ -205,11 +227,13 @@ fn wall_clock_query(hours: i32) -> String {
 }
 
 /// Connects and authenticates. Falls back to plaintext if TLS is only preferred and the server does not support it.
-async fn connect(server: &ServerConfig, host: &Host) -> Result<Conn> {
+/// `packet_limit` defaults to the server's `max_allowed_packet`.
+async fn connect(server: &ServerConfig, host: &Host, packet_limit: Option<usize>) -> Result<Conn> {
+    let open = |tls| Conn::new(options(server, host, tls).max_allowed_packet(packet_limit));
     let tls = (server.tls.mode != TlsMode::Disabled).then(|| tls::ssl_options(&server.tls)).transpose()?;
-    let conn = match Conn::new(options(server, host, tls)).await {
+    let conn = match open(tls).await {
         Err(Error::Driver(DriverError::NoClientSslFlagFromServer)) if server.tls.mode == TlsMode::Preferred => {
-            Conn::new(options(server, host, None)).await
+            open(None).await
         }
         other => other,
     };

@@ -77,6 +77,24 @@ impl PositionTable {
         Ok(promotions)
     }
 
+    /// Replaces a sink's positions with a row that records its promotion.
+    pub async fn record_promotion(database: &Database, sink: &str, id: &str) -> Result<()> {
+        let [id, sink, state] = [id, sink, PROMOTED_STATE].map(literal);
+        let mut statements = Vec::new();
+
+        for name in Box::pin(location::survey(database)).await?.usable {
+            let table = database.dialect().quote_table(&name);
+
+            statements.push(format!("DELETE FROM {table} WHERE connector = {sink}"));
+            statements.push(format!("INSERT INTO {table} ({COLUMNS}) VALUES ({id}, {sink}, '', 0, 0, {state})"));
+        }
+
+        if database.dialect().product == Product::Postgres {
+            statements.push("SET LOCAL synchronous_commit = on".to_owned());
+        }
+        database.execute_atomically(&statements).await
+    }
+
     async fn choose(database: &Database, usable: Vec<TableName>, connector: &str) -> Result<Option<PositionTable>> {
         let tables: Vec<PositionTable> = usable.into_iter().map(|name| PositionTable { name }).collect();
 

@@ -42,6 +42,7 @@ mod memos;
 mod moved_rows;
 mod moving;
 mod names;
+mod nul;
 mod positions;
 mod replicator;
 mod reports;

@@ -136,6 +136,8 @@ pub(crate) struct TableDetails {
     pub checks_foreign_keys: bool,
     /// On PostgreSQL, whether this session fires triggers of the table, including foreign key triggers.
     pub fires_triggers: bool,
+    /// On MySQL, a trigger of the table. It is only known if the built-in MySQL source writes to it.
+    pub trigger: Option<String>,
     /// On PostgreSQL, whether tables other than partitions inherit from it.
     pub has_heirs: bool,
     /// On PostgreSQL, the name of the constraint.

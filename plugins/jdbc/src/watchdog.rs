@@ -37,11 +37,11 @@ type Probe = Box<dyn Fn() -> Pin<Box<dyn Future<Output = Activity> + Send>> + Se
 
 /// Watches the requests of one connection. The default watchdog never fails a request.
 #[derive(Default)]
-pub(crate) struct Watchdog(Option<(Arc<Settings>, Probe)>);
+pub struct Watchdog(Option<(Arc<Settings>, Probe)>);
 
 impl Watchdog {
     /// Calls `probe` twice per [`Settings::probe_interval`] while a request is waiting.
-    pub fn new<F>(settings: Arc<Settings>, probe: impl Fn() -> F + Send + Sync + 'static) -> Watchdog
+    pub(crate) fn new<F>(settings: Arc<Settings>, probe: impl Fn() -> F + Send + Sync + 'static) -> Watchdog
     where
         F: Future<Output = Activity> + Send + 'static,
     {

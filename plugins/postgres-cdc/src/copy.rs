@@ -2,7 +2,9 @@
 
 use connect_api::Props;
 use connect_copy::moving::OpenMover;
-use connect_copy::settings::{ManagedSettings, Recommended, Settings, is_enabled, set};
+use connect_copy::settings::{
+    AUTOMATIC_COPIES, DEFINITIONS, ManagedSettings, POSITIONS, Recommended, SHAPES, Settings, is_enabled, set,
+};
 use connect_copy::{
     CopyConnector, CopySource, Endpoint, NewCopy, OpenSource, PlannedConnector, ReplicationDatabase, Unapplied,
     UrlForm, server,
@@ -14,10 +16,6 @@ use crate::connector::{NULL_REMEDY, PLUGIN, open_mover, verification_source};
 const DEFAULT_SCHEMA: &str = "public";
 
 const SOCKET: &str = "database.unix.socket";
-const DEFINITIONS: &str = "provide.table.definitions";
-const POSITIONS: &str = "provide.positions";
-const AUTOMATIC_COPIES: &str = "snapshot.automatic";
-const SHAPES: &str = "provide.table.shapes";
 const AUTOMATIC_IDENTITIES: &str = "replica.identity.automatic";
 const REPLACE_SLOT: &str = "slot.replace.automatic";
 const SKIP_NULLABLE_KEYS: &str = "message.key.skip.nullable.indexes";
@@ -42,23 +40,8 @@ const GENERAL: Settings = &[
     ("slot.failover.automatic", "true"),
 ];
 
-const SELF_REPAIR: Settings = &[
-    (DEFINITIONS, "true"),
-    (POSITIONS, "true"),
-    (AUTOMATIC_COPIES, "true"),
-    // An unconvertible value marks its table. By default, it would stop all tables.
-    ("event.converting.failure.handling.mode", "warn"),
-];
-
-const MANAGED: Settings = &[(DEFINITIONS, "true"), (POSITIONS, "true"), (AUTOMATIC_COPIES, "true"), (SHAPES, "true")];
-
-/// Schemas and metadata would otherwise be most of each record.
-const SMALL_RECORDS: Settings = &[
-    ("key.converter.schemas.compress", "true"),
-    ("value.converter.schemas.compress", "true"),
-    ("compact.envelope", "true"),
-    ("extended.headers.enabled", "false"),
-];
+/// An unconvertible value marks its table. By default, it would stop all tables.
+const MARK_ON_FAILURE: Settings = &[("event.converting.failure.handling.mode", "warn")];
 
 /// PostgreSQL as the source of a copy.
 pub struct PostgresSource;
@@ -81,18 +64,12 @@ impl CopyConnector for PostgresSource {
     }
 
     fn recommended(&self) -> Recommended {
-        Recommended::debezium_source()
-            .with_general(GENERAL)
-            .with_copy_only(SELF_REPAIR)
-            .explained("Send table definitions and positions, so that the sink applies each change once and removes stale rows.")
-            .explained("Copy a new or marked table without a request. A value that cannot be converted marks its table.")
-            .with_copy_only(SMALL_RECORDS)
-            .explained("Compress JSON schemas and omit some metadata. Kafka's Java converter cannot read such records.")
+        Recommended::built_in_source().with_general(GENERAL).with_copy_only(MARK_ON_FAILURE)
     }
 
     fn managed_settings(&self, is_same_product: bool) -> Option<ManagedSettings> {
         let defaults = [AUTOMATIC_IDENTITIES, REPLACE_SLOT, SKIP_NULLABLE_KEYS].map(|setting| (setting, "true"));
-        let settings = ManagedSettings::new(MANAGED).with_defaults(&defaults);
+        let settings = ManagedSettings::built_in_source().with_defaults(&defaults);
 
         Some(if is_same_product { settings.with_defaults(&[("exact.values", "true")]) } else { settings })
     }

@@ -28,7 +28,7 @@ pub fn health() -> Vec<Operation> {
             .returns(200, typed::<TableList>(), "The state, progress, problem and marks of each table.")
             .needs_connector(),
         Operation::new("POST /connectors/{connector}/tables/copy", "copyTables", "Copy a source's tables again")
-            .details("A request for all tables also recovers a source that has lost its replication slot.")
+            .details("A request for all tables also recovers a source that has lost its position in the log.")
             .body(typed::<CopyTablesRequest>(), json!({}))
             .returns(200, typed::<CopyTablesResponse>(), "The request is stored. The table list shows its progress.")
             .fails(409, "The connector has too many unfinished requests.")

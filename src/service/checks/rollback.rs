@@ -1,5 +1,5 @@
-//! Finds the connectors that use expressions or plugin programs, or write a database copy. No JAR has these
-//! features, so a Java worker cannot run those connectors after a rollback.
+//! Finds the connectors that use expressions, plugin programs or our own CDC classes, or write a database copy. No JAR
+//! has these features, so a Java worker cannot run those connectors after a rollback.
 
 use std::collections::BTreeSet;
 
@@ -9,9 +9,12 @@ use connect_rest_model::Check;
 
 use super::plugins::{referenced, usable};
 use crate::plugins::{InstalledPlugin, Registry};
+use crate::runtime::connector_plugin;
+use crate::runtime::plugin_runtime::NATIVE_ONLY_PACKAGE;
 
 const ROLLBACK: &str = "rollback";
 const DATABASE_COPY: &str = "a database copy";
+const OWN_CDC_SOURCE: &str = "a CDC source that has no JAR";
 
 /// Names features but no connectors, which the caller may not be allowed to see.
 pub fn check(registry: &Registry, connectors: impl Iterator<Item = Props>) -> Option<Check> {
@@ -20,8 +23,8 @@ pub fn check(registry: &Registry, connectors: impl Iterator<Item = Props>) -> Op
         return None;
     }
 
-    let kinds =
-        if features.contains(DATABASE_COPY) { "connect-node's own features" } else { "expressions or plugin programs" };
+    let has_own = features.contains(DATABASE_COPY) || features.contains(OWN_CDC_SOURCE);
+    let kinds = if has_own { "connect-node's own features" } else { "expressions or plugin programs" };
 
     let features = list(&Vec::from_iter(&features));
     let message = format!("connectors use {kinds}, which a Java worker cannot run: {features}");
@@ -30,12 +33,20 @@ pub fn check(registry: &Registry, connectors: impl Iterator<Item = Props>) -> Op
     Some(Check::warning(ROLLBACK, message, remedy))
 }
 
-/// Returns what a Java worker cannot run: the classes of a connector's expressions and programs, and a database copy.
+/// Returns what a Java worker cannot run: the classes of a connector's expressions and programs, and our own features.
 pub fn unknown_to_java<'a>(registry: &'a Registry, connector: &Props) -> BTreeSet<&'a str> {
     let plugins = referenced(connector).filter_map(|wanted| usable(registry, &wanted));
     let classes = plugins.filter(|plugin| is_expression_or_program(registry, plugin)).map(|plugin| &*plugin.class);
 
-    classes.chain(is_database_copy(connector).then_some(DATABASE_COPY)).collect()
+    let copy = is_database_copy(connector).then_some(DATABASE_COPY);
+    let source = is_own_cdc_source(registry, connector).then_some(OWN_CDC_SOURCE);
+
+    classes.chain(copy).chain(source).collect()
+}
+
+fn is_own_cdc_source(registry: &Registry, connector: &Props) -> bool {
+    connector_plugin::find(registry, connector)
+        .is_ok_and(|plugin| plugin.class.starts_with(NATIVE_ONLY_PACKAGE) && registry.copy_source(plugin).is_some())
 }
 
 fn is_database_copy(connector: &Props) -> bool {

@@ -1,5 +1,9 @@
 //! Starts the [rounds](Round) of `verify.interval.ms` beside a sink's first task. It keeps no state that a failover
 //! could lose: a new checker starts with a round, which finds the due tables from their stored results.
+//!
+//! `wanted` starts the rounds that a source asks for.
+
+mod wanted;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +13,7 @@ use connect_api::Condition;
 use connect_config::connector::verification::{INTERVAL, definition};
 use connect_config::providers::{SecretScope, hide};
 use connect_copy::schedule::Schedule;
-use connect_rest_model::CopyState;
+use connect_rest_model::{CopyState, VerifiedTable};
 use futures_util::FutureExt;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{sleep, timeout};
@@ -18,8 +22,9 @@ use tracing::Instrument;
 use super::warning::FailureWarning;
 use super::{CopyRole, FAILURE_TOLERANCE, LocalTask, RETRY_INTERVAL, SCAN_INTERVAL, STEP_INTERVAL};
 use crate::runtime::wall_clock::wall_clock_ms;
-use crate::service::verification::Round;
+use crate::service::verification::{Purpose, Round, require_compared};
 use crate::service::{ConnectService, RequestContext};
+pub(super) use wanted::WantingSources;
 
 const ROUNDS_MAX: usize = 2;
 
@@ -80,13 +85,17 @@ impl Checker {
         let sink = &self.task.key.0;
         let config = context.resolve_part(sink, context.sink_config(sink)?, |setting| setting == INTERVAL).await?;
 
-        let stored = context.stored_settings(sink).unwrap_or_default();
-        let is_merged = context.copy_target(sink).is_some_and(|target| target.merging_setting(&stored).is_some());
-
         Ok(Schedule {
-            interval_ms: if is_merged { 0 } else { definition().parse(&config)?.long(INTERVAL) },
+            interval_ms: if self.is_merged(&context) { 0 } else { definition().parse(&config)?.long(INTERVAL) },
             configured_ms: context.state.connector(sink).map_or(0, |entry| entry.change.time),
         })
+    }
+
+    fn is_merged(&self, context: &RequestContext) -> bool {
+        let sink = &self.task.key.0;
+        let stored = context.stored_settings(sink).unwrap_or_default();
+
+        context.copy_target(sink).is_some_and(|target| target.merging_setting(&stored).is_some())
     }
 
     /// Runs a round unless it has to wait, and returns the time of the next attempt.
@@ -121,16 +130,21 @@ impl Checker {
         let permit = timeout(duration(schedule.tolerance_ms()), self.permits.0.acquire()).await;
         let _permit = permit.context("the worker is busy verifying other copies")?;
 
-        let may_repair =
-            matches!(context.copy_role(&source), Some(CopyRole::Source { copies_automatically: true, .. }));
-        let round = Round::new(source, self.task.key.0.clone(), schedule, may_repair);
+        let may_repair = may_repair(&context, &source);
+        let round = Round::new(source, self.task.key.0.clone(), Purpose::Scheduled(schedule), may_repair);
 
+        require_compared(&self.execute(context, round.clone()).await?)?;
+        Ok(round.next_ms())
+    }
+
+    /// Runs a round on the plugins' threads.
+    async fn execute(&self, context: RequestContext, round: Arc<Round>) -> Result<Vec<VerifiedTable>> {
         let work = SecretScope::for_request().wrap(round.run(context).map(redacted).boxed());
         let (mut sender, result) = oneshot::channel();
         let until_dropped = async move {
             tokio::select! {
                 () = sender.closed() => {}
-                next_ms = work => drop(sender.send(next_ms)),
+                tables = work => drop(sender.send(tables)),
             }
         };
 
@@ -155,6 +169,10 @@ impl Checker {
             sleep(STEP_INTERVAL).await;
         }
     }
+}
+
+fn may_repair(context: &RequestContext, source: &str) -> bool {
+    matches!(context.copy_role(source), Some(CopyRole::Source { copies_automatically: true, .. }))
 }
 
 fn failure(error: &anyhow::Error) -> Condition {

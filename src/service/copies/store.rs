@@ -9,8 +9,8 @@ use connect_health::copy_wishes::{Receipt, Wish};
 use connect_storage::offset_store::{OffsetEntry, OffsetError};
 use connect_storage::records::FORMAT_VERSION;
 use connect_storage::table_notes;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
 use crate::runtime::wall_clock::wall_clock_ms;
 use crate::service::RequestContext;
@@ -31,6 +31,13 @@ pub(super) type TaskKey = (String, u32);
 /// A sink's receipts, by the source's task and the key of the wish.
 pub(super) type Receipts = BTreeMap<(TaskKey, String), Receipt>;
 
+/// The last wanted check that a sink has made of a source's table.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Coverage {
+    pub id: String,
+    pub rests_until_ms: i64,
+}
+
 /// The progress of all current tasks, as far as this worker has read it.
 pub(in crate::service) struct StoredProgress(pub(super) BTreeMap<TaskKey, TaskProgress>);
 
@@ -48,7 +55,7 @@ impl RequestContext {
         StoredProgress(stored)
     }
 
-    /// Removes the progress, the probes and the receipts of a connector that has no tasks.
+    /// Removes the progress, the probes, the checks and the receipts of a connector that has no tasks.
     pub(in crate::service) async fn clear_copy_progress(&self, connector: &str) -> Result<(), OffsetError> {
         let mut tasks = read::<TaskKey, TaskProgress>(self, PROGRESS);
         tasks.retain(|task, _| task.0 == connector);
@@ -56,6 +63,9 @@ impl RequestContext {
         for task in tasks.keys() {
             remove_progress(self, task).await?;
         }
+
+        let removals: Vec<_> = covered_checks(self, connector).keys().map(|key| entry(key, None::<()>)).collect();
+        self.stores.offsets.write(&checks_name(connector), &removals, WRITE_TIMEOUT).await?;
 
         let removals: Vec<_> = receipts(self, connector).keys().map(|key| entry(key, None::<()>)).collect();
         self.stores.offsets.write(&receipts_name(connector), &removals, WRITE_TIMEOUT).await
@@ -134,6 +144,25 @@ pub(super) async fn put_receipts(context: &RequestContext, sink: &str, receipts:
 
 fn receipts_name(sink: &str) -> String {
     format!("{sink}\ncopy-receipts")
+}
+
+pub(super) fn covered_checks(context: &RequestContext, sink: &str) -> BTreeMap<String, Coverage> {
+    read(context, &checks_name(sink))
+}
+
+pub(super) async fn put_covered_checks(
+    context: &RequestContext,
+    sink: &str,
+    checks: &BTreeMap<String, Coverage>,
+) -> Result<(), OffsetError> {
+    let entries: Vec<_> = checks.iter().map(|(table, check)| entry(table, Some(check))).collect();
+    context.stores.offsets.write(&checks_name(sink), &entries, WRITE_TIMEOUT).await?;
+
+    catch_up(context).await
+}
+
+fn checks_name(sink: &str) -> String {
+    format!("{sink}\ncopy-checks")
 }
 
 fn entry(key: &impl Serialize, value: Option<impl Serialize>) -> OffsetEntry {

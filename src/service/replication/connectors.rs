@@ -1,9 +1,11 @@
 //! Looks up and describes the sources and targets of copies that the worker has.
 
+use std::collections::BTreeSet;
+
 use connect_api::Props;
 use connect_config::WorkerConfig;
 use connect_copy::{CopyConnector, CopySource, CopyTarget, UrlForm};
-use connect_rest_model::{CopyPlugin, CopyPlugins};
+use connect_rest_model::{CopyPlugin, CopyPlugins, ReplicationDatabase, ReplicationRequest};
 
 use super::plan::forbidden_override;
 use crate::plugins::Registry;
@@ -26,7 +28,39 @@ impl RequestContext {
     }
 }
 
-pub(super) fn source_for(registry: &Registry, url: &str) -> Result<&'static dyn CopySource, String> {
+/// Returns the source of a new copy. A JAR gives way to another source if it is missing or cannot serve the request.
+pub(super) fn source_for(registry: &Registry, request: &ReplicationRequest) -> Result<&'static dyn CopySource, String> {
+    let ReplicationDatabase { url, settings, .. } = &request.source;
+    if settings.contains_key("connector.class") {
+        return source_of_class(registry, url, settings);
+    }
+
+    let can_serve = |source: &&dyn CopySource| {
+        let is_installed = registry.installed().any(|plugin| source.classes().contains(&&*plugin.class));
+        let has_options = !request.managed || source.managed_settings(false).is_some();
+
+        source.jar().is_none() || (is_installed && has_options)
+    };
+
+    sources_for(registry, url).find(can_serve).map_or_else(|| first_source(registry, url), Ok)
+}
+
+/// Returns the source that plans a connector of this class. The first one for the URL stands for all other classes.
+pub(super) fn source_of_class(
+    registry: &Registry,
+    url: &str,
+    config: &Props,
+) -> Result<&'static dyn CopySource, String> {
+    let source = connector_plugin::find(registry, config).ok().and_then(|plugin| registry.copy_source(plugin));
+
+    source.filter(|source| source.product_of(url).is_some()).map_or_else(|| first_source(registry, url), Ok)
+}
+
+pub(super) fn sources_for(registry: &Registry, url: &str) -> impl Iterator<Item = &'static dyn CopySource> {
+    registry.copy_sources.iter().copied().filter(move |source| source.product_of(url).is_some())
+}
+
+fn first_source(registry: &Registry, url: &str) -> Result<&'static dyn CopySource, String> {
     for_url(&registry.copy_sources, url).map_err(|error| {
         let Some(product) = registry.copy_targets.iter().find_map(|target| target.product_of(url)) else {
             return format!("the source URL {error}");
@@ -61,9 +95,10 @@ pub(in crate::service) fn titles<C: CopyConnector + ?Sized>(connectors: &[&C], i
     alternatives(titles).unwrap_or_else(|| "a built-in database connector".to_owned())
 }
 
-/// Returns `A, B or C`.
+/// Returns `A, B or C`, without duplicates.
 fn alternatives(items: impl Iterator<Item = &'static str>) -> Option<String> {
-    let items: Vec<&str> = items.collect();
+    let mut seen = BTreeSet::new();
+    let items: Vec<&str> = items.filter(|item| seen.insert(*item)).collect();
 
     match items.split_last()? {
         (only, []) => Some((*only).to_owned()),

@@ -46,6 +46,7 @@ impl OptionMapper<'_> {
         warn_about_filters(source);
         warn_about_filters(sink);
 
+        plan.notes.extend(self.source.limitations().map(str::to_owned));
         if retention::fills_store(self.topics, &plan.source.config) {
             plan.notes.push(GROWING_STORE.to_owned());
         }

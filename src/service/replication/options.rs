@@ -133,7 +133,7 @@ impl OptionMapper<'_> {
     }
 
     fn manage(&self, configs: &mut CopyConfigs) -> Result<(), String> {
-        let mut of_source = self.managed_settings(self.source)?;
+        let mut of_source = self.managed_settings(self.source).map_err(|error| self.with_limitations(error))?;
         of_source.defaults.extend(retention::source_settings(self.topics));
 
         of_source.apply(&mut configs.source);
@@ -145,6 +145,13 @@ impl OptionMapper<'_> {
         plugin.managed_settings(self.is_same_product).ok_or_else(|| {
             format!("this copy cannot be managed, because {} does not support that; omit the option", plugin.title())
         })
+    }
+
+    fn with_limitations(&self, error: String) -> String {
+        match self.source.limitations() {
+            Some(limitations) => format!("{error}. {limitations}"),
+            None => error,
+        }
     }
 
     fn set_list(&self, list: ListOption, names: &str, config: &mut Props) -> Result<(), String> {
@@ -165,7 +172,8 @@ impl OptionMapper<'_> {
             config.insert(setting.to_owned(), expressions);
         } else {
             let plugin = self.source.title();
-            return Err(format!("{plugin} cannot check the {title}; use the source setting {setting} instead"));
+            let error = format!("{plugin} cannot check the {title}; use the source setting {setting} instead");
+            return Err(self.with_limitations(error));
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use connect_copy::{CopyConnector, CopySource, CopyTarget, Endpoint, NewCopy, Top
 use connect_rest_model::{CheckOutcome, PlannedConnector, ReplicationPlan, ReplicationRequest};
 use twox_hash::XxHash3_64;
 
-use super::connectors::{source_for, target_for};
+use super::connectors::target_for;
 use super::options::{CopyConfigs, LISTS, OptionMapper, TABLE_LIST};
 use crate::plugins::Registry;
 
@@ -34,12 +34,13 @@ pub(super) struct Planner<'a> {
 }
 
 impl<'a> Planner<'a> {
+    /// Its plans only identify a copy until [`Planner::with_options`] is called.
     pub(super) fn new(
         request: &'a ReplicationRequest,
+        source: &'static dyn CopySource,
         registry: &Registry,
         worker: &'a WorkerConfig,
     ) -> Result<Self, String> {
-        let source = source_for(registry, &request.source.url)?;
         let source_endpoint = source.endpoint(&request.source).map_err(|error| format!("the source URL {error}"))?;
 
         let target = target_for(registry, &request.target.url)?;
@@ -57,18 +58,18 @@ impl<'a> Planner<'a> {
         }
 
         let chosen = CopyConfigs::default();
-        Planner { request, worker, source, target, source_endpoint, target_endpoint, chosen }.with_options()
+        Ok(Planner { request, worker, source, target, source_endpoint, target_endpoint, chosen })
     }
 
     /// Returns the planner that finds a copy which an earlier release has created for the same request.
-    pub(super) fn with_former_locations(&self) -> Result<Self, String> {
+    pub(super) fn with_former_locations(&self) -> Self {
         let [source_endpoint, target_endpoint] =
             [&self.source_endpoint, &self.target_endpoint].map(|it| it.former.as_deref().unwrap_or(it).clone());
 
-        Planner { source_endpoint, target_endpoint, chosen: CopyConfigs::default(), ..*self }.with_options()
+        Planner { source_endpoint, target_endpoint, chosen: CopyConfigs::default(), ..*self }
     }
 
-    fn with_options(self) -> Result<Self, String> {
+    pub(super) fn with_options(self) -> Result<Self, String> {
         let request = self.request;
         let mapper = self.mapper();
         let options = request.options();

@@ -4,6 +4,7 @@ use connect_copy::table_list::ListKind::{Columns, Tables};
 use connect_jdbc::JdbcTarget;
 use connect_rest_model::{ReplicationPlan, ReplicationRequest};
 
+use super::connectors::source_of_class;
 use super::plan::{Planner, is_same_connector};
 use crate::plugins::Registry;
 
@@ -27,7 +28,11 @@ fn plan(source: &str, target: &str, worker_settings: &[(&str, &str)]) -> Result<
     request.source.url = source.to_owned();
     request.target.url = target.to_owned();
 
-    let planner = Planner::new(&request, &Registry::built_in(), &worker)?;
+    // For MySQL, this is Debezium's connector.
+    let registry = Registry::built_in();
+    let source = source_of_class(&registry, source, &request.source.settings)?;
+
+    let planner = Planner::new(&request, source, &registry, &worker)?.with_options()?;
     Ok(planner.plan(&planner.names()[0]))
 }
 

@@ -1,17 +1,35 @@
 //! Turns the result of a verification into the marks of its table. It requests no copy, because the user may want to
 //! inspect the differences first.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use connect_api::tables::Difference;
+use connect_copy::schedule::WANTED_CHECK_PREFIX;
 use connect_rest_model::VerifiedTable;
 use connect_storage::offset_store::{ConnectorOffsets, OffsetError, OffsetStore};
 use connect_storage::table_notes::{self, Note, NoteKey, Notes};
 
 use crate::runtime::wall_clock::wall_clock_ms;
+use crate::service::RequestContext;
 
 /// Starts the message of a mark that a verification has set.
 const FOUND: &str = "a verification found";
+
+/// The ID of each table for which a source [wants a check](WANTED_CHECK_PREFIX).
+pub(in crate::service) type WantedChecks = BTreeMap<String, String>;
+
+impl RequestContext {
+    pub(in crate::service) fn wanted_checks(&self, source: &str) -> WantedChecks {
+        wanted_checks(table_notes::cached_memos(&*self.stores.offsets, source))
+    }
+}
+
+fn wanted_checks(memos: Notes) -> WantedChecks {
+    let table = |key: NoteKey| key.table.strip_prefix(WANTED_CHECK_PREFIX).map(str::to_owned);
+
+    memos.into_iter().filter_map(|(key, memo)| Some((table(key)?, memo.text))).collect()
+}
 
 /// Marks a table of the sink. An existing mark stays as it is, because it may name the cause.
 pub(super) async fn add(
@@ -45,23 +63,45 @@ pub(super) fn may_have_foreign_rows(store: &dyn OffsetStore, sink: &str, target:
     table_notes::cached_marks(store, sink).get(&key).is_some_and(|mark| !mark.text.starts_with(FOUND))
 }
 
-/// Removes the marks that the result disproves, among those that the table had before it was read.
+/// Removes the marks that the result disproves, among those that the table had before it was read. A renewed mark
+/// looks the same as before, so the marks stay if the connector now wants another check than `check_id`.
 pub(super) async fn remove_disproved(
-    store: &dyn OffsetStore,
+    store: &Arc<dyn OffsetStore>,
     connector: &str,
     mut earlier: Notes,
+    check_id: Option<&str>,
     table: &VerifiedTable,
     faults: &[Difference],
 ) -> Result<(), OffsetError> {
     earlier.retain(|key, mark| is_disproved(key, mark, table, faults));
-    if earlier.is_empty() {
+    if earlier.is_empty() || wants_new_check(&**store, connector, table, check_id).await? {
         return Ok(());
     }
 
-    let current = table_notes::marks(store, connector).await?;
+    let current = table_notes::marks(&**store, connector).await?;
     earlier.retain(|key, mark| current.get(key) == Some(&*mark));
 
-    table_notes::remove_marks(store, connector, &earlier).await
+    table_notes::remove_marks(&**store, connector, &earlier).await?;
+
+    // The store has no conditional write, so the removal may have overtaken a renewal.
+    if wants_new_check(&**store, connector, table, check_id).await? {
+        let offsets = ConnectorOffsets::new(store.clone(), connector);
+
+        earlier.into_iter().for_each(|(key, mark)| offsets.notes().queue(key, Some(mark)));
+        offsets.flush_notes().await?;
+    }
+    Ok(())
+}
+
+async fn wants_new_check(
+    store: &dyn OffsetStore,
+    connector: &str,
+    table: &VerifiedTable,
+    known_id: Option<&str>,
+) -> Result<bool, OffsetError> {
+    let wanted = wanted_checks(table_notes::memos(store, connector).await?);
+
+    Ok(wanted.get(&table.name).is_some_and(|id| Some(id.as_str()) != known_id))
 }
 
 /// A table with intended differences never becomes equal, so a verification's own mark ends with its fault.

@@ -84,6 +84,8 @@ pub(super) struct RunningPipeline {
     shared_tables: BTreeSet<String>,
     /// The marks that the current table had in the source and in the sink before it was read.
     earlier_marks: [Notes; 2],
+    /// The check that the source wanted for it at that time.
+    check_id: Option<String>,
     /// The sink's stored results when the verification started.
     last_results: BTreeMap<String, LastVerification>,
     /// Set for a background verification.
@@ -108,6 +110,7 @@ impl RunningPipeline {
             backend: context.consumer_backend(sink_config)?,
             finder: Mutex::new(RecordFinder::new(context.sink_reader(&sink, sink_config)?)),
             earlier_marks: Default::default(),
+            check_id: None,
             last_results: context.last_verifications(&sink),
             round: None,
             group,
@@ -157,8 +160,10 @@ impl RunningPipeline {
             let is_requested = requests.iter().any(|it| it.request.table.as_deref().is_none_or(|name| name == table));
 
             let offsets = self.source_offsets.all(&self.source).await.map_err(to_connect_error)?;
-            if !is_requested && offsets.iter().any(|(_, offset)| source.has_sent(offset, table, &position)) {
-                return Ok(());
+            for (_, offset) in &offsets {
+                if !is_requested && source.has_caught_up(offset, table, &position).await? {
+                    return Ok(());
+                }
             }
 
             wait.commit(offsets != previous).await?;
@@ -220,7 +225,7 @@ impl Pipeline for RunningPipeline {
         let is_uncaptured = |it: &TableView| it.name == table.name && it.state == TableState::NotCaptured.name();
 
         !self.source_tables.iter().any(is_uncaptured)
-            && self.round.as_ref().is_some_and(|round| round.admit(self.last_result(table)))
+            && self.round.as_ref().is_some_and(|round| round.admit(&table.name, self.last_result(table)))
     }
 
     async fn await_schema_changes(&self) {
@@ -228,11 +233,18 @@ impl Pipeline for RunningPipeline {
     }
 
     fn begin(&mut self, table: &VerifiedTable) -> bool {
+        self.check_id = self.context.wanted_checks(&self.source).remove(&table.name);
         self.earlier_marks = self.sides(table).map(|(connector, name)| {
             let mut marks = table_notes::cached_marks(&*self.context.stores.offsets, connector);
             marks.retain(|key, _| Some(&*key.table) == name);
             marks
         });
+
+        // A row may still be on its way to the target, although the source has since lost it without an event.
+        let is_marked = !self.earlier_marks[0].is_empty();
+        if self.check_id.is_some() && (is_marked || self.round.is_some()) {
+            return true;
+        }
 
         let listed = self.source_tables.iter().find(|listed| listed.name == table.name);
         listed.is_some_and(|listed| {
@@ -272,7 +284,8 @@ impl Pipeline for RunningPipeline {
             let Some(name) = name else { continue };
             self.context.store_verification(connector, name, &result).await.map_err(to_connect_error)?;
 
-            marks::remove_disproved(&**store, connector, earlier, table, faults).await.map_err(to_connect_error)?;
+            let removal = marks::remove_disproved(store, connector, earlier, self.check_id.as_deref(), table, faults);
+            removal.await.map_err(to_connect_error)?;
         }
 
         Ok(())

@@ -1,52 +1,67 @@
 //! Verifies the tables of a sink that are due, and requests their repairs. Its job is not among the worker's jobs, so
 //! it neither conflicts with a user's verification nor replaces that result.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use anyhow::{Result, bail};
+use connect_config::providers::hide;
 use connect_copy::schedule::{Schedule, count_repair};
 use connect_copy::{Job, Repair};
 use connect_health::checks::list;
 use connect_rest_model::{LastVerification, Verification, VerifiedTable};
 use connect_storage::copy_requests::StoredRequest;
+use parking_lot::Mutex;
 
 use crate::runtime::wall_clock::wall_clock_ms;
 use crate::service::{HerderResult, RequestContext};
 
+/// Selects the tables of a round.
+pub(in crate::service) enum Purpose {
+    Scheduled(Schedule),
+    /// The source wants these tables checked. Their differences are expected, so their repairs are not counted.
+    Wanted(BTreeSet<String>),
+}
+
 pub(in crate::service) struct Round {
     source: String,
     sink: String,
-    schedule: Schedule,
+    purpose: Purpose,
     may_repair: bool,
-    /// The earliest time at which a table is due after this round.
     next_ms: AtomicI64,
+    repaired: Mutex<BTreeSet<String>>,
 }
 
 impl Round {
-    pub(in crate::service) fn new(source: String, sink: String, schedule: Schedule, may_repair: bool) -> Arc<Round> {
-        Arc::new(Round { source, sink, schedule, may_repair, next_ms: i64::MAX.into() })
+    pub(in crate::service) fn new(source: String, sink: String, purpose: Purpose, may_repair: bool) -> Arc<Round> {
+        Arc::new(Round { source, sink, purpose, may_repair, next_ms: i64::MAX.into(), repaired: Mutex::default() })
     }
 
-    /// Returns the time of the next round. Fails if a table could not be compared, which then remains due.
-    pub(in crate::service) async fn run(self: Arc<Self>, context: RequestContext) -> Result<i64> {
+    pub(in crate::service) async fn run(self: Arc<Self>, context: RequestContext) -> Result<Vec<VerifiedTable>> {
         let status = Verification { source: self.source.clone(), sink: self.sink.clone(), ..Verification::default() };
-        let job = Job::new(status, Box::new(str::to_owned));
+        let job = Job::new(status, Box::new(|text| hide(text).into_owned()));
 
-        context.verifier(job.clone(), Some(self.clone())).await?.run_in_background().await?;
+        context.verifier(job.clone(), Some(self)).await?.run_in_background().await?;
+        Ok(job.status().tables)
+    }
 
-        let failed = job.status().tables.into_iter().filter_map(|table| Some((table.name, table.reason?)));
-        let (names, reasons): (Vec<String>, Vec<String>) = failed.unzip();
-        if let Some(reason) = reasons.first() {
-            bail!("cannot compare {}: {reason}", list(&names));
-        }
+    /// Returns the earliest time at which a table is due after this round.
+    pub(in crate::service) fn next_ms(&self) -> i64 {
+        self.next_ms.load(Ordering::Relaxed)
+    }
 
-        Ok(self.next_ms.load(Ordering::Relaxed))
+    /// Returns the tables whose repair it has requested.
+    pub(in crate::service) fn take_repaired(&self) -> BTreeSet<String> {
+        std::mem::take(&mut self.repaired.lock())
     }
 
     /// Returns whether a table with this result belongs to the round. Otherwise it is planned for a later one.
-    pub(super) fn admit(&self, last: Option<&LastVerification>) -> bool {
-        let is_due = self.schedule.due_ms(last) - self.schedule.slack_ms() <= wall_clock_ms();
+    pub(super) fn admit(&self, table: &str, last: Option<&LastVerification>) -> bool {
+        let is_due = match &self.purpose {
+            Purpose::Scheduled(schedule) => schedule.due_ms(last) - schedule.slack_ms() <= wall_clock_ms(),
+            Purpose::Wanted(tables) => tables.contains(table),
+        };
 
         if !is_due {
             self.plan_next(last);
@@ -55,7 +70,9 @@ impl Round {
     }
 
     pub(super) fn plan_next(&self, last: Option<&LastVerification>) {
-        self.next_ms.fetch_min(self.schedule.due_ms(last), Ordering::Relaxed);
+        if let Purpose::Scheduled(schedule) = &self.purpose {
+            self.next_ms.fetch_min(schedule.due_ms(last), Ordering::Relaxed);
+        }
     }
 
     /// Requests a repair if the table may have one, and counts it in `result`.
@@ -66,9 +83,12 @@ impl Round {
         repair: &Repair,
         result: &mut LastVerification,
     ) -> HerderResult<()> {
-        if !self.may_repair || !count_repair(result) {
+        let is_counted = matches!(self.purpose, Purpose::Scheduled(_));
+        if !self.may_repair || (is_counted && !count_repair(result)) {
             return Ok(());
         }
+
+        self.repaired.lock().insert(table.name.clone());
 
         let request = |keys| StoredRequest::new(Some(table.name.clone()), keys, result.time_ms);
         let requests: Vec<StoredRequest> = repair.selections().map(request).collect();
@@ -80,5 +100,16 @@ impl Round {
             format!("{part}{name} to repair {columns}{missing} missing, {extra} extra and {changed} changed rows");
 
         context.store_copy_requests(&self.source, &requests, &subject).await
+    }
+}
+
+/// Fails if a table could not be compared, which then remains due.
+pub(in crate::service) fn require_compared(tables: &[VerifiedTable]) -> Result<()> {
+    let failed = tables.iter().filter_map(|table| Some((&table.name, table.reason.as_ref()?)));
+    let (names, reasons): (Vec<&String>, Vec<&String>) = failed.unzip();
+
+    match reasons.first() {
+        Some(reason) => bail!("cannot compare {}: {reason}", list(&names)),
+        None => Ok(()),
     }
 }

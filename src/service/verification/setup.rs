@@ -23,6 +23,10 @@ use crate::service::reads::connector_type;
 use crate::service::replication::connectors::titles;
 use crate::service::{HerderError, HerderResult, RequestContext};
 
+const JAR_OBSTACLE: &str = "a source from a JAR cannot send rows again. Correct the rows in the target yourself, or \
+    replace the copy with one that repairs itself: run `connect-node replicate SOURCE TARGET --managed --name NEW` \
+    with an empty target, and then end this copy";
+
 /// The topics that a sink subscribes to and may read.
 pub(in crate::service) struct SinkTopics {
     subscription: TopicSubscription,
@@ -65,7 +69,7 @@ impl RequestContext {
         }
     }
 
-    async fn writes_to(&self, connector: &str, topics: &SinkTopics) -> bool {
+    pub(in crate::service) async fn writes_to(&self, connector: &str, topics: &SinkTopics) -> bool {
         let used = self.active_topics(connector).unwrap_or_default();
         if used.iter().any(|topic| topics.includes(topic)) {
             let config = self.stored_settings(connector).unwrap_or_default();
@@ -114,7 +118,10 @@ impl RequestContext {
         tables: Vec<String>,
     ) -> std::result::Result<(), String> {
         let worker_id = self.stores.worker_id.to_string();
-        let status = Verification { id, source, sink, worker_id, started_ms: wall_clock_ms(), ..Default::default() };
+        let started_ms = wall_clock_ms();
+        let repair_obstacle = self.copy_source(&source).and_then(|it| it.jar()).map(|_| JAR_OBSTACLE.to_owned());
+
+        let status = Verification { id, source, sink, worker_id, started_ms, repair_obstacle, ..Default::default() };
         let job = self.deps.verifications.add(status, Box::new(|text| hide(text).into_owned()))?;
 
         let context = self.clone();

@@ -31,6 +31,10 @@ pair!(slow postgres_to_memory: sql::postgres() => memory_target::create());
 pair!(slow postgres_to_postgres: sql::postgres() => sql::postgres());
 pair!(slow postgres_to_mariadb: sql::postgres() => sql::mariadb());
 pair!(slow postgres_to_sqlite: sql::postgres() => sql::sqlite());
+pair!(slow mysql_to_memory: sql::mysql() => memory_target::create());
+pair!(slow mysql_to_postgres: sql::mysql() => sql::postgres());
+pair!(slow mysql_to_mysql: sql::mysql() => sql::mysql());
+pair!(slow mysql_to_sqlite: sql::mysql() => sql::sqlite());
 
 /// The only table. It has the key `id` and the column `note`.
 const TABLE: &str = "orders";

@@ -141,13 +141,26 @@ async fn copy_of_mariadb_verifies_its_source_with_a_pem_file() {
     assert!(error.to_lowercase().contains("certifica"), "{error}");
 
     let output = replicate(&source).await.unwrap();
-    assert!(output.contains("has caught up"), "{output}");
+    assert!(output.contains("has caught up") && output.contains("wrong without being named"), "{output}");
 
     let has_rows = |count: &str| database.try_run("SELECT count(*) FROM reports.orders").is_ok_and(|it| it == count);
     assert!(has_rows("1"));
 
     database.run("INSERT INTO shop.orders VALUES (2)");
     worker.eventually("the insert arrives", async || has_rows("2")).await;
+
+    // A copy keeps its source in either direction, whichever a new one would get.
+    let managed = ["replicate", &source, &target, "--yes", "--managed", "--name", &name, "--url", worker.url()];
+    let error = run(dir, &managed).await.unwrap_err();
+    assert!(error.contains("end it first"), "{error}");
+
+    run(dir, &["delete", &name, "--yes", "--url", worker.url()]).await.unwrap();
+    database.run("SET GLOBAL binlog_row_metadata = FULL; DELETE FROM shop.orders WHERE id = 1");
+    run(dir, &managed).await.unwrap();
+    assert!(has_rows("1"));
+
+    let output = replicate(&source).await.unwrap();
+    assert!(output.contains("exists already") && !output.contains("Debezium"), "{output}");
 }
 
 #[tokio::test]

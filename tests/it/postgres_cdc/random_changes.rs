@@ -17,16 +17,14 @@ use connect_test_size::{is_full, rounds};
 use fastrand::Rng;
 use serde_json::json;
 
-use self::checks::{ROW_LINES, Verdict, check_order, compare_traffic, compare_workloads};
-use self::pipeline::{Pipeline, SOURCE};
+use self::checks::{ROW_LINES, check_order, compare_traffic, compare_workloads};
+use self::pipeline::Pipeline;
 use self::traffic::{HOT, LARGE, NEW_VERSION, PERMANENT, QUIET, TABLES, Traffic, create_tables, for_each_table};
 use self::workload::Workload;
-use crate::support::process::{holds_within, sleep_for};
+use crate::support::copy_worker::{CopyWorker, SOURCE};
+use crate::support::process::holds_within;
+use crate::support::random_changes::{RATE_LIMIT, RandomRun, STEPS_PER_ROUND, Verdict, change_in_rounds, seed_batches};
 use crate::support::registry::FakeRegistry;
-
-const SEEDS_PER_RUN: u64 = 50;
-const STEPS_PER_ROUND: usize = 3;
-const RATE_LIMIT: &str = "rate.limit.records.per.second";
 
 /// How long a copy gets to emit rows while it should be waiting.
 const PREMATURE_ROWS_WAIT: Duration = Duration::from_secs(3);
@@ -49,6 +47,16 @@ struct Run {
     pipeline: Pipeline,
     workloads: Vec<Workload>,
     rng: Rng,
+}
+
+impl RandomRun for Run {
+    fn copy(&mut self) -> &mut CopyWorker {
+        &mut self.pipeline.copy
+    }
+
+    fn step(&mut self) {
+        self.apply(Workload::step);
+    }
 }
 
 impl Run {
@@ -98,41 +106,25 @@ impl Run {
             format!("--source-setting={RATE_LIMIT}=100"),
             format!("--source-setting=post.processors.reselect.reselect.columns.exclude.list=public.{LARGE}:body"),
             "--source-setting=slot.retry.delay.ms=200".to_owned(),
-            "--sink-setting=consumer.override.metadata.max.age.ms=200".to_owned(),
         ];
         self.pipeline.replicate(&[options, &own_options[..]].concat()).await;
 
         let traffic = self.start_traffic();
-        assert!(self.pipeline.reaches(async || self.pipeline.topic_end(LARGE).await > 40).await);
-        self.pipeline.worker.kill().await;
+        assert!(self.pipeline.copy.reaches(async || self.pipeline.copy.topic_end(LARGE).await > 40).await);
+        self.pipeline.copy.worker.kill().await;
 
         self.pipeline.write(&for_each_table("DELETE FROM @ WHERE id % 20 = 10;"));
         self.apply(Workload::step);
-        self.pipeline.start_worker().await;
+        self.pipeline.copy.start_worker().await;
 
         // This interrupts the snapshot once more.
-        self.pipeline.send("PATCH", &format!("{SOURCE}/config"), json!({ RATE_LIMIT: null })).await;
+        self.pipeline.copy.send("PATCH", &format!("{SOURCE}/config"), json!({ RATE_LIMIT: null })).await;
         self.finish_copy(traffic).await
     }
 
     async fn change_schemas(&mut self) -> Verdict {
-        for round in 0..rounds((3, 6)) {
-            let is_down = round % 3 == 1;
-            if is_down {
-                self.pipeline.worker.kill().await;
-            }
-
-            for _ in 0..STEPS_PER_ROUND {
-                self.apply(Workload::step);
-            }
-
-            if is_down {
-                self.pipeline.start_worker().await;
-            }
-
-            // Varies how far the connectors get before the next round.
-            sleep_for(Duration::from_millis(self.rng.u64(..40) * self.workloads.len() as u64)).await;
-        }
+        let (rng, seed_count) = (self.rng.fork(), self.workloads.len());
+        change_in_rounds(self, rng, seed_count).await;
 
         compare_workloads(&self.pipeline, &self.workloads).await
     }
@@ -141,9 +133,9 @@ impl Run {
         // An update moves its row only if the page is full.
         self.pipeline.write(&format!("VACUUM FULL {LARGE}; VACUUM FULL {HOT}"));
         self.pipeline.target.run(&[&for_each_table(DAMAGE)]).await;
-        let first_event = self.pipeline.topic_end(HOT).await;
+        let first_event = self.pipeline.copy.topic_end(HOT).await;
 
-        self.pipeline.request_copy(&TABLES).await;
+        self.pipeline.copy.request_copy(&TABLES).await;
         let traffic = self.start_traffic();
 
         self.await_partial_copy().await;
@@ -167,16 +159,16 @@ impl Run {
         self.pipeline.await_rows(1, &format!("{QUIET} WHERE id = {id}")).await;
 
         if restarts {
-            self.pipeline.worker.terminate().await;
-            self.pipeline.start_worker().await;
+            self.pipeline.copy.worker.terminate().await;
+            self.pipeline.copy.start_worker().await;
         }
 
         let pipeline = &self.pipeline;
-        let first_event = pipeline.topic_end(QUIET).await;
-        let has_rows = async || pipeline.topic_end(QUIET).await > first_event + 30;
+        let first_event = pipeline.copy.topic_end(QUIET).await;
+        let has_rows = async || pipeline.copy.topic_end(QUIET).await > first_event + 30;
 
-        pipeline.request_copy(&[QUIET]).await;
-        assert!(pipeline.reaches(async || pipeline.is_copying(QUIET).await || has_rows().await).await);
+        pipeline.copy.request_copy(&[QUIET]).await;
+        assert!(pipeline.copy.reaches(async || pipeline.copy.is_copying(QUIET).await || has_rows().await).await);
         holds_within(PREMATURE_ROWS_WAIT, &has_rows).await;
         assert!(!commit.is_finished());
 
@@ -194,9 +186,9 @@ impl Run {
     }
 
     async fn lose_slot(&mut self) -> Verdict {
-        let first_event = self.pipeline.topic_end(QUIET).await;
+        let first_event = self.pipeline.copy.topic_end(QUIET).await;
 
-        self.pipeline.worker.kill().await;
+        self.pipeline.copy.worker.kill().await;
         self.pipeline.source.drop_slot().await;
 
         self.pipeline.target.run(&[&for_each_table(DAMAGE)]).await;
@@ -205,30 +197,31 @@ impl Run {
             self.apply(Workload::step);
         }
 
-        self.pipeline.start_worker().await;
+        self.pipeline.copy.start_worker().await;
         let is_recovering = async || match self.pipeline.is_managed {
-            true => self.pipeline.topic_end(QUIET).await > first_event + 30,
-            false => self.pipeline.take_proposed_action().await,
+            true => self.pipeline.copy.topic_end(QUIET).await > first_event + 30,
+            false => self.pipeline.copy.take_proposed_action().await,
         };
-        assert!(self.pipeline.reaches(is_recovering).await);
+        assert!(self.pipeline.copy.reaches(is_recovering).await);
 
         let traffic = self.start_traffic();
         self.await_partial_copy().await;
-        self.pipeline.worker.kill().await;
+        self.pipeline.copy.worker.kill().await;
 
         self.move_unread_rows();
         self.apply(Workload::step);
-        self.pipeline.start_worker().await;
+        self.pipeline.copy.start_worker().await;
 
         self.finish_copy(traffic).await
     }
 
     async fn await_partial_copy(&self) {
-        let start = self.pipeline.topic_end(QUIET).await;
-        let has_begun =
-            async || self.pipeline.topic_end(QUIET).await > start + 30 || self.pipeline.is_only_streaming().await;
+        let start = self.pipeline.copy.topic_end(QUIET).await;
+        let has_begun = async || {
+            self.pipeline.copy.topic_end(QUIET).await > start + 30 || self.pipeline.copy.is_only_streaming().await
+        };
 
-        assert!(self.pipeline.reaches(has_begun).await, "the copy did not begin");
+        assert!(self.pipeline.copy.reaches(has_begun).await, "the copy did not begin");
     }
 
     /// Rewrites a table so that rows move to pages that have been read.
@@ -238,7 +231,10 @@ impl Run {
     }
 
     async fn finish_copy(&self, traffic: Traffic) -> Verdict {
-        assert!(self.pipeline.reaches(async || self.pipeline.is_only_streaming().await).await, "the copy did not end");
+        assert!(
+            self.pipeline.copy.reaches(async || self.pipeline.copy.is_only_streaming().await).await,
+            "the copy did not end"
+        );
         traffic.stop().await?;
 
         compare_traffic(&self.pipeline).await?;
@@ -261,11 +257,7 @@ async fn check_seeds(full_count: usize, options: &[String]) {
         stages.extend([false, true].map(|restarts| Stage::InvisibleCommit { restarts }));
     }
 
-    let end = rounds((4, full_count)) as u64;
-    for first in (0..end).step_by(SEEDS_PER_RUN as usize) {
-        let seeds = first..end.min(first + SEEDS_PER_RUN);
-        println!("seeds {seeds:?}");
-
+    for seeds in seed_batches(rounds((4, full_count)) as u64) {
         Run::new(seeds, None).await.check(options, &stages).await.unwrap();
     }
 }

@@ -1,4 +1,4 @@
-//! Runs a MariaDB server from Debian's packages on loopback, shared by all tests.
+//! Runs a MariaDB server from Debian's packages on loopback, shared by all tests, or a MySQL server in its place.
 
 use std::io::Write;
 use std::path::Path;
@@ -12,16 +12,25 @@ use super::run;
 const INSTALL_PROGRAM: &str = "/usr/bin/mariadb-install-db";
 const SERVER_PROGRAM: &str = "/usr/sbin/mariadbd";
 const CLIENT_PROGRAM: &str = "/usr/bin/mariadb";
+/// Names a `mysqld` that [`logging_server`] starts instead of MariaDB.
+const MYSQL_VARIABLE: &str = "CONNECT_NODE_TEST_MYSQL";
 /// The system user created by Debian's package.
 const USER: &str = "mysql";
 /// Options that reduce memory use and disable disk syncs, because the data does not have to be durable.
-const LIGHTWEIGHT_OPTIONS: &[&str] = &[
-    "--innodb-buffer-pool-size=32M",
-    "--innodb-log-file-size=16M",
-    "--key-buffer-size=1M",
-    "--aria-pagecache-buffer-size=8M",
-    "--debug-no-sync",
+const LIGHTWEIGHT_OPTIONS: &[&str] = &["--innodb-buffer-pool-size=32M", "--key-buffer-size=1M"];
+const MARIADB_OPTIONS: &[&str] = &["--innodb-log-file-size=16M", "--aria-pagecache-buffer-size=8M", "--debug-no-sync"];
+const MYSQL_OPTIONS: &[&str] = &[
+    "--user=root",
+    "--innodb-redo-log-capacity=16M",
+    "--innodb-flush-method=nosync",
+    "--performance-schema=OFF",
+    "--mysqlx=OFF",
+    "--sync-binlog=0",
+    "--gtid-mode=ON",
+    "--enforce-gtid-consistency=ON",
 ];
+const LOG_OPTIONS: &[&str] =
+    &["--server-id=1", "--log-bin=binlog", "--binlog-format=ROW", "--binlog-row-metadata=FULL"];
 
 /// A running server. `root` needs no password.
 pub struct MariaDb {
@@ -51,27 +60,48 @@ pub fn dedicated_mariadb(options: &[String]) -> MariaDb {
         [INSTALL_PROGRAM, SERVER_PROGRAM, CLIENT_PROGRAM].iter().all(|program| Path::new(program).exists());
     assert!(is_installed, "MariaDB is not installed; on Debian: apt install mariadb-server");
     let options: Vec<&str> = options.iter().map(String::as_str).collect();
-    MariaDb::start(&options).unwrap_or_else(|error| panic!("cannot start MariaDB: {error}"))
+    MariaDb::start(None, &options).unwrap_or_else(|error| panic!("cannot start MariaDB: {error}"))
+}
+
+/// Returns whether [`logging_server`] starts MySQL.
+pub fn is_mysql() -> bool {
+    std::env::var_os(MYSQL_VARIABLE).is_some()
+}
+
+/// Starts a dedicated server with a full row log and GTIDs. `options` override these defaults.
+pub fn logging_server(options: &[&str]) -> MariaDb {
+    let mysqld = std::env::var(MYSQL_VARIABLE).ok();
+    let server = MariaDb::start(mysqld.as_deref(), &[LOG_OPTIONS, options].concat());
+
+    server.unwrap_or_else(|error| panic!("cannot start the server: {error}"))
 }
 
 impl MariaDb {
-    fn start(options: &[&str]) -> Result<MariaDb, String> {
-        let dir = ServerDir::new("mariadb", USER)?;
+    fn start(mysqld: Option<&str>, options: &[&str]) -> Result<MariaDb, String> {
+        // MySQL may be installed in root's home directory, which other users cannot enter.
+        let (user, own_options) = if mysqld.is_some() { ("root", MYSQL_OPTIONS) } else { (USER, MARIADB_OPTIONS) };
+        let dir = ServerDir::new("mariadb", user)?;
+
         let data_option = format!("--datadir={}", dir.data());
         // A starting server deletes the temporary tables in its directory, including those of other servers.
         let temporary_option = format!("--tmpdir={}", dir.directory.display());
-        let common = [LIGHTWEIGHT_OPTIONS, &[&temporary_option]].concat();
-        // Disable host name lookups, both here and in the server, because DNS may be unavailable.
-        let install =
-            ["--no-defaults", "--force", "--auth-root-authentication-method=normal", "--skip-test-db", &data_option];
-        dir.initialize(Path::new(INSTALL_PROGRAM), &[&install[..], &common].concat())?;
+        let common = [LIGHTWEIGHT_OPTIONS, own_options, &[&temporary_option]].concat();
+
+        let install = match mysqld {
+            Some(_) => &["--initialize-insecure"][..],
+            // Disable host name lookups, both here and in the server, because DNS may be unavailable.
+            None => &["--force", "--auth-root-authentication-method=normal", "--skip-test-db"],
+        };
+        let install = [&["--no-defaults", &data_option], install, &common].concat();
+        dir.initialize(Path::new(mysqld.unwrap_or(INSTALL_PROGRAM)), &install)?;
+
         let port = free_port();
         let socket = dir.directory.join("socket").display().to_string();
         let (port_option, socket_option) = (format!("--port={port}"), format!("--socket={socket}"));
         let location = ["--no-defaults", "--bind-address=127.0.0.1", &port_option, &socket_option, &data_option];
         let behaviour = ["--skip-name-resolve", "--character-set-server=utf8mb4"];
         let arguments = [&location[..], &behaviour[..], &common, options].concat();
-        let watchdog = dir.start("KILL", Path::new(SERVER_PROGRAM), &arguments)?;
+        let watchdog = dir.start("KILL", Path::new(mysqld.unwrap_or(SERVER_PROGRAM)), &arguments)?;
         let mariadb = MariaDb { port, socket, owned: None };
         dir.wait(port, || mariadb.try_run("SELECT 1").is_ok())?;
         Ok(MariaDb { owned: Some((dir, watchdog)), ..mariadb })

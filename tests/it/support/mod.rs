@@ -3,6 +3,7 @@
 pub mod apicurio;
 pub mod batched;
 pub mod broker;
+pub mod copy_worker;
 mod crash;
 mod debian;
 pub mod docs;
@@ -21,6 +22,7 @@ pub mod object_stores;
 pub mod postgres;
 pub mod process;
 pub mod prometheus;
+pub mod random_changes;
 #[path = "../../../plugins/schema-registry/src/registry/fake.rs"]
 #[allow(dead_code, reason = "the remaining items are used by the converter tests")]
 pub mod registry;

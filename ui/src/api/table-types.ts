@@ -168,6 +168,7 @@ export interface Verification {
   equal: boolean;
   started_ms: number;
   activity: string | null;
+  repair_obstacle?: string;
   error: string | null;
   tables: VerifiedTable[];
 }

@@ -44,6 +44,12 @@ const KNOWN_JOBS: KnownJob[] = [
     classes: ['io.debezium.connector.postgresql.PostgresConnector'],
   },
   {
+    title: 'MySQL and MariaDB CDC source',
+    description: 'Copies the rows of MySQL or MariaDB tables, and then streams every insert, update and delete.',
+    keywords: `${CDC_KEYWORDS} binlog binary log`,
+    classes: ['connect.node.MySqlCdcSourceConnector'],
+  },
+  {
     title: 'JDBC source',
     description: 'Polls PostgreSQL, MySQL, MariaDB or SQLite for new and updated rows. It does not see deletes.',
     keywords: 'database table query',

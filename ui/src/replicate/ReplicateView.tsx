@@ -145,7 +145,7 @@ interface DatabaseProps {
 
 function Database({ end, plugins, login, onChange }: DatabaseProps) {
   const alternatives = (field: 'products' | 'url_forms') =>
-    new Intl.ListFormat('en-GB', { type: 'disjunction' }).format(plugins.flatMap((plugin) => plugin[field]));
+    new Intl.ListFormat('en-GB', { type: 'disjunction' }).format(new Set(plugins.flatMap((plugin) => plugin[field])));
 
   return (
     <Card title={end} subtitle={alternatives('products')}>

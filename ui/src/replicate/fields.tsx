@@ -16,7 +16,7 @@ export const RULE_FIELDS: Record<Rule, { label: string; help: string }> = {
 const CUSTOM_HELP = 'The connector has a custom setting for this. A value here replaces it.';
 
 const MANAGED_HELP =
-  'The copy follows schema changes, sets replica identities in the source, and verifies and repairs itself. ' +
+  'The copy follows schema changes, sets replica identities in PostgreSQL, and verifies and repairs itself. ' +
   'The plan lists what this permits.';
 
 interface FieldProps<T> {

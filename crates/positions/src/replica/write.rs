@@ -140,7 +140,8 @@ impl<S: Store> Replica<S> {
             }
 
             let alters = step.work.alteration.is_some();
-            let may_discard = treatment == Treatment::Write && !step.is_alone && self.is_managed(name, &step);
+            let writes_rows = treatment == Treatment::Write && !step.is_alone;
+            let may_discard = writes_rows && self.is_managed(name, &step);
             let ends_recopy = matches!(step.work.marker, Some(Marker::End(_)));
             let may_have_conflicts = self.progress(name).first_unwritten().is_some();
 
@@ -159,6 +160,11 @@ impl<S: Store> Replica<S> {
             match failure.kind {
                 FailureKind::NeedsCopy => self.allow_loss(name, &records[0], failure).await?,
                 _ if alters => return Err(failure),
+                _ if failure.is_unstorable && writes_rows && count == 1 => {
+                    self.mark_omitted(name, &records[0], failure).await?;
+                    treatment = Treatment::Omit;
+                    size = 1;
+                }
                 FailureKind::BadRecord if may_discard && self.discards(name, &records[..count], &failure) => {
                     treatment = Treatment::Discard;
                     size = count;
@@ -200,14 +206,16 @@ impl<S: Store> Replica<S> {
         self.store_marks.extend(self.store.take_marks());
         result?;
 
-        for (name, mut step) in steps {
+        for ((name, mut step), work) in steps.into_iter().zip(&works) {
             let tables = &step.progress.state.tables;
             let marks: Vec<_> = self
                 .store_marks
                 .extract_if(.., |(name, _)| tables.iter().any(|it| it.target.to_string() == *name))
                 .collect();
 
-            for (table, difference) in marks {
+            // A begin marker has no rows, so its copy repairs whatever its definition has caused.
+            let begins_recopy = matches!(work.marker, Some(Marker::Begin(_)));
+            for (table, difference) in marks.into_iter().filter(|_| !begins_recopy) {
                 step.progress.keep_mark(&table, difference);
             }
 
@@ -353,6 +361,24 @@ impl<S: Store> Replica<S> {
             _ => progress.doubt(index, &cause),
         }
         true
+    }
+
+    async fn mark_omitted(
+        &mut self,
+        name: &TopicPartition,
+        record: &SinkRecord,
+        failure: Failure,
+    ) -> Result<(), Failure> {
+        let Some(index) = self.progress(name).table_of(record) else { return Err(failure) };
+        self.send_to_dead_letters(record, &failure).await?;
+
+        let message = format!(
+            "a row that the target cannot hold was skipped: {}. Change the source's value or the target's type or \
+             limit, and copy the table again",
+            failure.cause()
+        );
+        self.progress(name).mark(index, Difference::MissingRows, message);
+        Ok(())
     }
 
     /// Fails in a deposed task, which would otherwise take the work of its successor for damage.

@@ -14,9 +14,10 @@ const UNSIGNED_SETTING: &str = "bigint.unsigned.handling.mode";
 const SYSTEM_DATABASES: [&str; 4] = ["mysql", "sys", "information_schema", "performance_schema"];
 
 /// A shorter retention does not cover an outage over a weekend.
-const RETENTION_DAYS_MIN: f64 = 3.0;
+pub const RETENTION_DAYS_MIN: f64 = 3.0;
 
-const SECONDS_PER_DAY: f64 = 86_400.0;
+/// Converts between the two variables for the retention.
+pub const SECONDS_PER_DAY: f64 = 86_400.0;
 
 /// The number of tables or columns that a finding names.
 const NAMES_MAX: usize = 20;
@@ -34,11 +35,13 @@ const REQUIRED_VARIABLES: [(&str, &str, &str); 5] = [
 const REQUIRED_PRIVILEGES: [[&str; 2]; 2] =
     [["REPLICATION SLAVE", "REPLICATION REPLICA"], ["REPLICATION CLIENT", "BINLOG MONITOR"]];
 
+/// What a test has read from a server. The built-in source shares the rules about it.
 #[derive(Default)]
-pub(super) struct ServerFacts {
-    pub(super) variables: BTreeMap<String, String>,
+pub struct ServerFacts {
+    /// The global variables.
+    pub variables: BTreeMap<String, String>,
     /// The lines of `SHOW GRANTS`. They may contain a password hash.
-    pub(super) grants: Vec<String>,
+    pub grants: Vec<String>,
     /// The captured tables whose rows a foreign key can change.
     pub(super) cascading_tables: Vec<String>,
     /// The number of captured tables whose foreign keys were not read.
@@ -47,8 +50,44 @@ pub(super) struct ServerFacts {
 }
 
 impl ServerFacts {
-    fn is(&self, variable: &str, value: &str) -> bool {
+    /// Returns whether a variable has this value.
+    pub fn is(&self, variable: &str, value: &str) -> bool {
         self.variables.get(variable).is_some_and(|actual| actual.eq_ignore_ascii_case(value))
+    }
+
+    /// Describes a variable that keeps changes out of the log, and also returns the value that it needs.
+    pub fn wrong_variable(&self, name: &str) -> Option<(String, &'static str)> {
+        let (_, required, effect) = REQUIRED_VARIABLES.into_iter().find(|it| it.0 == name)?;
+        let actual = self.variables.get(name).filter(|_| !self.is(name, required))?;
+
+        Some((format!("{name} is {actual}, so {effect}"), required))
+    }
+
+    /// Returns the variable that keeps replicated changes out of the log.
+    pub fn disabled_replica_logging(&self) -> Option<&'static str> {
+        ["log_replica_updates", "log_slave_updates"].into_iter().find(|name| self.is(name, "OFF"))
+    }
+
+    /// Describes that variable if the server looks like a replica, and also returns its name.
+    pub fn possible_unlogged_replica(&self) -> Option<(String, &'static str)> {
+        let name = self.disabled_replica_logging().filter(|_| self.is("read_only", "ON"))?;
+
+        Some((
+            format!("the server is read-only and {name} is OFF, so changes from its primary produce no events"),
+            name,
+        ))
+    }
+
+    /// Describes a retention below [`RETENTION_DAYS_MIN`].
+    pub fn short_retention(&self) -> Option<String> {
+        let hours = self.retention_days().filter(|days| *days < RETENTION_DAYS_MIN)? * 24.0;
+
+        Some(format!("the log's retention is {hours:.1} hours, so a longer stop of the connector loses changes"))
+    }
+
+    /// Returns the privileges for reading the log that the grants lack.
+    pub fn missing_privileges(&self) -> impl Iterator<Item = &'static str> {
+        REQUIRED_PRIVILEGES.into_iter().filter(|names| !self.has_privilege(*names)).map(|[name, _]| name)
     }
 
     /// Returns `None` if the server does not remove old logs.
@@ -77,28 +116,23 @@ pub(super) fn report(facts: &ServerFacts, props: &Props, test: &ConnectionTest) 
 }
 
 fn report_server(facts: &ServerFacts, test: &ConnectionTest) {
-    for (name, required, effect) in REQUIRED_VARIABLES {
-        if let Some(actual) = facts.variables.get(name).filter(|_| !facts.is(name, required)) {
+    for (name, ..) in REQUIRED_VARIABLES {
+        if let Some((message, required)) = facts.wrong_variable(name) {
             let remedy = format!("Set {name} to '{required}' in the server's configuration, and restart the server.");
-            test.warning(SUBJECT, SERVER_SETTING, format!("{name} is {actual}, so {effect}"), remedy);
+            test.warning(SUBJECT, SERVER_SETTING, message, remedy);
         }
     }
 
-    let replica_variable = ["log_replica_updates", "log_slave_updates"].into_iter().find(|name| facts.is(name, "OFF"));
-    if let Some(name) = replica_variable.filter(|_| facts.is("read_only", "ON")) {
-        let message =
-            format!("the server is read-only and {name} is OFF, so changes from its primary produce no events");
+    if let Some((message, name)) = facts.possible_unlogged_replica() {
         test.warning(SUBJECT, SERVER_SETTING, message, format!("Turn {name} on, or connect to the primary."));
     }
 
-    if let Some(days) = facts.retention_days().filter(|days| *days < RETENTION_DAYS_MIN) {
-        let message =
-            format!("the log's retention is {:.1} hours, so a longer stop of the connector loses changes", days * 24.0);
+    if let Some(message) = facts.short_retention() {
         let remedy = format!("Raise binlog_expire_logs_seconds to at least {}.", RETENTION_DAYS_MIN * SECONDS_PER_DAY);
         test.warning(SUBJECT, SERVER_SETTING, message, remedy);
     }
 
-    for [name, _] in REQUIRED_PRIVILEGES.into_iter().filter(|names| !facts.has_privilege(*names)) {
+    for name in facts.missing_privileges() {
         let message = format!("the user lacks the privilege {name}, which is needed to read the log");
         test.warning(SUBJECT, "database.user", message, format!("Have an administrator grant it {name} ON *.*."));
     }
@@ -159,10 +193,14 @@ fn list(names: &[String]) -> String {
 
 /// Returns whether the result of `SHOW CREATE TABLE` has a foreign key that changes the table's rows.
 pub(super) fn has_cascading_key(definition: &str) -> bool {
-    let keys = definition.lines().filter(|line| line.trim_start().starts_with("CONSTRAINT "));
-    let mut actions = keys.filter_map(|line| Some(line.rsplit_once(')')?.1));
+    constraint_actions(definition).any(|(_, actions)| actions.contains("CASCADE") || actions.contains("SET NULL"))
+}
 
-    actions.any(|actions| actions.contains("CASCADE") || actions.contains("SET NULL"))
+/// Splits each constraint in the result of `SHOW CREATE TABLE` before its `ON DELETE` and `ON UPDATE` clauses.
+pub fn constraint_actions(definition: &str) -> impl Iterator<Item = (&str, &str)> {
+    let constraints = definition.lines().map(str::trim_start).filter(|line| line.starts_with("CONSTRAINT "));
+
+    constraints.filter_map(|line| line.rsplit_once(')'))
 }
 
 /// Debezium's lists of databases and tables. A list that cannot be parsed here is ignored.

@@ -24,6 +24,8 @@ pub(super) const MYSQL_LONG_TEXT: &str = "LONGTEXT CHARACTER SET utf8mb4";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Origin {
     Postgres,
+    /// The built-in source for MySQL and MariaDB. It copies a table again after any migration that changes values.
+    MySql,
     Other,
 }
 
@@ -158,6 +160,9 @@ impl<'a> NativeTypes<'a> {
             FieldType::Int32 => "INT",
             FieldType::Int64 => "BIGINT",
             FieldType::UnsignedInt64 => "BIGINT UNSIGNED",
+            FieldType::Decimal(_) if self.origin == Origin::MySql && source.type_name == "BIGINT UNSIGNED" => {
+                "BIGINT UNSIGNED"
+            }
             // The server shows only six digits of a `FLOAT`.
             FieldType::Float32 | FieldType::Float64 => "DOUBLE",
             FieldType::Decimal(Some((precision @ 1..=65, scale @ 0..=30))) if scale <= precision => {
@@ -165,7 +170,7 @@ impl<'a> NativeTypes<'a> {
             }
             FieldType::Decimal(_) => "DECIMAL(65,30)",
             FieldType::Json | FieldType::Array(_) if !is_key => "JSON",
-            FieldType::Geometry if self.origin == Origin::Other => "GEOMETRY",
+            FieldType::Geometry if self.origin != Origin::Postgres => "GEOMETRY",
             FieldType::Bytes if is_key => return format!("VARBINARY({})", self.key_chars),
             FieldType::Bytes | FieldType::Geometry => "LONGBLOB",
             FieldType::Bits(Some(length @ 1..=64)) => return format!("BIT({length})"),

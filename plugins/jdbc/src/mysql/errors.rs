@@ -9,7 +9,7 @@ use crate::{Dialect, Product};
 const DUPLICATE_ENTRY: u16 = 1062;
 
 /// Converts a driver error to a classified [`SqlError`].
-pub(super) fn to_sql_error(error: &Error) -> SqlError {
+pub fn to_sql_error(error: &Error) -> SqlError {
     let reason = match error {
         Error::Server(error) => return from_server_error(error),
         Error::Driver(DriverError::ConnectionClosed) => ErrorReason::Unreachable,

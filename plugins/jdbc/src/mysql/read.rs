@@ -109,7 +109,7 @@ async fn read(
         if matches!(result, Err(StopReason::Cancelled)) {
             cancel(&connection.settings, &connection.host, connection.conn.id()).await;
         }
-        connection.close().await;
+        super::abort_mysql(connection.conn);
     }
     row_sender.finish(result).await;
 }

@@ -133,11 +133,18 @@ fn prepare(write: &Write<'_>, settings: &Settings, max_packet: usize) -> Result<
     Ok(chunks.into_iter().map(prepared).collect())
 }
 
-/// MySQL takes text that is compared with a `JSON` column for a JSON string. In MariaDB, the type is `LONGTEXT`.
+/// Returns the expression that equals only the same value in a column, whose collation may ignore case.
 fn compared_param(write: &Write<'_>, name: &str) -> &'static str {
-    let is_json = write.table.column(name).is_some_and(|column| column.type_word() == "json");
+    let Some(column) = write.table.column(name) else { return "?" };
 
-    if is_json { "CAST(? AS JSON)" } else { "?" }
+    match (column.type_word(), &column.collation) {
+        // MySQL would take the text for a JSON string. In MariaDB, the type is `LONGTEXT`.
+        ("json", _) => "CAST(? AS JSON)",
+        ("enum" | "set", _) | (_, None) => "?",
+        // Trailing spaces count too, except in a `CHAR`.
+        (word, Some(collation)) if word != "char" && collation.starts_with("utf8") => "CAST(? AS BINARY)",
+        _ => "CONVERT(? USING utf8mb4) COLLATE utf8mb4_bin",
+    }
 }
 
 /// Returns the number of rows for which the placeholders and the SQL of a statement stay within the server's limits.
@@ -193,7 +200,7 @@ fn check_row_size(bytes: usize, max_packet: usize) -> Result<()> {
     if bytes < max_packet {
         return Ok(());
     }
-    Err(SqlError::data(format!("a row of {bytes} bytes exceeds the server's max_allowed_packet of {max_packet}")))
+    Err(SqlError::unstorable(format!("a row of {bytes} bytes exceeds the server's max_allowed_packet of {max_packet}")))
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use super::capacity::Capacity;
 use super::layout::ColumnField;
 use crate::error::{Result, SqlError};
 use crate::text::write_hex;
-use crate::{Column, Product};
+use crate::{Column, Product, ZERO_DATE_PARAMETER};
 
 /// A field, and the column to which it is written.
 #[derive(Clone, Copy)]
@@ -68,10 +68,26 @@ impl<'a> Binding<'a> {
         })
     }
 
+    /// Returns whether null is written as the zero date for which it stands.
+    pub fn restores_zero_dates(&self) -> bool {
+        self.product == Product::MySql
+            && !self.column.is_nullable
+            && self.field.schema.parameters().get(ZERO_DATE_PARAMETER).is_some()
+    }
+
+    /// Fails for a null in a key, which identifies no row.
+    pub fn check_key(&self, value: &Value) -> Result<()> {
+        match value.is_null() && !self.restores_zero_dates() {
+            true => Err(SqlError::unstorable(format!("the key column {} has a null", self.column.name))),
+            false => Ok(()),
+        }
+    }
+
     fn convert_as(&self, field_type: &FieldType, value: &Value) -> Option<Value> {
         let is_mysql = self.product == Product::MySql;
 
         match (field_type, value, self.capacity) {
+            (_, Value::Null, _) if self.restores_zero_dates() => return Some(Value::text("0000-00-00")),
             (FieldType::Array(element_type), Value::Array(elements), _) if self.column.is_array() => {
                 let elements = elements.iter().map(|element| self.convert_as(element_type, element));
                 return elements.collect::<Option<Vec<Value>>>().map(Value::from);

@@ -5,6 +5,7 @@ use connect_change_events::{FieldType, SourceColumn, server_text};
 
 use super::capacity::Capacity;
 use super::cells::Binding;
+use super::json_numbers::has_rounded_number;
 use super::layout::ColumnField;
 use super::statement::StatementRows;
 use super::targets::SinkTarget;
@@ -36,8 +37,13 @@ impl Evolution<'_> {
     /// the key is repeated.
     pub fn create_table(&self, columns: &[NewColumn]) -> String {
         let types = self.types();
+
+        self.create_table_with(columns, |column| types.for_schema(&column.schema, column.is_key))
+    }
+
+    pub fn create_table_with(&self, columns: &[NewColumn], type_of: impl Fn(&NewColumn) -> String) -> String {
         let definition = |column: &NewColumn| {
-            let type_name = types.for_schema(&column.schema, column.is_key);
+            let type_name = type_of(column);
             format!("{} {type_name}{}", self.dialect.quote(&column.name), if column.is_key { " NOT NULL" } else { "" })
         };
         let keys = self.target.layout.fields.iter().filter(|field| field.is_key);
@@ -89,6 +95,9 @@ impl Evolution<'_> {
             return vec![];
         }
 
+        // Staged rows would only fail at the end of their copy, and MariaDB replaces a null in a `TIMESTAMP`.
+        let relaxes = has_failed || self.target.is_from_binlog();
+
         let new_key = self.new_key(rows, details);
         let values = rows.values();
         let mut alterations = vec![];
@@ -110,12 +119,12 @@ impl Evolution<'_> {
             if let Some(labels) = details.enum_labels.get(&binding.column.name) {
                 alterations.extend(cells().find_map(|value| new_label(binding.column, labels, value)));
             }
-            if has_failed && !binding.column.is_nullable && cells().any(Value::is_null) {
+            if relaxes && !binding.column.is_nullable && cells().any(Value::is_null) {
                 nullable.push(binding.column);
             }
         }
 
-        if has_failed {
+        if relaxes {
             let fields = &self.target.layout.fields;
             let has_field = |column: &Column| fields.iter().any(|field| field.name.eq_ignore_ascii_case(&column.name));
             nullable.extend(rows.table.columns.iter().filter(|column| column.is_required() && !has_field(column)));
@@ -154,7 +163,12 @@ impl Evolution<'_> {
         let new = rows.keys();
 
         let is_needed = if new.is_empty() {
-            self.replicates() && !old.is_empty() && old.iter().all(|name| rows.columns.contains(name))
+            let is_dropped =
+                |name: &str| self.target.is_from_binlog() && rows.table.column(name).is_some_and(Column::is_required);
+
+            self.replicates()
+                && !old.is_empty()
+                && old.iter().all(|name| rows.columns.contains(name) || is_dropped(name))
         } else {
             let is_known = self.replicates() || rows.action == WriteAction::Upsert && !old.is_empty();
             is_known && !is_same_key(old, new) && !details.has_unique_key(new)
@@ -168,6 +182,15 @@ impl Evolution<'_> {
         match value {
             _ if !capacity.holds(product, value) => !self.replicates() && capacity.normalizes(product, value),
             _ if !self.replicates() => true,
+            Value::Int16(_) | Value::Int32(_) | Value::Int64(_) | Value::Decimal(_) if capacity.is_string() => {
+                capacity.holds(product, &value.to_string().into())
+            }
+            // Without a key, a row is found by its text, which MySQL's `JSON` has not kept.
+            Value::String(json)
+                if product == Product::MySql && capacity == Capacity::Json && !is_free_text(binding) =>
+            {
+                self.target.layout.key_count() == 0 || !has_rounded_number(json)
+            }
             // The copy shows 4.00 where the source does.
             Value::Decimal(number) if product == Product::Postgres => {
                 capacity.exact_digits().is_none_or(|(_, scale)| i64::from(number.scale) <= i64::from(scale))
@@ -175,7 +198,10 @@ impl Evolution<'_> {
             Value::Bytes(_) => product == Product::Sqlite || !capacity.is_string(),
             Value::String(_) if capacity.is_string() => true,
             Value::String(label) if product == Product::MySql && column.type_word() == "enum" => {
-                column.type_name.contains(&format!("'{}'", label.replace('\'', "''")))
+                has_label(column, label)
+            }
+            Value::String(labels) if self.target.is_from_binlog() && column.type_word() == "set" => {
+                labels.split_terminator(',').all(|label| has_label(column, label))
             }
             Value::String(_) => matches!(capacity, Capacity::Other | Capacity::Uuid) || !is_free_text(binding),
             Value::Null | Value::Array(_) => true,
@@ -191,12 +217,14 @@ impl Evolution<'_> {
         }
 
         let is_exact = |collation: &String| collation == self.key_collation || collation.ends_with("nopad_bin");
-        let merges_keys = self.target.change.origin == Some(Origin::Postgres)
+        // An existing key of a MySQL source may have been given the source's own collation.
+        let merges_keys = (self.target.change.origin == Some(Origin::Postgres)
+            || is_new_key && self.target.is_from_binlog())
             && binding.field.field_type == FieldType::Text
             && binding.capacity.is_string()
             && !binding.column.collation.as_ref().is_none_or(is_exact);
 
-        merges_keys || is_new_key && matches!(binding.capacity, Capacity::Text(_))
+        merges_keys || is_new_key && ["text", "blob"].iter().any(|kind| binding.column.type_word().ends_with(kind))
     }
 
     fn widen(&self, table: &Table, binding: &Binding<'_>, value: &Value) -> Option<Alteration> {
@@ -204,6 +232,7 @@ impl Evolution<'_> {
 
         let wider = match is_free_text(binding) {
             true => FieldType::Text,
+            false if field.field_type == FieldType::Bytes && matches!(capacity, Capacity::Bytes(_)) => FieldType::Bytes,
             false => capacity.widen(product, field.field_type.element(), value),
         };
         let source = capacity.longer_string(product, SourceColumn::of(&field.schema), value);
@@ -256,6 +285,13 @@ pub(super) fn is_free_text(binding: &Binding<'_>) -> bool {
 
     field.field_type == FieldType::Text
         && ["CHAR", "TEXT"].iter().any(|suffix| SourceColumn::of(&field.schema).type_name.ends_with(suffix))
+}
+
+/// Checks an `ENUM` or a `SET` of MySQL, whose catalog shows an emoji as `?`.
+fn has_label(column: &Column, label: &str) -> bool {
+    let shown = label.replace(|letter: char| letter.len_utf8() == 4, "?");
+
+    column.type_name.contains(&format!("'{}'", shown.replace('\\', "\\\\").replace('\'', "''")))
 }
 
 fn new_label(column: &Column, labels: &[String], value: &Value) -> Option<Alteration> {

@@ -1,34 +1,71 @@
 //! Describes the sink's database to a source that moves an application there.
 
-use connect_api::{ConnectError, Props, Result};
-use connect_copy::moving::PROMOTED_SETTING;
+use connect_api::{ConnectError, Props, Result, Value};
+use connect_copy::moving::{Finding, PROMOTED_SETTING, PROMOTED_STATE};
 use connect_copy::settings::is_enabled;
 
+use super::claims::stable_hash;
 use super::settings::SinkSettings;
 use crate::position_table::PositionTable;
-use crate::{Database, JdbcUrl, Product};
+use crate::{Database, JdbcUrl, Product, grants};
 
 pub(super) const PROMOTED_TARGET: &str =
     "the target has been promoted, and a copy would overwrite the application's changes";
 
+/// The prefixes of the settings that omit or change values. A verification expects their effects. The rest of a
+/// setting's name may be a salt.
+const VALUE_RULES: [&str; 5] =
+    ["column.include.list", "column.exclude.list", "column.mask", "column.truncate", "fields.whitelist"];
+
 /// The database of a sink.
 pub struct MoveTarget {
-    pub url: JdbcUrl,
-    /// Whether each table has the schema and the name that it has in the source.
-    pub keeps_names: bool,
+    pub database: Database,
+    /// The settings that make the target's tables differ on purpose.
+    pub deviations: Vec<Finding>,
 }
 
 impl MoveTarget {
     /// Takes resolved settings. Returns `None` for another kind of sink.
-    pub fn of_sink(props: &Props) -> Result<Option<MoveTarget>> {
-        if !props.contains_key("connection.url") {
+    pub fn new(source: &Props, sink: &Props) -> Result<Option<MoveTarget>> {
+        if !sink.contains_key("connection.url") {
             return Ok(None);
         }
 
-        let SinkSettings { database, names, .. } = SinkSettings::parse(props)?;
-        let keeps_names = names.format.is_empty() && names.topic_to_table.is_empty() && !names.normalize;
+        let mut deviations = Vec::new();
+        for (name, value) in source.iter().chain(sink).filter(|(_, value)| !value.trim().is_empty()) {
+            let rule = VALUE_RULES.into_iter().find(|rule| name.starts_with(rule));
 
-        Ok(Some(MoveTarget { url: database.url, keeps_names }))
+            if let Some(rule) = rule.or((name == "transforms").then_some("transforms")) {
+                deviations.push(Finding::new("setting", rule, format!("it omits or changes values ({value})")));
+            }
+        }
+
+        let SinkSettings { database, names, .. } = SinkSettings::parse(sink)?;
+        if !names.format.is_empty() || !names.topic_to_table.is_empty() || names.normalize {
+            let problem = "the target's tables have another schema or other names";
+            deviations.push(Finding::new("setting", "table.name.format", problem));
+        }
+
+        Ok(Some(MoveTarget { database: Database::new(database), deviations }))
+    }
+
+    pub fn url(&self) -> &JdbcUrl {
+        &self.database.settings().url
+    }
+
+    /// Returns the first value of a query, if it is a string.
+    pub async fn query_text(&self, sql: &str, params: &[&str]) -> Result<Option<String>> {
+        let rows = grants::query(&self.database, sql, params.iter().copied().map(Value::text).collect()).await?;
+
+        Ok(rows.first().and_then(|row| row.first()?.as_str()).map(str::to_owned))
+    }
+
+    /// See [`connect_copy::moving::Mover::release_target`].
+    pub async fn release(&self, sink: &str) -> Result<()> {
+        // An ID has at most 32 characters in MySQL.
+        let suffix = if self.database.dialect().product == Product::MySql { &stable_hash(sink) } else { sink };
+
+        Ok(PositionTable::record_promotion(&self.database, sink, &format!("{PROMOTED_STATE}:{suffix}")).await?)
     }
 }
 
@@ -37,7 +74,7 @@ pub(super) async fn promotion_remedy(
     database: &Database,
     selects: impl Fn(&str) -> bool,
 ) -> crate::Result<Option<String>> {
-    if database.dialect().product != Product::Postgres {
+    if database.dialect().product == Product::Sqlite {
         return Ok(None);
     }
 

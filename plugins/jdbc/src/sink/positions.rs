@@ -6,7 +6,7 @@ mod recopy;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use connect_api::tables::{Difference, TableState, TableStatus};
-use connect_api::{Condition, Props, TopicPartition, async_trait};
+use connect_api::{Condition, Props, SinkRecord, TopicPartition, async_trait};
 use connect_change_events::{Operation, SourceTable};
 use connect_positions::{Facts, Failure, FailureKind, Marker, Row, Store, TargetName, Work};
 
@@ -16,9 +16,10 @@ use super::claims::Claims;
 use super::grouping::regroup;
 use super::reports::waiting_status;
 use super::settings::SinkSettings;
-use super::targets::{TargetCache, read_event};
+use super::targets::{TargetCache, origin, read_event};
 use super::work_table::Sweep;
 use super::writer::{BatchWriter, Prepared};
+use crate::dialect::Origin;
 use crate::error::{ErrorReason, SqlError};
 use crate::login::JDBC_LOGIN;
 use crate::position_table::PositionTable;
@@ -273,6 +274,9 @@ impl Store for SqlStore {
                 (Stop::Failure(failure), _) => failure,
             };
 
+            // Other sources may be unable to send the row again, or state a type for it later.
+            failure.is_unstorable &= works.iter().flat_map(|work| work.records.first()).all(is_from_binlog);
+
             // Without a remedy, the cause is a row that does not suit the shape. The next copy states both again.
             if let FailureKind::Recopy { is_lost } = &mut failure.kind {
                 let has_remedy = failure.status.statement.is_some() || failure.status.setting.is_some();
@@ -330,10 +334,17 @@ impl From<SqlError> for Failure {
         };
 
         let status = waiting_status(&error);
+        let is_unstorable = error.is_unstorable();
+
         let mut failure = Failure::new(kind, error.into());
         *failure.status = status;
+        failure.is_unstorable = is_unstorable;
         failure
     }
+}
+
+fn is_from_binlog(record: &SinkRecord) -> bool {
+    read_event(record).ok().flatten().is_some_and(|event| origin(record, event.table) == Origin::MySql)
 }
 
 fn in_work(mut failure: Failure, index: Option<usize>) -> Failure {

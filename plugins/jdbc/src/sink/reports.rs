@@ -19,7 +19,8 @@ use super::statement::StatementRows;
 use super::targets::SinkTarget;
 use super::type_drift::TypeDrift;
 use crate::dialect::{Alteration, NewColumn, Origin};
-use crate::{Product, SqlError, TableName, WriteAction};
+use crate::table::TableDetails;
+use crate::{Dialect, Product, SqlError, TableName, WriteAction};
 
 pub(super) const NULL_REMEDY: &str = "Set replace.null.with.default=false on the sink. On both connectors, set \
     value.converter, and value.converter.replace.null.with.default=false.";
@@ -201,6 +202,7 @@ impl Reports {
         if target.change.origin.is_some() {
             self.check_replica(target);
             self.check_json_numbers(&target.table, statement, product);
+            self.check_nul(&target.table, statement);
         }
 
         if self.last_targets.get(&target.table).is_none_or(|last| !Arc::ptr_eq(last, target)) {
@@ -238,8 +240,40 @@ impl Reports {
         self.health.set("numeric codes", Condition::info(message).with_setting(INSERT_MODE));
     }
 
+    /// Returns the type that a column had in the last rows that this task has written.
+    pub fn last_type(&self, table: &TableName, column: &str) -> Option<&FieldType> {
+        let fields = &self.last_targets.get(table)?.layout.fields;
+
+        fields.iter().find(|field| field.name == column).map(|field| &field.field_type)
+    }
+
+    pub fn fired_trigger(&mut self, table: &TableName, trigger: &str) {
+        let message = format!(
+            "its trigger {trigger} runs for copied rows, and may change them or other tables. Drop the target's \
+             triggers, and copy those tables again"
+        );
+
+        self.mark(table, Difference::WrongValues, message);
+    }
+
+    fn check_nul(&mut self, table: &TableName, rows: &StatementRows<'_>) {
+        let Some(column) = rows.replaced_nul.and_then(|index| rows.table.column(&rows.columns[index])) else { return };
+
+        let type_name = if column.type_word() == "jsonb" { "json" } else { "bytea" }.to_owned();
+        let alteration = Alteration::Widen { column: column.clone(), type_name };
+        let statement = Dialect::new(Product::Postgres).alter(&rows.table, &TableDetails::default(), &alteration);
+
+        let message = format!(
+            "PostgreSQL cannot store NUL characters, so the column {} has U+FFFD instead. Before you copy the table \
+             again, remove them in the source, or run this in the target: {statement};",
+            column.name
+        );
+        self.mark(table, Difference::WrongValues, message);
+    }
+
+    /// A table with a key gets a text column instead.
     fn check_json_numbers(&mut self, table: &TableName, statement: &StatementRows<'_>, product: Product) {
-        if product != Product::MySql || self.accepts_rounding {
+        if product != Product::MySql || self.accepts_rounding || statement.key_count > 0 {
             return;
         }
 
@@ -303,6 +337,10 @@ impl Reports {
 
     /// Marks a table whose existing rows will lack the source's values in a column that is about to be added.
     pub async fn check_new_columns(&mut self, target: &SinkTarget, columns: &[NewColumn]) {
+        if target.is_from_binlog() {
+            return;
+        }
+
         let fields = &target.layout.fields;
         let old_fields = self.last_targets.get(&target.table).map_or(&[][..], |last| &last.layout.fields);
 

@@ -5,6 +5,7 @@
 mod columns;
 mod derived;
 pub(super) mod fragments;
+mod mysql;
 pub(super) mod postgres;
 
 use connect_change_events::TableShape;

@@ -7,6 +7,7 @@ use connect_api::Value;
 
 use super::cells::Binding;
 use super::layout::ColumnField;
+use super::nul;
 use super::tables::ResolvedTarget;
 use super::targets::SinkTarget;
 use crate::error::Result;
@@ -21,6 +22,8 @@ pub(super) struct StatementRows<'a> {
     /// The names of the columns, keys first.
     pub columns: Vec<String>,
     pub key_count: usize,
+    /// The position of a column in which NUL characters were replaced.
+    pub replaced_nul: Option<usize>,
     /// The field of each column that is filled from the records.
     fields: Vec<&'a ColumnField>,
     /// The records' values, in row-major order.
@@ -67,11 +70,40 @@ impl<'a> StatementRows<'a> {
             action,
             values,
             converted: vec![],
+            replaced_nul: None,
             replaces: false,
             inserts: false,
         };
         rows.converted = rows.convert(product, change.origin.is_some())?;
+
+        if target.is_from_binlog() {
+            rows.fit_mysql_values(product)?;
+        }
         Ok(rows)
+    }
+
+    /// Replaces NUL characters, except in a key, where that could merge two rows.
+    fn fit_mysql_values(&mut self, product: Product) -> Result<()> {
+        let mut replaced = Vec::new();
+
+        for (position, binding) in self.bindings(product) {
+            let mut cells = self.values.iter().enumerate().skip(position).step_by(self.columns.len());
+            if binding.field.is_key {
+                cells.try_for_each(|(_, value)| binding.check_key(value))?;
+                continue;
+            }
+
+            let replace = match product {
+                Product::Postgres if binding.capacity.is_string() => nul::replace_in_text,
+                Product::Postgres if binding.column.type_word() == "jsonb" => nul::replace_in_json,
+                _ => continue,
+            };
+            replaced.extend(cells.filter_map(|(index, value)| Some((index, Value::from(replace(value.as_str()?)?)))));
+        }
+
+        self.replaced_nul = replaced.first().map(|(index, _)| index % self.columns.len());
+        self.converted.append(&mut replaced);
+        Ok(())
     }
 
     fn convert(&self, product: Product, replicates: bool) -> Result<Vec<(usize, Value)>> {

@@ -5,6 +5,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use connect_api::Value;
+use connect_change_events::FieldType;
 
 use super::evolution::Evolution;
 use super::reports::Reports;
@@ -213,6 +214,14 @@ impl TableCache {
         Ok(self.cached.contains_key(&target.table).then_some(statement))
     }
 
+    /// Reads a table again. Returns `None` if it does not exist or must not be altered.
+    pub async fn reload_if_evolving(&mut self, database: &Database, target: &SinkTarget) -> Result<Option<Arc<Table>>> {
+        self.forget(&target.table);
+        self.load(database, target).await?;
+
+        Ok(self.cached.get(&target.table).filter(|_| self.ddl_policy.auto_evolve).map(|cached| cached.table.clone()))
+    }
+
     pub fn forget(&mut self, name: &TableName) {
         self.cached.remove(name);
     }
@@ -252,10 +261,14 @@ impl TableCache {
         let Some(table) = database.table(name).await? else {
             return if self.required.contains(name) { Err(SqlError::fenced()) } else { Ok(()) };
         };
-        let details = if is_captured { Some(database.table_details(&table).await?) } else { None };
+        let mut details = if is_captured { Some(database.table_details(&table).await?) } else { None };
 
-        if let Some(details) = details.as_ref().filter(|_| target.change.origin.is_some()) {
+        if let Some(details) = details.as_mut().filter(|_| target.change.origin.is_some()) {
             check_triggers(database, details)?;
+
+            if target.is_from_binlog() && database.dialect().product == Product::MySql {
+                details.trigger = Box::pin(mysql_trigger(database, &table.name)).await?;
+            }
         }
 
         self.cached.insert(name.clone(), CachedTable { table: Arc::new(table), details });
@@ -392,6 +405,7 @@ impl TableCache {
             }
             Err(error) if error.is_retriable() => return Err(error),
             Err(error) if target.change.origin.is_none() => error,
+            Err(error) if prevents_rounded_json(target, &alteration) => error,
             // Events from before a change of the key are being delivered again, and later rows violate their key.
             // Without any key, the table accepts both.
             Err(error) if error.is_row_error() && matches!(alteration, Alteration::SetKey(_)) => {
@@ -441,6 +455,23 @@ impl TableCache {
             .with_context(alteration.reason())
         })
     }
+}
+
+/// Without such an alteration, the rows can still be written.
+fn prevents_rounded_json(target: &SinkTarget, alteration: &Alteration) -> bool {
+    let Alteration::Widen { column, .. } = alteration else { return false };
+    let mut fields = target.layout.fields.iter().filter(|field| field.name.eq_ignore_ascii_case(&column.name));
+
+    column.type_word() == "json"
+        && fields.any(|field| matches!(field.field_type, FieldType::Json | FieldType::Array(_)))
+}
+
+async fn mysql_trigger(database: &Database, table: &TableName) -> Result<Option<String>> {
+    let sql = "SELECT TRIGGER_NAME FROM information_schema.TRIGGERS \
+               WHERE EVENT_OBJECT_SCHEMA = ? AND EVENT_OBJECT_TABLE = ? LIMIT 1";
+    let params = [table.schema.as_deref().unwrap_or_default(), &table.name].map(Value::text);
+
+    Ok(grants::query(database, sql, params.into()).await?.first().map(|row| grants::text(row, 0).to_owned()))
 }
 
 /// A stated `NOT NULL` may be ahead of the rows, and a type of another database may not hold all values.

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use connect_api::{ByteString, SchemaBuilder, SchemaRef, SinkRecord, Struct, Value};
 use connect_change_events::{
-    ChangeEvent, FieldType, KeyChange, Operation, Placeholder, SourceTable, is_change_record, key_columns,
+    ChangeEvent, FieldType, KeyChange, Operation, Placeholder, SourceTable, Stamp, is_change_record, key_columns,
 };
 
 use super::layout::{ColumnField, RecordMapping, RecordSchemas, RowLayout};
@@ -58,6 +58,11 @@ impl SinkTarget {
         }
     }
 
+    /// See [`Origin::MySql`].
+    pub fn is_from_binlog(&self) -> bool {
+        self.change.origin == Some(Origin::MySql)
+    }
+
     pub fn is_truncation(&self) -> bool {
         self.layout.fields.is_empty()
     }
@@ -80,6 +85,15 @@ pub(super) fn read_event(record: &SinkRecord) -> Result<Option<ChangeEvent<'_>>>
         };
         SqlError::data(format!("{}; {remedy}", error.message())).with_setting(setting)
     })
+}
+
+pub(super) fn origin(record: &SinkRecord, table: SourceTable<'_>) -> Origin {
+    match table.connector {
+        _ if table.is_postgres() => Origin::Postgres,
+        // Debezium's events have no stamps.
+        "mysql" | "mariadb" if Stamp::of(record).is_some() => Origin::MySql,
+        _ => Origin::Other,
+    }
 }
 
 /// A cache of targets by topic and schemas.
@@ -173,11 +187,13 @@ impl TargetCache {
         };
         let written = row_schema.map(|row| RecordSchemas { key, value: Some(row) });
 
-        let moves_row = KeyChange::of(record).is_some();
-        let may_omit = moves_row || event.operation == Operation::Update;
+        let origin = Some(origin(record, event.table));
+        let has_whole_rows = origin == Some(Origin::MySql);
+
+        let moves_row = !has_whole_rows && KeyChange::of(record).is_some();
+        let may_omit = moves_row || (!has_whole_rows && event.operation == Operation::Update);
         let omitted = event.after.filter(|_| may_omit).map_or(vec![], |row| self.placeholder.omitted(record, row));
 
-        let origin = Some(if event.table.is_postgres() { Origin::Postgres } else { Origin::Other });
         let mut targets = [None, None];
         for (index, (schemas, omitted)) in [(deleted, vec![]), (written, omitted)].into_iter().enumerate() {
             let Some(schemas) = schemas else { continue };

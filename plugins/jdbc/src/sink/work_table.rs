@@ -96,12 +96,9 @@ pub(super) fn keys<'a>(product: Product, batch: Batch<'a>, columns: &[&Column]) 
 
 fn key_value<'a>(binding: &Binding<'_>, value: &'a Value) -> Result<Cow<'a, Value>> {
     let replicates = true;
+    binding.check_key(value)?;
 
-    match value {
-        Value::Null => Err(SqlError::data(format!("the key column {} has a null", binding.column.name))),
-        _ if binding.needs_conversion(replicates) => binding.convert(value).map(Cow::Owned),
-        _ => Ok(Cow::Borrowed(value)),
-    }
+    if binding.needs_conversion(replicates) { binding.convert(value).map(Cow::Owned) } else { Ok(Cow::Borrowed(value)) }
 }
 
 /// Returns the statements that delete the target's rows without a recorded key, or replace all rows if there is no key.

@@ -3,6 +3,7 @@
 //! A row error is an error that is caused by the values of a row, as opposed to the connection or the settings.
 
 mod guarded;
+mod retire;
 
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
@@ -240,6 +241,10 @@ impl BatchWriter {
 
         let generated = target.change.is_definition.then(|| self.reports.generated.expected(batch.record(run.end - 1)));
 
+        if target.change.is_definition && target.is_from_binlog() && !self.tables.has_shapes {
+            Box::pin(self.retire_columns(target, transaction)).await?;
+        }
+
         // A user may have added a generated column since the table was cached.
         let can_use_cache = generated.as_ref().is_none_or(Vec::is_empty);
         let ready = match self.tables.ready(&self.database, unprepared).filter(|_| can_use_cache) {
@@ -274,6 +279,9 @@ impl BatchWriter {
         }
 
         self.reports.check_rows(batch, run, &rows, product);
+        if let Some(trigger) = &self.tables.details(&target.table).trigger {
+            self.reports.fired_trigger(&target.table, trigger);
+        }
 
         // Only the key of a table's latest rows matters.
         transaction

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 use connect_api::{Props, Result, async_trait};
 use connect_copy::ConnectionCheck;
-use connect_copy::moving::{Activity, Comparison, Finding, Mover, PROMOTED_STATE};
+use connect_copy::moving::{Activity, Comparison, Finding, Mover};
 use connect_jdbc::url::ServerConfig;
 use connect_jdbc::{JdbcUrl, MoveTarget};
 use tokio::try_join;
@@ -50,51 +50,25 @@ const PARTLY_PUBLISHED: &str = "\
     SELECT prrelid FROM pg_publication_rel r JOIN pg_publication p ON p.oid = prpubid \
     WHERE pubname = $1::name AND coalesce(to_jsonb(r) ->> 'prqual', to_jsonb(r) ->> 'prattrs') IS NOT NULL";
 
-const POSITION_TABLES: &str = "\
-    SELECT oid::regclass::text FROM pg_class WHERE relname = '__connect_positions' AND relkind = 'r' \
-    AND has_schema_privilege(relnamespace, 'USAGE') AND has_table_privilege(oid, 'DELETE') \
-    AND has_table_privilege(oid, 'INSERT')";
-
 const TABLE_RULES: [&str; 4] =
     ["table.include.list", "table.exclude.list", "schema.include.list", "schema.exclude.list"];
-
-/// The prefixes of the settings that omit or change values. A verification expects their effects. The rest of a
-/// setting's name may be a salt.
-const VALUE_RULES: [&str; 5] =
-    ["column.include.list", "column.exclude.list", "column.mask", "column.truncate", "fields.whitelist"];
 
 struct PostgresMover {
     settings: ConnectorSettings,
     target: ServerConfig,
-    /// The settings that make the target's tables differ on purpose.
-    deviations: Vec<Finding>,
+    sink: MoveTarget,
     table_rule: Option<&'static str>,
 }
 
 /// See [`connect_copy::moving::OpenMover`]. The mover connects on demand.
 pub fn open_mover(source: &Props, sink: &Props) -> Result<Option<Box<dyn Mover>>> {
-    let Some(MoveTarget { url: JdbcUrl::Postgres(target), keeps_names }) = MoveTarget::of_sink(sink)? else {
-        return Ok(None);
-    };
+    let table_rule = TABLE_RULES.into_iter().find(|rule| source.get(*rule).is_some_and(|it| !it.trim().is_empty()));
 
-    let given = || source.iter().chain(sink).filter(|(_, value)| !value.trim().is_empty());
-    let table_rule = TABLE_RULES.into_iter().find(|rule| given().any(|(name, _)| name == rule));
-
-    let mut deviations = Vec::new();
-    for (name, value) in given() {
-        let rule = VALUE_RULES.into_iter().find(|rule| name.starts_with(rule));
-
-        if let Some(rule) = rule.or((name == "transforms").then_some("transforms")) {
-            deviations.push(Finding::new("setting", rule, format!("it omits or changes values ({value})")));
-        }
-    }
-    if !keeps_names {
-        let problem = "the target's tables have another schema or other names";
-        deviations.push(Finding::new("setting", "table.name.format", problem));
-    }
+    let Some(sink) = MoveTarget::new(source, sink)? else { return Ok(None) };
+    let JdbcUrl::Postgres(target) = sink.url().clone() else { return Ok(None) };
 
     let (settings, _) = ConnectorSettings::parse(source)?;
-    Ok(Some(Box::new(PostgresMover { settings, target, deviations, table_rule })))
+    Ok(Some(Box::new(PostgresMover { settings, target, sink, table_rule })))
 }
 
 impl PostgresMover {
@@ -160,7 +134,7 @@ impl Mover for PostgresMover {
         source.end_check().await;
         target.end_check().await;
 
-        Ok(Comparison { findings: [self.deviations.clone(), findings, rows].concat(), notes, copied_tables })
+        Ok(Comparison { findings: [self.sink.deviations.clone(), findings, rows].concat(), notes, copied_tables })
     }
 
     async fn activity(&self) -> Result<Activity> {
@@ -197,16 +171,7 @@ impl Mover for PostgresMover {
     }
 
     async fn release_target(&self, sink: &str) -> Result<()> {
-        let target = self.open_target().await?;
-
-        for table in strings(&target, POSITION_TABLES).await? {
-            target.query(&format!("DELETE FROM {table} WHERE connector = $1"), &[(&sink, Type::TEXT)]).await?;
-
-            let guard = format!("INSERT INTO {table} VALUES ($2 || ':' || $1, $1, '', 0, 0, $2)");
-            target.query(&guard, &[(&sink, Type::TEXT), (&PROMOTED_STATE, Type::TEXT)]).await?;
-        }
-
-        Ok(target.execute("SET LOCAL synchronous_commit = on; COMMIT").await?)
+        self.sink.release(sink).await
     }
 }
 

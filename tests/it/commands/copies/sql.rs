@@ -1,6 +1,7 @@
 //! The SQL databases of the suite.
 
 use super::{Database, SourceDatabase, TABLE, TargetDatabase};
+use crate::mysql_cdc::fixture::Shop;
 use crate::support::{self, unique};
 
 /// Runs a statement, and returns a line for each row.
@@ -27,6 +28,13 @@ pub(super) fn mariadb() -> SqlDatabase {
 
     let url = format!("mariadb://{name}:secret@127.0.0.1:{}/{name}", server.port);
     SqlDatabase { url, execute: Box::new(move |sql| server.try_run(&format!("USE {name}; {sql}"))) }
+}
+
+/// A database on its own server, which is MariaDB unless the environment selects MySQL.
+pub(super) fn mysql() -> SqlDatabase {
+    let shop = Shop::start(&[]);
+
+    SqlDatabase { url: shop.url("admin"), execute: Box::new(move |sql| shop.try_run(sql)) }
 }
 
 pub(super) fn sqlite() -> SqlDatabase {
@@ -71,7 +79,8 @@ impl SourceDatabase for SqlDatabase {
     fn create_table(&self) -> String {
         self.run(&format!("CREATE TABLE {TABLE} (id bigint PRIMARY KEY, note text)"));
 
-        format!("public.{TABLE}")
+        let schema = if self.url.starts_with("postgres:") { "public" } else { "shop" };
+        format!("{schema}.{TABLE}")
     }
 }
 

@@ -6,6 +6,7 @@ use super::pipeline::Pipeline;
 use super::traffic::{NEW_VERSION, TABLES, for_each_table};
 use super::workload::Workload;
 use crate::support::postgres::Postgres;
+use crate::support::random_changes::{Verdict, compare_seeds, compare_table};
 
 /// Defines the function for [`exact_lines`]. It tolerates errors, because the sink may rename or drop a table meanwhile.
 pub(super) const ROW_LINES: &str = "
@@ -14,9 +15,6 @@ pub(super) const ROW_LINES: &str = "
             'SELECT concat(left(r, 200), md5(r), count(*)) FROM (SELECT to_jsonb(t)::text r FROM %s t) t GROUP BY r',
             source);
     EXCEPTION WHEN OTHERS THEN RETURN NEXT SQLERRM; END $$";
-
-/// An error describes wrong data. Other failures panic, so that they do not count as the effect of a removed rule.
-pub(super) type Verdict = Result<(), String>;
 
 /// Compares the tables that have traffic, once all writes so far have arrived. The traffic must have stopped.
 pub(super) async fn compare_traffic(pipeline: &Pipeline) -> Verdict {
@@ -41,7 +39,7 @@ pub(super) async fn compare_workloads(pipeline: &Pipeline, workloads: &[Workload
     let mut verdict = Ok(());
 
     let is_settled = async || {
-        if !pipeline.is_only_streaming().await {
+        if !pipeline.copy.is_only_streaming().await {
             return false;
         }
 
@@ -51,18 +49,12 @@ pub(super) async fn compare_workloads(pipeline: &Pipeline, workloads: &[Workload
         };
         let [source, target] = [&pipeline.source, &pipeline.target].map(|database| lines(&database.name));
 
-        let faults = workloads.iter().filter_map(|Workload { table, history, .. }| {
-            Some(format!("{} after {}", compare_table(table, &source, &target).err()?, history.join("; ")))
-        });
-        verdict = match faults.collect::<Vec<_>>().join("\n") {
-            faults if faults.is_empty() => compare_table("", &source, &target),
-            faults => Err(faults),
-        };
+        verdict = compare_seeds(workloads.iter().map(|it| (&it.table, &it.history)), &source, &target);
 
-        let is_sink_named = pipeline.is_managed && pipeline.sink_problem().await.is_some();
-        verdict.is_ok() && pipeline.problem().await.is_none() && !is_sink_named
+        let is_sink_named = pipeline.is_managed && pipeline.copy.sink_problem().await.is_some();
+        verdict.is_ok() && pipeline.copy.problem().await.is_none() && !is_sink_named
     };
-    let has_settled = pipeline.reaches(is_settled).await;
+    let has_settled = pipeline.copy.reaches(is_settled).await;
 
     verdict?;
     assert!(has_settled, "the connectors did not settle");
@@ -73,7 +65,7 @@ pub(super) async fn compare_workloads(pipeline: &Pipeline, workloads: &[Workload
 pub(super) async fn check_order(pipeline: &Pipeline, table: &str, offset: u64) -> Verdict {
     let mut versions = HashMap::new();
 
-    for event in pipeline.events(table, offset).await {
+    for event in pipeline.copy.events(table, offset).await {
         let row = &event["payload"]["after"];
 
         if let Some((id, version)) = row["id"].as_i64().zip(row["version"].as_i64())
@@ -84,16 +76,6 @@ pub(super) async fn check_order(pipeline: &Pipeline, table: &str, offset: u64) -
         }
     }
     Ok(())
-}
-
-fn compare_table(table: &str, source: &BTreeSet<String>, target: &BTreeSet<String>) -> Verdict {
-    let missing: Vec<_> = source.difference(target).filter(|row| row.starts_with(table)).take(3).collect();
-    let extra: Vec<_> = target.difference(source).filter(|row| row.starts_with(table)).take(3).collect();
-
-    if missing.is_empty() && extra.is_empty() {
-        return Ok(());
-    }
-    Err(format!("the copy of {table} lacks {missing:?} and has the extra rows {extra:?}"))
 }
 
 /// Returns a line for each column and each row of the workloads' tables, of their partitions and of any work table.

@@ -19,7 +19,7 @@ export function CopyTablesDialog({ connector, tables, onClose }: DialogProps & C
   const effects: Effect[] = [
     { kind: 'warn', text: 'The source reads every row, and every consumer of its topic receives the row again.' },
   ];
-  if (!tables) effects.push({ kind: 'warn', text: 'A failed task restarts, and a lost replication slot is replaced.' });
+  if (!tables) effects.push({ kind: 'warn', text: 'A failed task restarts, and a lost slot or position is replaced.' });
 
   return (
     <ConfirmDialog

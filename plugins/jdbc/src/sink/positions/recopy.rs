@@ -202,5 +202,6 @@ pub(super) fn recopy_failure(error: SqlError) -> Failure {
     let mut failure = Failure::new(FailureKind::Recopy { is_lost: false }, cause.clone().into());
 
     *failure.status = waiting_status(&cause.with_fix_of(&error));
+    failure.is_unstorable = error.is_unstorable();
     failure
 }

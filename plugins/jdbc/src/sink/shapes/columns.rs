@@ -104,6 +104,13 @@ impl<'a> ShapeChange<'a> {
         ColumnMatch { columns, dropped: owned }
     }
 
+    /// The table cannot tell this, because the sink widens a column for values such as the date `infinity`.
+    pub(super) fn has_new_type(&self, column: &PlannedColumn<'_>) -> Option<bool> {
+        let Some(stated) = column.stated else { return Some(false) };
+
+        Some(!self.previous?.has_type(column.previous?, stated))
+    }
+
     /// Returns the expression that gives a new column its value in the existing rows.
     pub(super) fn initial_value(
         &self,

@@ -1,8 +1,8 @@
-//! Alters a table of MySQL or SQLite, whose types are derived from the fields of the events.
+//! Alters a table of MySQL or SQLite, whose types are derived from the fields of the events unless MySQL states them.
 
 use connect_change_events::FieldType;
 
-use super::columns::{ColumnMatch, KeyPlan, PlannedColumn, default_clause, rename_clauses};
+use super::columns::{ColumnMatch, KeyPlan, default_clause, rename_clauses};
 use super::{Conversion, Script, ShapeChange};
 use crate::dialect::Alteration;
 use crate::error::{ErrorReason, Result, SqlError};
@@ -36,7 +36,9 @@ pub(in crate::sink) fn plan(
     }
 
     let Some((table, details)) = existing else {
-        script.push(evolution.create_table(&evolution.target.layout.new_columns()));
+        let types = change.field_types();
+
+        script.push(evolution.create_table_with(&evolution.target.layout.new_columns(), |it| types[&*it.name].clone()));
         return Ok(script);
     };
 
@@ -56,12 +58,12 @@ pub(in crate::sink) fn plan(
 
 impl Diff<'_> {
     fn compare_columns(&mut self, conversion: Conversion, script: &mut Script) -> Result<()> {
-        let types = self.change.evolution.types();
+        let types = self.change.field_types();
         let is_mysql = self.change.evolution.dialect.product == Product::MySql;
 
         for column in &self.matched.columns {
             let Some(field) = column.field else { continue };
-            let type_name = types.for_schema(&field.schema, field.is_key);
+            let type_name = types[&*field.name].clone();
 
             let Some(actual) = column.existing.and_then(|name| self.table.column(name)) else {
                 let default = self.change.initial_value(column, &type_name, conversion, script)?;
@@ -71,12 +73,15 @@ impl Diff<'_> {
                 continue;
             };
 
-            let differs = storage(&actual.type_name, is_mysql) != storage(&type_name, is_mysql);
-            let has_changed = self.has_new_type(column).unwrap_or(differs);
+            // A table from `mysqldump` also has the stated types that the sink would not declare.
+            let is_other = |name: &str| storage(name, is_mysql) != storage(&actual.type_name, is_mysql);
+            let differs = is_other(&type_name) && self.change.stated_mysql_type(column.name).is_none_or(is_other);
+            let has_changed = self.change.has_new_type(column).unwrap_or(differs);
 
             // Other values may get another form here, although the source has not rewritten them.
             let keeps_form = matches!(field.field_type, FieldType::Text | FieldType::Decimal(_) | FieldType::Int64);
-            if has_changed && !(keeps_form && self.change.previous.is_some()) {
+            let is_left_to_source = keeps_form || self.change.evolution.target.is_from_binlog();
+            if has_changed && !(is_left_to_source && self.change.previous.is_some()) {
                 script.doubt(format!("the column {} has another type", column.name));
             }
 
@@ -86,13 +91,6 @@ impl Diff<'_> {
             }
         }
         Ok(())
-    }
-
-    /// The table cannot tell this, because the sink widens a column for values such as the date `infinity`.
-    fn has_new_type(&self, column: &PlannedColumn<'_>) -> Option<bool> {
-        let Some(stated) = column.stated else { return Some(false) };
-
-        Some(!self.change.previous?.has_type(column.previous?, stated))
     }
 
     fn clear_values(&self, conversion: Conversion, script: &mut Script) {
@@ -209,6 +207,11 @@ fn storage(type_name: &str, is_mysql: bool) -> String {
         "boolean" => "tinyint",
         "json" => "longtext",
         "bigint" if !is_mysql => "integer",
+        "point" | "linestring" | "polygon" | "multipoint" | "multilinestring" | "multipolygon" if is_mysql => {
+            "geometry"
+        }
+        "geomcollection" | "geometrycollection" => "geometry",
+        word @ ("year" | "float" | "double") => word,
         word if word.ends_with("int") => word,
         _ => name,
     };

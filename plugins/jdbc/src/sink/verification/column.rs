@@ -19,6 +19,8 @@ pub(super) struct ComparedColumn {
     pub rule: ColumnRule,
     pub needs_conversion: bool,
     capacity: Capacity,
+    /// Whether a zero date stands for null.
+    has_zero_dates: bool,
     /// `db.timezone`, if the column has local times.
     zone: Option<Zone>,
 }
@@ -50,6 +52,7 @@ impl ComparedColumn {
             rule,
             needs_conversion,
             capacity,
+            has_zero_dates: binding.restores_zero_dates(),
             zone: (is_local && settings.zone != Zone::UTC).then(|| settings.zone.clone()),
             definition,
         }
@@ -71,6 +74,9 @@ impl ComparedColumn {
             _ if !self.exists => "NULL".to_owned(),
             (Product::Postgres, _) => name,
             (Product::Sqlite, _) => format!(r"iif(typeof({name}) = 'blob', '\x' || lower(hex({name})), {name})"),
+            (Product::MySql, _) if self.has_zero_dates => {
+                format!("IF(CAST({name} AS CHAR) REGEXP '[1-9]', CAST({name} AS CHAR), NULL)")
+            }
             (Product::MySql, Capacity::Bits) => {
                 let length: u32 =
                     self.definition.type_name.trim_matches(|c: char| !c.is_ascii_digit()).parse().unwrap_or(1);
@@ -78,6 +84,8 @@ impl ComparedColumn {
             }
             (Product::MySql, Capacity::Bytes(_) | Capacity::Geometry | Capacity::Float32 | Capacity::Float64) => name,
             (Product::MySql, Capacity::Chars(_) | Capacity::Text(_) | Capacity::Json) => name,
+            // The year 0 has four digits as text.
+            (Product::MySql, _) if self.definition.type_word() == "year" => format!("CAST({name} + 0 AS CHAR)"),
             (Product::MySql, _) => format!("CAST({name} AS CHAR)"),
         }
     }
@@ -91,7 +99,7 @@ impl ComparedColumn {
     /// Returns whether the database is certain to find a value by its normal form.
     pub fn can_look_up(&self, product: Product) -> bool {
         let is_found = match (&self.rule.form, self.capacity) {
-            (_, Capacity::Bytes(_) | Capacity::Bits | Capacity::Other) if product != Product::Postgres => false,
+            (_, Capacity::Bits | Capacity::Other) if product != Product::Postgres => false,
             (Form::Exact, _) | (Form::Floats { .. }, Capacity::Float32 | Capacity::Float64) => true,
             (Form::Padded, _) => is_padded(&self.definition) && product != Product::Sqlite,
             (Form::Number, Capacity::Integer { .. } | Capacity::Decimal(_) | Capacity::NumericAffinity) => true,
@@ -103,6 +111,14 @@ impl ComparedColumn {
     }
 
     pub fn literal(&self, dialect: Dialect, text: &str) -> String {
+        if dialect.product != Product::Postgres
+            && matches!(self.capacity, Capacity::Bytes(_))
+            && let Some(digits) = text.strip_prefix(r"\x")
+            && digits.bytes().all(|digit| digit.is_ascii_hexdigit())
+        {
+            return format!("X'{digits}'");
+        }
+
         // MySQL would compare a string with a number as a float.
         let is_number = self.capacity.is_number() && text.parse().is_ok_and(f64::is_finite);
 

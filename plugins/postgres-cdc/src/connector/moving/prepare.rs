@@ -32,7 +32,7 @@ const PERMITTED_EXTENSIONS: &str = "\
 
 impl PostgresMover {
     pub(super) async fn prepare(&self, is_dry_run: bool) -> Result<Vec<ConnectionCheck>> {
-        if let Some(setting) = self.table_rule.or(self.deviations.first().map(|finding| &*finding.name)) {
+        if let Some(setting) = self.table_rule.or(self.sink.deviations.first().map(|finding| &*finding.name)) {
             let message = format!("only a whole and unchanged database can be prepared, but the copy has {setting}");
             let remedy = format!("Omit table lists, column rules and the target schema. Or {BY_HAND}.");
             return Ok(vec![failure(&message, &remedy)]);
@@ -142,7 +142,7 @@ async fn check_sink_privileges(source: &SqlSession, target: &SqlSession) -> Resu
             _ => administrator_remedy(None, &format!("GRANT SET ON PARAMETER session_replication_role TO {user}")),
         };
 
-        let message = format!("the user {user} may not skip foreign keys and triggers, such as those of {table}");
+        let message = format!("the user {user} may not skip foreign keys and triggers, such as the ones on {table}");
         checks.push(failure(&unquoted(&message), &remedy));
     }
 

@@ -27,7 +27,7 @@ fn tokens(mut sql: &str) -> Vec<&str> {
     tokens
 }
 
-/// Replaces the names of columns, but not those of functions, schemas, types and fields.
+/// Replaces the names of columns, but not the names of functions, schemas, types and fields.
 pub(super) fn rename_columns(sql: &str, names: &HashMap<&str, &str>) -> String {
     let tokens = tokens(sql);
     let mut renamed = String::new();

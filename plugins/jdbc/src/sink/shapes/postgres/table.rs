@@ -103,7 +103,10 @@ impl<'a> Diff<'a> {
             let Some((existing, type_name)) = self.existing(column).zip(self.planner.type_name(column)) else {
                 continue;
             };
-            if fragments::is_same(&existing.type_name, &type_name, &[]) {
+
+            let may_be_widened =
+                !self.planner.shares_dialect() && self.planner.change.has_new_type(column) == Some(false);
+            if may_be_widened || fragments::is_same(&existing.type_name, &type_name, &[]) {
                 continue;
             }
 

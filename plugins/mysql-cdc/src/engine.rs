@@ -1,0 +1,200 @@
+//! Connects to the server, decides where reading continues, and retries after errors.
+
+mod changes;
+mod checkpoints;
+mod copies;
+mod emitter;
+mod output;
+mod run;
+mod statements;
+mod surveys;
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use connect_api::{ConnectError, HealthReporter};
+use connect_capture::TaskHealth;
+use connect_change_events::Phase;
+use connect_jdbc::{JdbcUrl, SqlError};
+use tokio::time::{Instant, sleep};
+
+use self::emitter::Emitter;
+pub(crate) use self::output::{Batch, Commits, Output};
+use self::run::Run;
+use self::surveys::Survey;
+use crate::ledger::Entry;
+use crate::log::{LogError, LogOffset, LogStream};
+use crate::offset::Offset;
+use crate::session::Session;
+use crate::settings::{LOGIN, Settings, SnapshotMode};
+
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(200);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
+
+/// Why a run has ended.
+enum Interruption {
+    Failed(ConnectError),
+    /// The server does not have the position.
+    Lost(String),
+    /// The event at the position cannot be read.
+    Damaged(String),
+}
+
+type Result<T> = std::result::Result<T, Interruption>;
+
+impl From<ConnectError> for Interruption {
+    fn from(error: ConnectError) -> Self {
+        Interruption::Failed(error)
+    }
+}
+
+impl From<SqlError> for Interruption {
+    fn from(error: SqlError) -> Self {
+        Interruption::Failed(error.into())
+    }
+}
+
+impl From<LogError> for Interruption {
+    fn from(error: LogError) -> Self {
+        match error {
+            LogError::Sql(error) => error.into(),
+            LogError::Lost(cause) => Interruption::Lost(cause),
+            LogError::Damaged(cause) => Interruption::Damaged(cause),
+        }
+    }
+}
+
+/// What outlasts a connection, apart from the tables.
+struct Context {
+    settings: Arc<Settings>,
+    reporter: HealthReporter,
+    health: TaskHealth,
+    output: Output,
+}
+
+pub(crate) struct Engine {
+    context: Context,
+    /// The stored memos, until the emitter has them.
+    memos: BTreeMap<String, String>,
+    /// Created with the first connection, because events name the server's product.
+    emitter: Option<Emitter>,
+}
+
+impl Engine {
+    pub fn new(settings: Settings, reporter: HealthReporter, output: Output, memos: BTreeMap<String, String>) -> Self {
+        let health = TaskHealth::new(reporter.clone(), JdbcUrl::MySql(settings.server.clone()), &LOGIN);
+
+        Engine { context: Context { settings: Arc::new(settings), reporter, health, output }, memos, emitter: None }
+    }
+
+    pub async fn run(mut self) {
+        let mut previous = None;
+        let mut failures = 0;
+
+        loop {
+            let started_at = Instant::now();
+            let Err(interruption) = self.connect_and_read(previous.take()).await;
+
+            let error = match interruption {
+                Interruption::Failed(error) if !error.is_retriable() => return self.context.output.fail(error).await,
+                Interruption::Failed(error) => error,
+                Interruption::Lost(ref cause) | Interruption::Damaged(ref cause) => {
+                    let remedy = "To continue from the present and copy all tables again, run `connect-node snapshot \
+                                  CONNECTOR --all`";
+                    let error = ConnectError::retriable(format!("{}. {remedy}", cause.trim_end_matches('.')));
+
+                    previous = Some(interruption);
+                    error
+                }
+            };
+
+            tracing::warn!(%error, "cannot read the binary log; will retry");
+            self.context.health.retrying(&error);
+
+            failures = if started_at.elapsed() > RETRY_DELAY_MAX { 0 } else { 16.min(failures + 1) };
+            sleep(connect_backoff::exponential(RETRY_DELAY_MIN, failures, RETRY_DELAY_MAX)).await;
+        }
+    }
+
+    async fn connect_and_read(&mut self, previous: Option<Interruption>) -> Result<Infallible> {
+        let context = &mut self.context;
+        let waiting = context.health.waiting_for_response();
+
+        let mut session = Session::open(&context.settings.server).await?;
+        context.health.logged_in();
+
+        let emitter = self.emitter.get_or_insert_with(|| {
+            let memos = std::mem::take(&mut self.memos);
+            Emitter::new(context.settings.clone(), session.server().flavor, &memos, context.reporter.tables())
+        });
+
+        // The stream must start before the survey, so that it sees each statement that outdates it.
+        surveys::check_server(&mut session, &context.settings, &mut emitter.ledger).await?;
+        let present = LogOffset::current(&mut session).await?;
+        let survey = Survey::take(&mut session, &context.settings, emitter).await?;
+
+        let starts_over = match previous {
+            Some(interruption) => context.may_start_over(&interruption, &survey, emitter).await?,
+            None => false,
+        };
+
+        let (offset, phase) = match context.output.offset().filter(|_| !starts_over) {
+            Some(offset) => resume(offset.clone(), &session, &context.settings, emitter),
+            None => start_at(present, emitter),
+        };
+
+        let stream = LogStream::open(&mut session, context.settings.server_id, &offset.log).await?;
+        drop(waiting);
+
+        Run::new(context, emitter, session, stream, offset).read(phase, survey).await
+    }
+}
+
+impl Context {
+    async fn may_start_over(&self, cause: &Interruption, survey: &Survey, emitter: &Emitter) -> Result<bool> {
+        let is_automatic = matches!(self.settings.snapshot_mode, SnapshotMode::WhenNeeded);
+
+        // An empty or unrelated server at the same address must not empty the target.
+        let known = emitter.ledger.present_tables();
+        let is_related = known.is_empty() || known.iter().any(|name| survey.has_table(name));
+
+        if is_automatic && is_related && matches!(cause, Interruption::Lost(_)) {
+            return Ok(true);
+        }
+
+        let requests = self.reporter.tables().copy_requests().await?;
+        Ok(requests.iter().any(|request| request.table.is_none()))
+    }
+}
+
+fn resume(mut offset: Offset, session: &Session, settings: &Settings, emitter: &mut Emitter) -> (Offset, Phase) {
+    let is_same_server = offset.log.is_same_server(session.server());
+
+    // The last chunks may have rows that the new server never got.
+    if !is_same_server {
+        emitter.ledger.entries_mut().for_each(Entry::abandon_copy);
+    }
+
+    // A sink with positions finds this out itself.
+    if !is_same_server && offset.events > 0 && !settings.provides_positions {
+        emitter.ledger.doubt_all("a failover has interrupted a transaction, which the new server may lack");
+    }
+
+    // Another server may divide a transaction into other events, and a sink with positions expects all of it.
+    if !is_same_server || settings.provides_positions {
+        offset.events = 0;
+    }
+
+    let phase = Phase::Resumed(offset.position(0, 0));
+    (offset, phase)
+}
+
+fn start_at(present: LogOffset, emitter: &mut Emitter) -> (Offset, Phase) {
+    emitter.ledger.doubt_all("the connector has started over, so changes may be missing");
+    emitter.ledger.entries_mut().for_each(Entry::on_gap);
+
+    let phase = if emitter.ledger.entries().next().is_none() { Phase::Snapshot } else { Phase::Current };
+    (Offset::new(present), phase)
+}

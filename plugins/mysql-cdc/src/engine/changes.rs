@@ -1,0 +1,284 @@
+//! Turns the transactions of the log into change events, or into doubt.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use connect_jdbc::ErrorReason;
+
+use super::emitter::Version;
+use super::run::Run;
+use super::{Interruption, Result};
+use crate::catalog::{self, Refined};
+use crate::decode::TableMap;
+use crate::log::{LogEvent, MapEvent, RowsEvent, RowsKind};
+use crate::table::{Change, TableDefinition, TableName};
+
+/// A change of a key has two events.
+const EVENTS_PER_CHANGE: u64 = 2;
+/// The number of prepared transactions in an offset. The outcome of any other puts all tables in doubt.
+const PREPARED_MAX: usize = 1000;
+const CACHED_MAPPINGS_MAX: usize = 20_000;
+
+const ROLLED_BACK: &str = "a transaction was rolled back after its rows were logged";
+
+/// What to do with the rows that follow a table map.
+struct Mapping {
+    name: Arc<TableName>,
+    /// `None` if the rows are not needed, or cannot be read.
+    map: Option<TableMap>,
+    /// `None` unless the table is selected. The error says why its rows cannot be sent.
+    version: Option<std::result::Result<Arc<Version>, String>>,
+    has_descendants: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Changes {
+    /// By the bytes of their table maps.
+    cache: HashMap<Vec<u8>, Arc<Mapping>>,
+    /// The tables of each XA transaction that was prepared in this run, if they are known.
+    prepared: HashMap<u64, Vec<Arc<TableName>>>,
+    /// The commit time of each table's last change since the previous report.
+    changed_at: HashMap<Arc<TableName>, i64>,
+    transaction: Transaction,
+}
+
+#[derive(Default)]
+struct Transaction {
+    id: u64,
+    row_events: u64,
+    has_statement: bool,
+    /// By table ID.
+    mappings: HashMap<u64, Arc<Mapping>>,
+    /// The index of each table's last event. Counting by table makes it independent of the table list.
+    indexes: HashMap<Arc<TableName>, u64>,
+}
+
+impl Changes {
+    /// Must be called when the definition, the selection or the descendants of a table may have changed.
+    pub fn forget_mappings(&mut self) {
+        self.cache.clear();
+    }
+
+    pub fn take_change_times(&mut self) -> impl Iterator<Item = (Arc<TableName>, SystemTime)> {
+        self.changed_at.drain().map(|(name, micros)| (name, system_time(micros)))
+    }
+}
+
+impl Run<'_> {
+    pub(super) async fn handle(&mut self, event: LogEvent) -> Result<()> {
+        match event {
+            LogEvent::Begin { id } => self.changes.transaction.id = id,
+            LogEvent::Map(event) => {
+                let mapping = match self.changes.cache.get(event.body()) {
+                    Some(mapping) => mapping.clone(),
+                    None => Box::pin(self.resolve(&event)).await?,
+                };
+                self.changes.transaction.mappings.insert(event.table_id, mapping);
+            }
+            LogEvent::Rows(event) => self.on_rows(&event),
+            LogEvent::Query(event) => {
+                self.changes.transaction.has_statement = true;
+                self.on_statement(&event);
+            }
+            LogEvent::Rollback => {
+                self.changes.transaction.indexes.keys().for_each(|name| self.emitter.ledger.doubt(name, ROLLED_BACK));
+            }
+            LogEvent::XaPrepare(xid) => self.on_prepare(xid),
+            LogEvent::XaCommit(xid) => self.on_xa_commit(xid),
+            LogEvent::XaRollback(xid) => self.on_xa_rollback(xid),
+            LogEvent::End => self.end_transaction(),
+            LogEvent::Progress => {}
+            LogEvent::Unknown(cause) => self.emitter.ledger.doubt_all(&cause),
+        }
+        Ok(())
+    }
+
+    fn end_transaction(&mut self) {
+        let Changes { transaction, changed_at, .. } = &mut self.changes;
+        let time = self.stream.origin().time_micros;
+
+        self.offset.end_transaction(transaction.id);
+
+        changed_at.extend(transaction.indexes.drain().map(|(name, _)| (name, time)));
+        transaction.mappings.clear();
+        transaction.row_events = 0;
+        transaction.has_statement = false;
+    }
+
+    fn on_prepare(&mut self, xid: u64) {
+        if self.offset.prepared.len() >= PREPARED_MAX {
+            return;
+        }
+        self.offset.prepared.insert(xid);
+
+        let Changes { transaction, prepared, .. } = &mut self.changes;
+        if !transaction.has_statement {
+            prepared.insert(xid, transaction.mappings.values().map(|mapping| mapping.name.clone()).collect());
+        }
+    }
+
+    fn on_xa_commit(&mut self, xid: u64) {
+        self.changes.prepared.remove(&xid);
+
+        if !self.offset.prepared.remove(&xid) {
+            self.emitter.ledger.doubt_all("an XA transaction was committed whose rows may precede the first copy");
+        }
+    }
+
+    fn on_xa_rollback(&mut self, xid: u64) {
+        self.offset.prepared.remove(&xid);
+
+        match self.changes.prepared.remove(&xid) {
+            Some(tables) => tables.iter().for_each(|name| self.emitter.ledger.doubt(name, ROLLED_BACK)),
+            None => self.emitter.ledger.doubt_all(ROLLED_BACK),
+        }
+    }
+
+    /// Returns whether a prepared transaction may have changed the table, which a query cannot see yet.
+    pub(super) fn has_prepared_changes(&mut self, name: &TableName) -> bool {
+        let ancestors = self.emitter.entry(name).ancestors();
+        let affects = |table: &Arc<TableName>| **table == *name || ancestors.iter().any(|it| it.table == **table);
+
+        let mut transactions = self.offset.prepared.iter().map(|xid| self.changes.prepared.get(xid));
+        transactions.any(|tables| tables.is_none_or(|tables| tables.iter().any(affects)))
+    }
+
+    async fn resolve(&mut self, event: &MapEvent) -> Result<Arc<Mapping>> {
+        let Some(name) = event.name() else {
+            let position = &self.stream.offset().position;
+            return Err(Interruption::Damaged(format!("the binary log has a damaged table map after {position}")));
+        };
+
+        let is_selected = self.emitter.selects(&name);
+        let has_descendants = self.emitter.ledger.has_descendants(&name);
+
+        let server = self.session.server();
+        let is_needed = is_selected || has_descendants;
+        let mut map = is_needed.then(|| TableMap::parse(event, server.flavor, &server.collations));
+
+        let version = match map.as_mut().filter(|_| is_selected) {
+            Some(Ok(map)) => self.resolve_version(&mut map.definition).await?,
+            Some(Err(cause)) => Some(Err(cause.clone())),
+            None => None,
+        };
+
+        if self.changes.cache.len() >= CACHED_MAPPINGS_MAX {
+            self.changes.forget_mappings();
+        }
+
+        let map = map.and_then(|map| map.ok());
+        let mapping = Arc::new(Mapping { name: Arc::new(name), map, version, has_descendants });
+
+        self.changes.cache.insert(event.body().to_vec(), mapping.clone());
+        Ok(mapping)
+    }
+
+    /// Returns a [`Mapping::version`], and states the definition if it is new.
+    async fn resolve_version(
+        &mut self,
+        definition: &mut TableDefinition,
+    ) -> Result<Option<std::result::Result<Arc<Version>, String>>> {
+        let _waiting = self.context.health.waiting_for_response();
+
+        let previous = self.emitter.version(&definition.name).map(|version| &version.definition);
+        match catalog::refine(&mut self.session, definition, previous).await? {
+            Refined::Table => {}
+            Refined::Ignored => return Ok(None),
+            Refined::Unsupported(cause) => return Ok(Some(Err(cause))),
+        }
+
+        let name = &definition.name;
+        match self.emitter.version(name) {
+            Some(version) if version.definition == *definition => return Ok(Some(Ok(version.clone()))),
+            Some(_) => self.changes.forget_mappings(),
+            None => {}
+        }
+
+        // The log also has the tables that the user may not read.
+        if !self.emitter.entry(name).was_defined() {
+            self.surveys.request();
+
+            match self.session.execute(&format!("SELECT * FROM {} LIMIT 0", name.quoted())).await {
+                Err(error) if error.reason() == ErrorReason::Unreachable => return Err(error.into()),
+                Err(error) if error.reason() == ErrorReason::Rejected => return Ok(Some(Err(error.to_string()))),
+                _ => {}
+            }
+        }
+
+        Ok(Some(self.emitter.define(definition, self.stream.origin()).map_err(|error| error.to_string())))
+    }
+
+    fn on_rows(&mut self, event: &RowsEvent) {
+        let transaction = &mut self.changes.transaction;
+        transaction.row_events += 1;
+
+        let was_sent = transaction.row_events <= self.offset.events;
+        self.offset.events = self.offset.events.max(transaction.row_events);
+
+        let Some(mapping) = transaction.mappings.get(&event.table_id).cloned() else {
+            return self.emitter.ledger.doubt_all("the binary log has rows without a table map");
+        };
+
+        let mut changes = Vec::new();
+        let decoded = mapping.map.as_ref().map(|map| map.decode(event, &mut changes).map(|()| &map.definition));
+
+        if mapping.has_descendants && event.checks_foreign_keys {
+            self.emitter.ledger.cascade(&mapping.name, |ancestor| match (&event.kind, &decoded) {
+                (RowsKind::Insert, _) => false,
+                (RowsKind::Delete, _) => ancestor.on_delete,
+                (_, Some(Ok(definition))) => ancestor.on_update.iter().any(|it| may_change(it, definition, &changes)),
+                _ => !ancestor.on_update.is_empty(),
+            });
+        }
+
+        match (&mapping.version, &decoded) {
+            (None, _) => {}
+            (Some(Err(cause)), _) | (_, Some(Err(cause))) => {
+                if self.emitter.entry(&mapping.name).is_captured() {
+                    self.surveys.request();
+                }
+                self.emitter.ledger.doubt(&mapping.name, &format!("some of its changes cannot be read: {cause}"));
+            }
+            (Some(Ok(version)), _) => {
+                // Without a key, the first copy would duplicate these rows.
+                if was_sent || (version.definition.key.is_empty() && self.emitter.entry(&mapping.name).is_new()) {
+                    changes.clear();
+                }
+
+                self.batch_bytes += event.body.len();
+                self.push_changes(mapping.name.clone(), version, changes);
+            }
+        }
+    }
+
+    pub(super) fn push_changes(&mut self, name: Arc<TableName>, version: &Version, changes: Vec<Change>) {
+        let transaction = &mut self.changes.transaction;
+        let index = transaction.indexes.entry(name).or_default();
+
+        for change in changes {
+            *index += EVENTS_PER_CHANGE;
+
+            let position = self.offset.position(transaction.id, *index);
+            self.emitter.push_change(version, change, self.stream.origin(), Some(position));
+        }
+    }
+}
+
+/// Returns false if all updates are known to keep the value of this column.
+fn may_change(column: &str, definition: &TableDefinition, changes: &[Change]) -> bool {
+    let Some(index) = definition.columns.iter().position(|it| it.name.eq_ignore_ascii_case(column)) else {
+        return true;
+    };
+
+    changes.iter().any(|change| match change {
+        Change::Update { before, after } => {
+            before.values[index] != after.values[index] || before.lossy_columns.contains(&index)
+        }
+        _ => false,
+    })
+}
+
+pub(super) fn system_time(micros: i64) -> SystemTime {
+    SystemTime::UNIX_EPOCH + Duration::from_micros(micros.try_into().unwrap_or_default())
+}

@@ -1,0 +1,272 @@
+//! Sends existing rows between the transactions of the stream.
+
+use std::sync::Arc;
+
+use connect_api::CopyRequest;
+use connect_jdbc::{ErrorReason, SqlError};
+use tokio::time::Instant;
+
+use super::Result;
+use super::emitter::Version;
+use super::run::{IDLE_TIMEOUT, Run};
+use crate::log::{self, FilePosition};
+use crate::reader::{ChunkReader, Scan, look_up};
+use crate::table::{Change, TableName};
+
+const KEYS_PER_QUERY: usize = 200;
+
+/// A request for single rows.
+struct Repair {
+    id: String,
+    table: TableName,
+    /// The keys that are yet to be read.
+    keys: Vec<Vec<String>>,
+}
+
+/// What the next step waits for.
+enum Wait {
+    Time(Instant),
+    Position(FilePosition),
+    /// The position of this snapshot of a table without a key.
+    Scan(Arc<Version>, Box<Scan>),
+}
+
+#[derive(Default)]
+pub(super) struct Copies {
+    wait: Option<Wait>,
+    repairs: Vec<Repair>,
+    /// The reader of the last chunk, with the ID of its attempt. It has adapted to the size of the rows.
+    reader: Option<(u64, Arc<Version>, ChunkReader)>,
+}
+
+impl Copies {
+    pub fn has_repairs(&self) -> bool {
+        !self.repairs.is_empty()
+    }
+
+    pub fn sent_repairs(&self) -> impl Iterator<Item = String> {
+        self.repairs.iter().filter(|repair| repair.keys.is_empty()).map(|repair| repair.id.clone())
+    }
+
+    pub fn end_repair(&mut self, id: &str) {
+        self.repairs.retain(|repair| repair.id != id);
+    }
+
+    fn open_repair(&mut self, table: &TableName) -> Option<&mut Repair> {
+        self.repairs.iter_mut().find(|repair| repair.table == *table && !repair.keys.is_empty())
+    }
+}
+
+impl Run<'_> {
+    pub(super) async fn accept_requests(&mut self) -> Result<()> {
+        let reporter = self.emitter.ledger.reporter().clone();
+
+        // A table that is no longer captured is copied in full once it is.
+        let ledger = &mut self.emitter.ledger;
+        self.copies.repairs.retain(|repair| ledger.get(&repair.table).is_some_and(|entry| entry.is_captured()));
+
+        let mut accepted = Vec::new();
+        for CopyRequest { id, table, keys, .. } in reporter.copy_requests().await? {
+            if self.copies.repairs.iter().any(|repair| repair.id == id) {
+                continue;
+            }
+
+            let is_requested = |label: &str| table.as_deref().is_none_or(|table| table == label);
+            let mut entries = ledger.entries_mut().filter(|entry| is_requested(entry.label())).peekable();
+
+            match (keys, entries.peek().filter(|entry| entry.is_captured())) {
+                (Some(keys), Some(entry)) => self.copies.repairs.push(Repair { id, table: entry.name().clone(), keys }),
+                _ => {
+                    entries.for_each(|entry| entry.request_copy());
+                    accepted.push(id);
+                }
+            }
+        }
+
+        if !accepted.is_empty() {
+            reporter.flush().await?;
+            accepted.iter().for_each(|id| reporter.finish_copy_request(id));
+        }
+        Ok(())
+    }
+
+    pub(super) fn is_copy_step_due(&self) -> bool {
+        match &self.copies.wait {
+            None => true,
+            Some(Wait::Time(time)) => !self.stream.is_in_transaction() && Instant::now() >= *time,
+            Some(Wait::Position(position)) => self.has_reached(position),
+            Some(Wait::Scan(_, scan)) => self.has_reached(scan.position()),
+        }
+    }
+
+    /// Alternates between noting the end of the log, and reading some rows once the stream is there.
+    pub(super) async fn copy_step(&mut self) -> Result<()> {
+        let wait = self.copies.wait.take();
+        if let Some(Wait::Scan(version, scan)) = wait {
+            return self.send_scan(&version, scan).await;
+        }
+
+        let Some(version) = self.next_table() else {
+            self.copies.wait = Some(Wait::Time(Instant::now() + IDLE_TIMEOUT));
+            return Ok(());
+        };
+
+        let name = &version.definition.name;
+        if !matches!(wait, Some(Wait::Position(_))) {
+            let _waiting = self.context.health.waiting_for_response();
+            self.copies.wait = Some(Wait::Position(log::end(&mut self.session).await?));
+            Ok(())
+        } else if self.has_prepared_changes(name) {
+            self.on_read_failure(name, prepared_error())
+        } else if self.copies.open_repair(name).is_some() {
+            self.send_repair(&version).await
+        } else if version.definition.key.is_empty() {
+            self.open_scan(version).await
+        } else {
+            self.send_chunk(version).await
+        }
+    }
+
+    fn next_table(&self) -> Option<Arc<Version>> {
+        let needs_repair = |name: &TableName| self.copies.repairs.iter().any(|it| it.table == *name && !it.keys.is_empty());
+
+        let entries = self.emitter.ledger.entries();
+        let ready = entries.filter(|entry| entry.is_ready() || (needs_repair(entry.name()) && entry.may_be_read()));
+        let known = ready.filter(|entry| self.surveys.knows(entry.name()));
+
+        let entry = known.min_by_key(|entry| (!needs_repair(entry.name()), entry.rank()))?;
+        self.emitter.version(entry.name()).cloned()
+    }
+
+    async fn send_chunk(&mut self, version: Arc<Version>) -> Result<()> {
+        let name = &version.definition.name;
+        let attempt = self.emitter.entry(name).attempt().cloned();
+
+        let mut reader = match (self.copies.reader.take(), &attempt) {
+            (Some((id, known, reader)), Some(attempt)) if id == attempt.id && Arc::ptr_eq(&known, &version) => reader,
+            _ => ChunkReader::new(version.definition.clone(), attempt.as_ref().and_then(|it| it.after.clone())),
+        };
+
+        let origin = self.present_origin();
+        let attempt = match attempt {
+            Some(attempt) => attempt,
+            None => self.emitter.begin_copy(&version, &origin)?,
+        };
+
+        let waiting = self.context.health.waiting_for_response();
+        let chunk = reader.next(&mut self.session, Some(self.stream.offset())).await;
+        drop(waiting);
+
+        self.copies.reader = Some((attempt.id, version.clone(), reader));
+        let chunk = match chunk {
+            Ok(chunk) => chunk,
+            Err(error) => return self.on_read_failure(name, error),
+        };
+
+        let is_last = chunk.next.is_none();
+        self.emitter.entry(name).on_rows(chunk.rows.len(), chunk.next);
+        self.send_rows(&version, chunk.rows.into_iter().map(Change::Read).collect()).await?;
+
+        if is_last {
+            self.emitter.end_copy(&version, &origin)?;
+        }
+        Ok(())
+    }
+
+    async fn send_repair(&mut self, version: &Version) -> Result<()> {
+        let definition = &version.definition;
+        let Some(repair) = self.copies.open_repair(&definition.name) else { return Ok(()) };
+        let start = repair.keys.len().saturating_sub(KEYS_PER_QUERY);
+
+        let waiting = self.context.health.waiting_for_response();
+        let changes = look_up(&mut self.session, definition, &repair.keys[start..], Some(self.stream.offset())).await;
+        drop(waiting);
+
+        match changes {
+            Ok(changes) => {
+                repair.keys.truncate(start);
+                self.emitter.entry(&definition.name).on_success();
+                self.send_rows(version, changes).await
+            }
+            Err(error) if error.is_retriable() => self.on_read_failure(&definition.name, error),
+            // The keys may not fit the table any more.
+            Err(_) => {
+                repair.keys.clear();
+                self.emitter.entry(&definition.name).request_copy();
+                Ok(())
+            }
+        }
+    }
+
+    async fn open_scan(&mut self, version: Arc<Version>) -> Result<()> {
+        let _waiting = self.context.health.waiting_for_response();
+
+        match Scan::open(&mut self.session, &version.definition, self.stream.offset()).await {
+            Ok(scan) => self.copies.wait = Some(Wait::Scan(version, Box::new(scan))),
+            Err(error) => self.on_read_failure(&version.definition.name, error)?,
+        }
+        Ok(())
+    }
+
+    /// Holds the stream until all rows are sent, because a later change could not find its row otherwise.
+    async fn send_scan(&mut self, version: &Arc<Version>, mut scan: Box<Scan>) -> Result<()> {
+        let name = &version.definition.name;
+
+        if !self.emitter.version(name).is_some_and(|current| Arc::ptr_eq(current, version)) {
+            return Ok(());
+        }
+        if self.has_prepared_changes(name) {
+            return self.on_read_failure(name, prepared_error());
+        }
+
+        let origin = self.present_origin();
+        self.emitter.begin_copy(version, &origin)?;
+
+        loop {
+            let waiting = self.context.health.waiting_for_response();
+            let rows = scan.next().await;
+            drop(waiting);
+
+            match rows {
+                Ok(Some(rows)) => {
+                    self.emitter.entry(name).on_rows(rows.len(), None);
+                    self.send_rows(version, rows.into_iter().map(Change::Read).collect()).await?;
+                }
+                Ok(None) => return Ok(self.emitter.end_copy(version, &origin)?),
+                Err(error) => {
+                    self.emitter.entry(name).abandon_copy();
+                    return self.on_read_failure(name, error);
+                }
+            }
+        }
+    }
+
+    async fn send_rows(&mut self, version: &Version, changes: Vec<Change>) -> Result<()> {
+        let origin = self.present_origin();
+
+        for change in changes {
+            if self.is_batch_full() {
+                self.send_batch(None).await?;
+            }
+            self.emitter.push_change(version, change, &origin, None);
+        }
+
+        self.send_batch(None).await
+    }
+
+    /// Lets the other tables continue, unless the connection is lost.
+    fn on_read_failure(&mut self, name: &TableName, error: SqlError) -> Result<()> {
+        self.emitter.entry(name).on_failure(error.clone());
+
+        match error.reason() {
+            ErrorReason::Unreachable => return Err(error.into()),
+            ErrorReason::Contention => {}
+            _ => self.surveys.request(),
+        }
+        Ok(())
+    }
+}
+
+fn prepared_error() -> SqlError {
+    SqlError::new(ErrorReason::Contention, "a prepared XA transaction has yet to end; see XA RECOVER")
+}

@@ -1,0 +1,240 @@
+//! Builds and stamps the events of the captured tables. It does no I/O.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use connect_api::tables::TableReporter;
+use connect_api::{Record, Result};
+use connect_capture::RunTracker;
+use connect_change_events::{CopyMarker, Phase, Position, ShapeEvent};
+
+use crate::ledger::{Attempt, Entry, Ledger};
+use crate::log::Origin;
+use crate::records::{RecordFactory, TableRecords};
+use crate::session::Flavor;
+use crate::settings::{Settings, is_shadow_table};
+use crate::table::{Change, TableDefinition, TableName};
+
+/// One definition of a table, with the builder of its records.
+pub(super) struct Version {
+    pub definition: TableDefinition,
+    pub label: String,
+    records: TableRecords,
+}
+
+pub(super) struct Emitter {
+    pub ledger: Ledger,
+    pub factory: RecordFactory,
+    /// The next batch. Every record must be sent, because it has a stamp.
+    pub records: Vec<Record>,
+    settings: Arc<Settings>,
+    runs: Option<RunTracker>,
+    /// The versions that this run has stated, unless a statement has named their tables since.
+    versions: HashMap<TableName, Arc<Version>>,
+    /// The last version that was built for each table.
+    last_versions: HashMap<TableName, Arc<Version>>,
+}
+
+impl Emitter {
+    pub fn new(
+        settings: Arc<Settings>,
+        flavor: Flavor,
+        memos: &BTreeMap<String, String>,
+        reporter: TableReporter,
+    ) -> Emitter {
+        let runs = settings.provides_positions.then(|| RunTracker::new(memos, &reporter, settings.is_filtered));
+        let factory = RecordFactory::new(&settings, flavor, memos, reporter.clone());
+        let mut ledger = Ledger::new(&settings, reporter, memos, |name| factory.topic(name));
+
+        for entry in ledger.entries_mut().filter(|entry| !settings.tables.includes(entry.name())) {
+            let is_dropped = false;
+            entry.depart(is_dropped);
+        }
+
+        Emitter { ledger, factory, records: Vec::new(), settings, runs, versions: HashMap::new(), last_versions: HashMap::new() }
+    }
+
+    pub fn selects(&self, name: &TableName) -> bool {
+        self.settings.tables.includes(name) && !is_shadow_table(name) && !self.factory.is_withheld(name)
+    }
+
+    pub fn entry(&mut self, name: &TableName) -> &mut Entry {
+        self.ledger.get_or_create(name, || self.factory.topic(name))
+    }
+
+    pub fn version(&self, name: &TableName) -> Option<&Arc<Version>> {
+        self.versions.get(name)
+    }
+
+    pub fn outdate(&mut self, name: &TableName) {
+        self.versions.remove(name);
+    }
+
+    /// Returns a version for an event without a row. It prefers a schema that a registry already has.
+    pub fn any_version(&mut self, name: &TableName, origin: &Origin) -> Result<Arc<Version>> {
+        let version = match self.last_versions.get(name) {
+            Some(version) => version.clone(),
+            None => self.build(TableDefinition { name: name.clone(), columns: Vec::new(), key: Vec::new() })?,
+        };
+
+        self.announce(&version, origin)?;
+        Ok(version)
+    }
+
+    /// Begins a run, and announces it for these tables. Their definitions may be ahead of the stream.
+    pub fn begin_run<'a>(
+        &mut self,
+        phase: Phase,
+        tables: impl Iterator<Item = &'a TableDefinition>,
+        origin: &Origin,
+    ) -> Result<()> {
+        self.versions.clear();
+        self.runs.iter().for_each(|runs| runs.begin(phase));
+
+        for definition in tables {
+            if self.ledger.get(&definition.name).is_some_and(|entry| entry.was_defined() && !entry.is_gone())
+                && let Ok(version) = self.build(definition.clone())
+            {
+                self.announce(&version, origin)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub fn become_current(&self) {
+        self.runs.iter().for_each(RunTracker::become_current);
+    }
+
+    /// Makes this the definition of the table's following events, and states it.
+    pub fn define(&mut self, definition: &TableDefinition, origin: &Origin) -> Result<Arc<Version>> {
+        self.factory.observe(definition);
+        let version = self.build(definition.clone())?;
+
+        self.entry(&definition.name).on_definition(definition, version.records.fields());
+        self.versions.insert(definition.name.clone(), version.clone());
+
+        self.announce(&version, origin)?;
+        if self.settings.provides_definitions {
+            let precedes_copy = false;
+            self.state(&version, precedes_copy, origin)?;
+        }
+        Ok(version)
+    }
+
+    /// Handles a table that is dropped or no longer selected. Returns whether no target will keep it.
+    pub fn depart(&mut self, name: &TableName, origin: &Origin) -> Result<bool> {
+        let is_dropped = self.selects(name);
+        self.outdate(name);
+
+        let entry = self.entry(name);
+        entry.depart(is_dropped);
+
+        let event = ShapeEvent::Dropped { table_id: entry.shape_id() };
+        if !entry.was_defined() {
+            return Ok(true);
+        }
+
+        if self.settings.provides_shapes {
+            let version = self.any_version(name, origin)?;
+            self.push_definition(&version, origin, |record| event.attach(record))?;
+        }
+
+        self.last_versions.remove(name);
+        Ok(self.settings.provides_shapes)
+    }
+
+    pub fn begin_copy(&mut self, version: &Version, origin: &Origin) -> Result<Attempt> {
+        let attempt = self.entry(&version.definition.name).begin_copy();
+
+        if attempt.has_markers && self.settings.provides_shapes {
+            let precedes_copy = true;
+            self.state(version, precedes_copy, origin)?;
+        }
+
+        self.push_marker(version, &attempt, CopyMarker::Begin, origin)?;
+        Ok(attempt)
+    }
+
+    pub fn end_copy(&mut self, version: &Version, origin: &Origin) -> Result<()> {
+        let entry = self.entry(&version.definition.name);
+        entry.end_copy();
+
+        let attempt = entry.attempt().cloned().unwrap_or_default();
+        self.push_marker(version, &attempt, CopyMarker::End, origin)
+    }
+
+    /// Adds the events of a change. `position` belongs to the last of them.
+    pub fn push_change(&mut self, version: &Version, change: Change, origin: &Origin, position: Option<Position>) {
+        let TableDefinition { name, columns, .. } = &version.definition;
+
+        if let Change::Read(row) | Change::Insert(row) | Change::Update { after: row, .. } = &change {
+            let is_sent = |column: &&usize| version.records.fields().iter().any(|field| field.0 == **column);
+
+            if let Some(&column) = row.lossy_columns.iter().find(is_sent) {
+                self.entry(name).on_lossy_value(&columns[column].name);
+            }
+        }
+
+        let start = self.records.len();
+        if let Err(error) = version.records.append(change, origin, &mut self.records) {
+            self.records.truncate(start);
+            self.ledger.doubt(name, &format!("one of its rows cannot be sent: {error}"));
+        }
+
+        self.stamp(start, version, position);
+    }
+
+    fn build(&mut self, definition: TableDefinition) -> Result<Arc<Version>> {
+        let records = self.factory.table(&definition)?;
+        let version = Arc::new(Version { label: definition.name.to_string(), definition, records });
+
+        self.last_versions.insert(version.definition.name.clone(), version.clone());
+        Ok(version)
+    }
+
+    fn announce(&mut self, version: &Version, origin: &Origin) -> Result<()> {
+        if self.runs.as_ref().is_some_and(|runs| runs.take_announcement(&version.label)) {
+            self.push_definition(version, origin, |_| {})?;
+        }
+        Ok(())
+    }
+
+    fn state(&mut self, version: &Version, precedes_copy: bool, origin: &Origin) -> Result<()> {
+        let id = self.entry(&version.definition.name).shape_id();
+        let shape = self.settings.provides_shapes.then(|| Box::new(version.records.shape(&id)));
+
+        self.push_definition(version, origin, |record| {
+            if let Some(shape) = shape {
+                ShapeEvent::Stated { shape, renamed: None, precedes_copy }.attach(record);
+            }
+        })
+    }
+
+    fn push_marker(
+        &mut self,
+        version: &Version,
+        attempt: &Attempt,
+        marker: fn(String) -> CopyMarker,
+        origin: &Origin,
+    ) -> Result<()> {
+        if attempt.has_markers && self.settings.has_copy_markers {
+            self.push_definition(version, origin, |record| marker(format!("copy-{:x}", attempt.id)).attach(record))?;
+        }
+        Ok(())
+    }
+
+    fn push_definition(&mut self, version: &Version, origin: &Origin, finish: impl FnOnce(&mut Record)) -> Result<()> {
+        let mut record = version.records.definition(origin)?;
+        finish(&mut record);
+
+        self.records.push(record);
+        self.stamp(self.records.len() - 1, version, None);
+        Ok(())
+    }
+
+    fn stamp(&mut self, start: usize, version: &Version, position: Option<Position>) {
+        if let Some(runs) = &self.runs {
+            runs.stamp(&mut self.records[start..], &version.label, position);
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! Reads the log on one connection, and does all other work between its transactions.
+
+use std::convert::Infallible;
+use std::time::{Duration, SystemTime};
+
+use connect_change_events::Phase;
+use futures_util::FutureExt;
+use tokio::time::{sleep, timeout};
+
+use super::changes::Changes;
+use super::checkpoints::Checkpoints;
+use super::copies::Copies;
+use super::emitter::Emitter;
+use super::surveys::{Survey, Surveys};
+use super::{Context, RETRY_DELAY_MIN, Result};
+use crate::ledger::Entry;
+use crate::log::{FilePosition, LogEvent, LogStream, Origin};
+use crate::offset::{Offset, now_micros};
+use crate::session::Session;
+
+/// How long an idle run waits for an event before it checks for other work.
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_millis(100);
+/// A batch ends once its row events have this size.
+const BATCH_BYTES_MAX: usize = 1 << 20;
+
+pub(super) struct Run<'a> {
+    pub context: &'a mut Context,
+    pub emitter: &'a mut Emitter,
+    pub session: Session,
+    pub stream: LogStream,
+    /// Its position in the log is only updated for a batch.
+    pub offset: Offset,
+    pub batch_bytes: usize,
+    pub changes: Changes,
+    pub checkpoints: Checkpoints,
+    pub copies: Copies,
+    pub surveys: Surveys,
+}
+
+impl<'a> Run<'a> {
+    pub fn new(
+        context: &'a mut Context,
+        emitter: &'a mut Emitter,
+        session: Session,
+        stream: LogStream,
+        offset: Offset,
+    ) -> Run<'a> {
+        Run {
+            context,
+            emitter,
+            session,
+            stream,
+            offset,
+            batch_bytes: 0,
+            changes: Changes::default(),
+            checkpoints: Checkpoints::new(),
+            copies: Copies::default(),
+            surveys: Surveys::default(),
+        }
+    }
+
+    pub async fn read(mut self, phase: Phase, survey: Survey) -> Result<Infallible> {
+        let Err(interruption) = self.read_events(phase, survey).await;
+
+        // The ledger counts the remaining records as sent.
+        self.send_batch(None).await?;
+        Err(interruption)
+    }
+
+    async fn read_events(&mut self, phase: Phase, survey: Survey) -> Result<Infallible> {
+        let origin = self.present_origin();
+        self.emitter.begin_run(phase, survey.definitions(), &origin)?;
+        self.send_batch(None).await?;
+
+        self.surveys.pending = Some(survey);
+        loop {
+            if self.checkpoints.is_tick_due() {
+                Box::pin(self.tick()).await?;
+            }
+            if self.checkpoints.position().is_some_and(|position| self.has_reached(position)) {
+                Box::pin(self.complete_checkpoint()).await?;
+            }
+            self.store_committed_progress();
+
+            if self.is_copy_step_due() {
+                Box::pin(self.copy_step()).await?;
+            } else if let Some(event) = self.next_event().await? {
+                self.handle(event).await?;
+            }
+
+            if self.is_batch_full() {
+                self.send_batch(None).await?;
+            }
+        }
+    }
+
+    /// Sends the batch before it waits for the server.
+    async fn next_event(&mut self) -> Result<Option<LogEvent>> {
+        if let Some(event) = self.stream.next().now_or_never() {
+            return Ok(Some(event?));
+        }
+
+        if !self.emitter.records.is_empty() {
+            self.send_batch(None).await?;
+        }
+        Ok(timeout(IDLE_TIMEOUT, self.stream.next()).await.ok().transpose()?)
+    }
+
+    pub fn has_reached(&self, position: &FilePosition) -> bool {
+        !self.stream.is_in_transaction() && self.stream.offset().position >= *position
+    }
+
+    /// Returns the origin of an event that does not come from the log.
+    pub fn present_origin(&self) -> Origin {
+        let FilePosition { file, offset } = &self.stream.offset().position;
+
+        Origin { file: file.clone(), position: *offset, time_micros: now_micros() as i64, ..Origin::default() }
+    }
+
+    pub fn is_batch_full(&self) -> bool {
+        self.emitter.records.len() >= self.context.settings.max_batch_size || self.batch_bytes >= BATCH_BYTES_MAX
+    }
+
+    pub async fn send_batch(&mut self, read_through: Option<(SystemTime, Duration)>) -> Result<()> {
+        while let Err(error) = self.emitter.ledger.flush().await {
+            if !error.is_retriable() {
+                return Err(error.into());
+            }
+
+            self.context.health.retrying(&error);
+            sleep(RETRY_DELAY_MIN).await;
+        }
+
+        self.offset.log = self.stream.offset().clone();
+        if self.surveys.has_applied_one() {
+            self.offset.set_awaited(self.emitter.ledger.entries().filter(|it| it.awaits_rows()).map(Entry::label));
+        } else {
+            self.offset.await_all_tables();
+        }
+
+        self.batch_bytes = 0;
+        self.context.output.send(&mut self.emitter.records, self.offset.clone(), read_through).await;
+        Ok(())
+    }
+}

@@ -1,0 +1,92 @@
+//! Acts on the statements in the log.
+
+use std::sync::Arc;
+
+use connect_api::tables::Difference;
+
+use super::run::Run;
+use crate::log::QueryEvent;
+use crate::statement::{Statement, classify, renamed_columns};
+use crate::table::{Change, TableName};
+
+impl Run<'_> {
+    pub(super) fn on_statement(&mut self, event: &QueryEvent) {
+        if let Some((table, pairs)) = renamed_columns(event, self.session.server()) {
+            self.emitter.factory.on_column_renames(&table, &pairs);
+        }
+
+        match classify(event, self.session.server()) {
+            Statement::Harmless => {}
+            Statement::Truncate(table) => self.on_truncate(table),
+            Statement::Alter { table, added } => {
+                self.outdate(&table);
+
+                if let Some(entry) = self.emitter.ledger.get(&table) {
+                    entry.on_new_columns(&added);
+                }
+            }
+            Statement::Change { tables, keeps_rows, adds_cascade } => {
+                let difference = if keeps_rows { Difference::MissingRows } else { Difference::ExtraRows };
+
+                for table in &tables {
+                    self.on_rewrite(table, difference, "a statement may have changed its rows without events");
+                    self.emitter.ledger.cascade(table, |_| adds_cascade);
+                }
+            }
+            Statement::Rename(pairs) => pairs.iter().for_each(|(from, to)| self.on_rename(from, to)),
+            Statement::Write { databases } => {
+                let cause = "the log has a statement instead of the rows that it changed. Every session needs \
+                             binlog_format=ROW";
+                self.emitter.ledger.doubt_databases(&databases, cause);
+
+                if databases.iter().any(|database| self.context.settings.tables.includes_database(database)) {
+                    self.surveys.request();
+                }
+            }
+            Statement::Unreadable => {
+                self.emitter.ledger.doubt_all("the binary log has a statement that cannot be read");
+                self.surveys.request();
+            }
+        }
+    }
+
+    fn on_truncate(&mut self, table: TableName) {
+        if !self.emitter.ledger.get(&table).is_some_and(|entry| entry.was_defined()) || !self.emitter.selects(&table) {
+            return;
+        }
+
+        match self.emitter.any_version(&table, self.stream.origin()) {
+            Ok(version) => self.push_changes(Arc::new(table), &version, vec![Change::Truncate]),
+            Err(error) => self.emitter.ledger.doubt(&table, &format!("its truncation cannot be sent: {error}")),
+        }
+    }
+
+    fn on_rename(&mut self, from: &TableName, to: &TableName) {
+        self.emitter.factory.on_rename(from, to);
+
+        self.on_rewrite(from, Difference::ExtraRows, "it was renamed");
+        self.on_rewrite(to, Difference::ExtraRows, "another table has taken its name");
+
+        // Its deletes under the new name are not recognized until the next survey.
+        self.emitter.ledger.cascade(from, |_| true);
+    }
+
+    fn on_rewrite(&mut self, table: &TableName, difference: Difference, cause: &str) {
+        self.outdate(table);
+
+        if let Some(entry) = self.emitter.ledger.get(table) {
+            entry.on_rewrite(difference, cause);
+        }
+    }
+
+    fn outdate(&mut self, table: &TableName) {
+        if self.context.settings.tables.includes(table) || self.emitter.ledger.has_descendants(table) {
+            self.surveys.outdate(table);
+            self.changes.forget_mappings();
+            self.emitter.outdate(table);
+        }
+
+        // Their cascades may go unnoticed until the next survey, so a copy has to follow it.
+        self.emitter.ledger.descendants(table).for_each(|descendant| self.surveys.outdate(descendant));
+    }
+}

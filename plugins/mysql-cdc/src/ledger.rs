@@ -1,0 +1,170 @@
+//! Keeps what the task knows about each captured table. It does no I/O, except through the table reporter.
+
+mod entry;
+mod layout;
+mod rest;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use connect_api::Result;
+use connect_api::tables::{Difference, TableReporter};
+
+pub(crate) use self::entry::{Attempt, Entry};
+use self::rest::SharedRest;
+use crate::catalog::Ancestor;
+use crate::settings::{Settings, SnapshotMode};
+use crate::table::TableName;
+
+/// What all entries share.
+struct Policy {
+    reporter: TableReporter,
+    reads_existing_rows: bool,
+    copies_automatically: bool,
+    sends_markers: bool,
+    sends_shapes: bool,
+    cascade_rows_max: u64,
+    rest: SharedRest,
+    needs_flush: AtomicBool,
+}
+
+impl Policy {
+    /// Has the memos stored before the next record is sent, and not only before its offset.
+    fn require_flush(&self) {
+        self.needs_flush.store(true, Ordering::Relaxed);
+    }
+}
+
+pub(crate) struct Ledger {
+    policy: Arc<Policy>,
+    entries: BTreeMap<TableName, Entry>,
+    /// The captured tables that a change of each table may cascade to.
+    descendants: HashMap<TableName, Vec<(TableName, Ancestor)>>,
+}
+
+impl Ledger {
+    pub fn new(
+        settings: &Settings,
+        reporter: TableReporter,
+        memos: &BTreeMap<String, String>,
+        topic: impl Fn(&TableName) -> String,
+    ) -> Ledger {
+        let reads_existing_rows = !matches!(settings.snapshot_mode, SnapshotMode::NoData);
+        let policy = Arc::new(Policy {
+            reporter,
+            reads_existing_rows,
+            copies_automatically: settings.copies_automatically && reads_existing_rows,
+            sends_markers: settings.has_copy_markers,
+            sends_shapes: settings.provides_shapes,
+            cascade_rows_max: settings.cascade_rows_max,
+            rest: SharedRest::default(),
+            needs_flush: AtomicBool::new(true),
+        });
+
+        let mut entries = BTreeMap::new();
+        for (key, text) in memos {
+            let memo = serde_json::from_str::<entry::Memo>(text).ok();
+            let Some(memo) = memo.filter(|memo| memo.name.to_string() == *key) else { continue };
+
+            let topic = topic(&memo.name);
+            entries.insert(memo.name.clone(), Entry::restore(memo, topic, policy.clone()));
+        }
+
+        let mut ledger = Ledger { policy, entries, descendants: HashMap::new() };
+        ledger.index_descendants();
+        ledger
+    }
+
+    pub fn reporter(&self) -> &TableReporter {
+        &self.policy.reporter
+    }
+
+    pub fn get(&mut self, name: &TableName) -> Option<&mut Entry> {
+        self.entries.get_mut(name)
+    }
+
+    pub fn get_or_create(&mut self, name: &TableName, topic: impl FnOnce() -> String) -> &mut Entry {
+        self.entries.entry(name.clone()).or_insert_with(|| Entry::create(name.clone(), topic(), self.policy.clone()))
+    }
+
+    pub fn entries(&self) -> impl Iterator<Item = &Entry> {
+        self.entries.values()
+    }
+
+    pub fn entries_mut(&mut self) -> impl Iterator<Item = &mut Entry> {
+        self.entries.values_mut()
+    }
+
+    pub fn present_tables(&self) -> Vec<TableName> {
+        self.entries().filter(|entry| !entry.is_gone()).map(Entry::name).cloned().collect()
+    }
+
+    /// Forgets a table that no target has any more, unless it has returned.
+    pub fn remove_if_gone(&mut self, name: &TableName) {
+        if self.entries.get(name).is_some_and(Entry::is_gone) {
+            self.entries.remove(name);
+            self.reporter().set_memo(&name.to_string(), None);
+        }
+    }
+
+    pub fn doubt(&mut self, name: &TableName, cause: &str) {
+        if let Some(entry) = self.get(name) {
+            entry.doubt(Difference::ExtraRows, cause);
+        }
+    }
+
+    pub fn doubt_all(&mut self, cause: &str) {
+        self.entries_mut().for_each(|entry| entry.doubt(Difference::ExtraRows, cause));
+    }
+
+    /// Doubts the tables of these databases, and their descendants.
+    pub fn doubt_databases(&mut self, databases: &[String], cause: &str) {
+        let is_affected = |name: &TableName| databases.contains(&name.database);
+
+        for entry in self.entries_mut() {
+            if is_affected(entry.name()) || entry.ancestors().iter().any(|ancestor| is_affected(&ancestor.table)) {
+                entry.doubt(Difference::ExtraRows, cause);
+            }
+        }
+    }
+
+    pub fn has_descendants(&self, name: &TableName) -> bool {
+        self.descendants.contains_key(name)
+    }
+
+    pub fn descendants(&self, name: &TableName) -> impl Iterator<Item = &TableName> {
+        self.descendants.get(name).into_iter().flatten().map(|(descendant, _)| descendant)
+    }
+
+    /// Handles a change of a table for each descendant that it `reaches`.
+    pub fn cascade(&mut self, name: &TableName, reaches: impl Fn(&Ancestor) -> bool) {
+        for (descendant, _) in self.descendants.get(name).into_iter().flatten().filter(|(_, it)| reaches(it)) {
+            if let Some(entry) = self.entries.get_mut(descendant).filter(|entry| !entry.is_gone()) {
+                entry.on_cascade();
+            }
+        }
+    }
+
+    /// Must be called after the ancestors of an entry have changed.
+    pub fn index_descendants(&mut self) {
+        self.descendants.clear();
+
+        for (name, entry) in &self.entries {
+            for ancestor in entry.ancestors() {
+                self.descendants.entry(ancestor.table.clone()).or_default().push((name.clone(), ancestor.clone()));
+            }
+        }
+    }
+
+    /// Stores the memos that must precede the next records.
+    pub async fn flush(&self) -> Result<()> {
+        if self.policy.needs_flush.load(Ordering::Relaxed) {
+            self.reporter().flush().await?;
+            self.policy.needs_flush.store(false, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+}

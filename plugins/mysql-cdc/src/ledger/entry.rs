@@ -1,0 +1,483 @@
+//! Tracks whether one table's rows have to be sent, and keeps its memo, marks and status up to date.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use connect_api::tables::Difference::{self, ExtraRows, MissingRows, WrongValues};
+use connect_api::tables::{TableState, TableStatus};
+use connect_capture::Failures;
+use connect_copy::schedule::WANTED_CHECK_PREFIX;
+use connect_jdbc::SqlError;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use super::Policy;
+use super::layout::Layout;
+use super::rest::Rest;
+use crate::catalog::Ancestor;
+use crate::reader::KeyCursor;
+use crate::table::{TableDefinition, TableName};
+
+const DIFFERENCES: [Difference; 3] = [MissingRows, ExtraRows, WrongValues];
+/// A recurring cause renews its mark this often.
+const MARK_INTERVAL: Duration = Duration::from_secs(1);
+const LARGE_TABLE_ROWS: u64 = 100_000;
+const CASCADE: &str = "a foreign key may have deleted or changed its rows, which the server does not log";
+
+/// This is a stored format, so a new field needs a default.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Memo {
+    pub name: TableName,
+    /// The ID in its shapes.
+    id: u64,
+    layout: Layout,
+    ancestors: Vec<Ancestor>,
+    estimated_rows: u64,
+    /// Whether its first copy has yet to begin.
+    is_new: bool,
+    /// Whether another copy has to begin, whatever the settings.
+    is_due: bool,
+    is_doubted: bool,
+    /// Whether a cascade has yet to be reported to the worker.
+    needs_check: bool,
+    /// Whether it was dropped, or is no longer selected.
+    is_gone: bool,
+    /// The differences that were marked after the last copy began.
+    marks: BTreeSet<String>,
+    /// The committed part of an unfinished copy.
+    attempt: Option<Attempt>,
+}
+
+/// How far one copy of a table has come.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Attempt {
+    pub id: u64,
+    pub has_markers: bool,
+    pub after: Option<KeyCursor>,
+    rows: u64,
+    is_complete: bool,
+}
+
+pub(crate) struct Entry {
+    /// The name in reports.
+    label: String,
+    topic: String,
+    policy: Arc<Policy>,
+    memo: Memo,
+    /// The sent part of the copy in the memo.
+    attempt: Option<Attempt>,
+    /// Whether a target may have rows that no event will remove.
+    needs_markers: bool,
+    /// Why the table cannot be captured.
+    problem: Option<String>,
+    /// Why some of its changes may be missed.
+    warning: Option<String>,
+    failures: Failures,
+    rest: Rest,
+    marked_at: Option<Instant>,
+}
+
+impl Entry {
+    pub(super) fn create(name: TableName, topic: String, policy: Arc<Policy>) -> Entry {
+        let is_new = policy.reads_existing_rows;
+        let memo = Memo { name, id: fastrand::u64(..), is_new, is_due: is_new, ..Memo::default() };
+
+        let entry = Entry { needs_markers: !is_new, ..Entry::restore(memo, topic, policy) };
+        entry.store();
+        entry.policy.require_flush();
+        entry
+    }
+
+    pub(super) fn restore(mut memo: Memo, topic: String, policy: Arc<Policy>) -> Entry {
+        // The begin marker may not have been committed.
+        memo.is_due |= memo.attempt.take_if(|attempt| attempt.after.is_none()).is_some();
+
+        let entry = Entry {
+            label: memo.name.to_string(),
+            topic,
+            policy,
+            attempt: memo.attempt.clone(),
+            memo,
+            needs_markers: true,
+            problem: None,
+            warning: None,
+            failures: Failures::default(),
+            rest: Rest::default(),
+            marked_at: None,
+        };
+        entry.report();
+        entry
+    }
+
+    pub fn name(&self) -> &TableName {
+        &self.memo.name
+    }
+
+    pub fn label(&self) -> &str {
+        &self.label
+    }
+
+    pub fn shape_id(&self) -> String {
+        format!("{:x}", self.memo.id)
+    }
+
+    pub fn ancestors(&self) -> &[Ancestor] {
+        &self.memo.ancestors
+    }
+
+    /// Orders the tables that are ready. Small ones precede a long copy, and recurring ones take turns.
+    pub fn rank(&self) -> impl Ord + use<> {
+        let rows = self.attempt.as_ref().map_or(0, |attempt| attempt.rows).max(self.memo.estimated_rows);
+
+        (rows > LARGE_TABLE_ROWS, self.attempt.is_none(), self.rest.until(), rows)
+    }
+
+    pub fn attempt(&self) -> Option<&Attempt> {
+        self.attempt.as_ref()
+    }
+
+    pub fn is_new(&self) -> bool {
+        self.memo.is_new
+    }
+
+    pub fn is_gone(&self) -> bool {
+        self.memo.is_gone
+    }
+
+    pub fn was_defined(&self) -> bool {
+        self.memo.layout.is_known()
+    }
+
+    pub fn is_captured(&self) -> bool {
+        !self.memo.is_gone && self.problem.is_none()
+    }
+
+    fn needs_copy(&self) -> bool {
+        self.memo.is_due || (self.memo.is_doubted && self.policy.copies_automatically)
+    }
+
+    pub fn awaits_rows(&self) -> bool {
+        self.is_captured() && (self.attempt.is_some() || self.needs_copy())
+    }
+
+    pub fn may_be_read(&self) -> bool {
+        self.is_captured() && self.failures.is_ready()
+    }
+
+    /// Returns whether a copy can begin or continue now.
+    pub fn is_ready(&self) -> bool {
+        let has_work = match &self.attempt {
+            Some(attempt) => !attempt.is_complete,
+            None => self.memo.is_due || (self.needs_copy() && self.rest.is_over(&self.policy.rest)),
+        };
+
+        has_work && self.may_be_read()
+    }
+
+    /// Marks the table, and queues a copy. A running copy continues, since recurring doubt would never let one end.
+    pub fn doubt(&mut self, difference: Difference, cause: &str) {
+        self.needs_markers |= self.was_defined();
+        if self.memo.is_new || self.memo.is_gone {
+            return;
+        }
+
+        if !std::mem::replace(&mut self.memo.is_doubted, true) {
+            self.marked_at = None;
+            self.rest.on_doubt();
+        }
+
+        let remedy = match (self.policy.copies_automatically, self.policy.sends_markers, difference) {
+            (_, false, ExtraRows) => "Removed rows get no delete events. Check the consumers, and dismiss this mark",
+            (true, ..) => "It will be copied again",
+            (false, ..) => "Copy it again with `connect-node snapshot`",
+        };
+        self.mark(difference, cause, remedy);
+    }
+
+    /// Like [`Entry::doubt`], for a change that may also have reordered the rows.
+    pub fn on_rewrite(&mut self, difference: Difference, cause: &str) {
+        self.abandon_copy();
+        self.doubt(difference, cause);
+    }
+
+    pub fn on_cascade(&mut self) {
+        let is_small = self.memo.estimated_rows <= self.policy.cascade_rows_max;
+
+        if self.memo.is_due || (is_small && self.policy.sends_markers) {
+            self.doubt(ExtraRows, CASCADE);
+        } else if !std::mem::replace(&mut self.memo.needs_check, true) {
+            self.store();
+        }
+    }
+
+    /// Asks the worker to repair the cascades since the last call.
+    pub fn report_cascades(&mut self) {
+        if !self.memo.needs_check {
+            return;
+        }
+
+        let remedy = if self.policy.sends_markers {
+            "Its copies will be verified and repaired"
+        } else {
+            "Those rows get no events. Change them before their parents, or let the consumers apply the foreign key"
+        };
+
+        self.marked_at = None;
+        self.mark(ExtraRows, CASCADE, remedy);
+        self.set_wanted_check(Some(format!("{:016x}", fastrand::u64(..))));
+
+        self.memo.needs_check = false;
+        self.store();
+    }
+
+    pub fn on_lossy_value(&mut self, column: &str) {
+        let cause = format!("its column {column} has an invalid date or string, which an event cannot hold");
+
+        self.mark(WrongValues, &cause, "Correct the value, and run `connect-node snapshot`");
+    }
+
+    pub fn on_new_columns(&mut self, columns: &[String]) {
+        for column in columns {
+            if !self.memo.layout.expect(column) {
+                self.on_rewrite(MissingRows, &format!("its new column {column} has the name of an earlier one"));
+            }
+        }
+
+        self.store();
+    }
+
+    /// Takes the definition of the following events. See [`Layout::update`].
+    pub fn on_definition(&mut self, definition: &TableDefinition, fields: &[(usize, u32)]) {
+        let earlier = self.memo.clone();
+        let change = self.memo.layout.update(definition, fields);
+        self.memo.is_gone = false;
+
+        if let Some(cause) = change.doubt {
+            self.on_rewrite(MissingRows, &cause);
+        }
+
+        // A sink gives up a repeated copy whose columns change.
+        if change.has_other_fields && self.attempt.as_ref().is_some_and(|it| it.has_markers && !it.is_complete) {
+            self.abandon_copy();
+        }
+
+        for column in change.excluded.iter().filter(|_| self.policy.sends_markers && !self.policy.sends_shapes) {
+            let message = "it is now excluded, but the copy and the topic keep its earlier values. Drop or clear it in \
+                           the copy, and dismiss this mark";
+            self.policy.reporter.mark(&format!("{}.{column}", self.label), WrongValues, message);
+        }
+
+        if self.memo != earlier {
+            self.store();
+        }
+    }
+
+    pub fn on_survey(&mut self, ancestors: Vec<Ancestor>, estimated_rows: u64, warning: Option<String>) {
+        let has_new_ancestor = ancestors.iter().any(|ancestor| !self.memo.ancestors.contains(ancestor));
+        let has_changed = ancestors != self.memo.ancestors;
+
+        // The server caches its estimate for up to a day.
+        self.memo.estimated_rows = self.memo.estimated_rows.max(estimated_rows);
+        self.memo.ancestors = ancestors;
+        self.warning = warning;
+
+        if !self.awaits_rows() {
+            self.failures = Failures::default();
+        }
+        self.set_problem(None);
+
+        if has_new_ancestor && self.was_defined() && self.policy.sends_markers {
+            self.on_cascade();
+        }
+        if has_changed {
+            self.store();
+        }
+    }
+
+    pub fn set_problem(&mut self, problem: Option<String>) {
+        self.memo.is_gone &= problem.is_none();
+        self.problem = problem;
+
+        self.report();
+    }
+
+    /// Stops tracking a table that is dropped or no longer selected. It is copied again if it returns.
+    pub fn depart(&mut self, is_dropped: bool) {
+        if std::mem::replace(&mut self.memo.is_gone, true) {
+            return;
+        }
+
+        self.memo.ancestors.clear();
+        self.memo.needs_check = false;
+        self.memo.marks.clear();
+        self.remove_marks(true);
+
+        if is_dropped && self.was_defined() && !self.policy.sends_shapes {
+            let remedy = "Its rows got no delete events. Drop its copy, and dismiss this mark";
+            self.mark(ExtraRows, "it was dropped or renamed", remedy);
+        }
+        self.on_gap();
+    }
+
+    /// Handles a part of the log that was not read for this table.
+    pub fn on_gap(&mut self) {
+        self.abandon_copy();
+        self.needs_markers = true;
+        self.memo.is_due |= self.policy.reads_existing_rows;
+
+        self.store();
+    }
+
+    pub fn request_copy(&mut self) {
+        self.failures = Failures::default();
+        self.memo.is_due = true;
+
+        self.on_gap();
+    }
+
+    /// Makes an unfinished copy start over.
+    pub fn abandon_copy(&mut self) {
+        if self.attempt.take().is_some() {
+            self.memo.attempt = None;
+            self.memo.is_due = true;
+
+            self.store();
+            self.policy.require_flush();
+        }
+    }
+
+    pub fn begin_copy(&mut self) -> Attempt {
+        let has_markers = std::mem::replace(&mut self.needs_markers, true) && self.policy.sends_markers;
+        let attempt = Attempt { id: fastrand::u64(..), has_markers, ..Attempt::default() };
+
+        self.rest.begin(!self.memo.is_due);
+        self.attempt = Some(attempt.clone());
+
+        self.memo.attempt = Some(attempt.clone());
+        self.memo.is_new = false;
+        self.memo.is_due = false;
+        self.memo.is_doubted = false;
+        self.memo.marks.clear();
+
+        self.store();
+        attempt
+    }
+
+    pub fn on_rows(&mut self, count: usize, after: Option<KeyCursor>) {
+        // Without a cursor, a failure repeats these rows, so its backoff has to keep growing.
+        if after.is_some() {
+            self.failures = Failures::default();
+        }
+
+        if let Some(attempt) = &mut self.attempt {
+            attempt.rows += count as u64;
+            attempt.after = after;
+        }
+
+        self.report();
+    }
+
+    pub fn end_copy(&mut self) {
+        if let Some(attempt) = &mut self.attempt {
+            attempt.is_complete = true;
+
+            self.memo.estimated_rows = attempt.rows;
+            self.rest.end(attempt.rows, &self.policy.rest);
+        }
+
+        self.on_success();
+    }
+
+    pub fn on_success(&mut self) {
+        self.failures = Failures::default();
+        self.report();
+    }
+
+    pub fn on_failure(&mut self, error: SqlError) {
+        self.failures.record(error);
+        self.report();
+    }
+
+    pub fn uncommitted_progress(&self) -> Option<Attempt> {
+        self.attempt.clone().filter(|_| self.attempt != self.memo.attempt)
+    }
+
+    pub fn on_commit(&mut self, committed: Attempt) {
+        if self.attempt.as_ref().is_none_or(|attempt| attempt.id != committed.id) {
+            return;
+        }
+
+        if committed.is_complete {
+            self.remove_marks(committed.has_markers);
+            self.attempt = None;
+        }
+
+        self.memo.attempt = Some(committed).filter(|attempt| !attempt.is_complete);
+        self.store();
+    }
+
+    fn mark(&mut self, difference: Difference, cause: &str, remedy: &str) {
+        let is_recent = self.marked_at.is_some_and(|time| time.elapsed() < MARK_INTERVAL);
+        if is_recent && self.memo.marks.contains(difference.name()) {
+            return;
+        }
+
+        self.marked_at = Some(Instant::now());
+        self.memo.marks.insert(difference.name().to_owned());
+
+        self.policy.reporter.mark(&self.label, difference, format!("{cause}. {remedy}"));
+        self.store();
+    }
+
+    /// Removes the marks from before the last copy.
+    fn remove_marks(&self, has_removed_rows: bool) {
+        for difference in DIFFERENCES {
+            if self.memo.marks.contains(difference.name()) || (difference == ExtraRows && !has_removed_rows) {
+                continue;
+            }
+
+            self.policy.reporter.unmark(&self.label, difference);
+            if difference == ExtraRows {
+                self.set_wanted_check(None);
+            }
+        }
+    }
+
+    fn set_wanted_check(&self, id: Option<String>) {
+        self.policy.reporter.set_memo(&format!("{WANTED_CHECK_PREFIX}{}", self.label), id);
+    }
+
+    fn store(&self) {
+        let mut memo = serde_json::to_string(&self.memo).expect("all map keys are numbers");
+
+        // A lost memo would make the table look new. Without these parts, a restart only copies it again.
+        if memo.len() > connect_api::tables::MEMO_BYTES_MAX {
+            let shorter = Memo { ancestors: Vec::new(), layout: Layout::default(), is_due: true, ..self.memo.clone() };
+            memo = serde_json::to_string(&shorter).expect("all map keys are numbers");
+        }
+
+        self.policy.reporter.set_memo(&self.label, Some(memo));
+        self.report();
+    }
+
+    fn report(&self) {
+        if self.memo.is_gone {
+            return self.policy.reporter.remove(&self.label);
+        }
+
+        let mut status = match &self.attempt {
+            _ if self.problem.is_some() => TableStatus::new(TableState::NotCaptured),
+            Some(Attempt { rows, .. }) => {
+                TableStatus::new(TableState::Copying).with_progress(*rows, Some(self.memo.estimated_rows.max(*rows)))
+            }
+            None if self.needs_copy() => TableStatus::new(TableState::Pending),
+            None => TableStatus::new(TableState::Streaming),
+        };
+
+        status.problem = self.problem.clone().or_else(|| self.failures.problem()).or_else(|| self.warning.clone());
+        self.policy.reporter.set(&self.label, status.with_topic(&self.topic));
+    }
+}

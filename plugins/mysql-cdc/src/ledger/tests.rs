@@ -1,0 +1,124 @@
+use std::time::Duration;
+
+use connect_api::tables::{Difference, TableReporter};
+use connect_api::testing::props;
+
+use super::layout::Layout;
+use super::{Attempt, Entry, Ledger};
+use crate::settings::Settings;
+use crate::table::{Column, ColumnType, TableDefinition, TableName};
+
+fn definition(columns: &[&str]) -> (TableDefinition, Vec<(usize, u32)>) {
+    let column = |name: &&str| Column { name: (*name).to_owned(), column_type: ColumnType::Year, is_nullable: true };
+    let name = TableName::new("shop", "orders");
+
+    let fields = (0..columns.len()).map(|index| (index, 0)).collect();
+    (TableDefinition { name, columns: columns.iter().map(column).collect(), key: vec![0] }, fields)
+}
+
+/// Starts a task with the reporter's memos.
+async fn start(reporter: &TableReporter) -> Ledger {
+    let settings = Settings::parse(&props([
+        ("database.hostname", "127.0.0.1"),
+        ("database.user", "copier"),
+        ("database.server.id", "7"),
+        ("topic.prefix", "shop"),
+        ("provide.table.definitions", "true"),
+    ]));
+
+    Ledger::new(&settings.unwrap(), reporter.clone(), &reporter.memos().await.unwrap(), TableName::to_string)
+}
+
+fn table<'a>(ledger: &'a mut Ledger, name: &str) -> &'a mut Entry {
+    let (definition, fields) = definition(&["id"]);
+
+    let entry = ledger.get_or_create(&TableName::new("shop", name), String::new);
+    entry.on_definition(&definition, &fields);
+    entry
+}
+
+fn send_copy(entry: &mut Entry, rows: usize) -> Attempt {
+    entry.begin_copy();
+    entry.on_rows(rows, None);
+    entry.end_copy();
+
+    entry.uncommitted_progress().unwrap()
+}
+
+#[tokio::test]
+async fn copy_is_repeated_with_markers_until_it_is_committed() {
+    let reporter = TableReporter::default();
+    assert!(!send_copy(table(&mut start(&reporter).await, "orders"), 1).has_markers);
+
+    let mut ledger = start(&reporter).await;
+    let entry = table(&mut ledger, "orders");
+    assert!(entry.is_ready());
+
+    let attempt = send_copy(entry, 1);
+    assert!(attempt.has_markers);
+
+    entry.on_commit(attempt);
+    assert!(!table(&mut start(&reporter).await, "orders").awaits_rows());
+}
+
+#[tokio::test]
+async fn only_a_later_copy_removes_a_mark() {
+    let reporter = TableReporter::default();
+    let mut ledger = start(&reporter).await;
+    let entry = table(&mut ledger, "orders");
+
+    let earlier = send_copy(entry, 1);
+    entry.doubt(Difference::MissingRows, "it was altered");
+    entry.on_commit(earlier.clone());
+    assert!(entry.is_ready());
+
+    let later = send_copy(entry, 1);
+    entry.on_commit(earlier);
+    assert_eq!(reporter.marks().len(), 1);
+
+    entry.on_commit(later);
+    assert_eq!(reporter.marks(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn constant_doubt_has_a_bounded_load_and_starves_no_table() {
+    const ROWS: usize = 50_000;
+    const SECONDS: usize = 3600;
+
+    let mut ledger = start(&TableReporter::default()).await;
+    let mut copies = [0; 20];
+    for index in 0..copies.len() {
+        table(&mut ledger, &index.to_string());
+    }
+
+    for _ in 0..SECONDS {
+        ledger.entries_mut().for_each(Entry::on_cascade);
+
+        while let Some(entry) = ledger.entries_mut().filter(|it| it.is_ready()).min_by_key(|it| it.rank()) {
+            let attempt = send_copy(entry, ROWS);
+            entry.on_commit(attempt);
+            copies[entry.name().name.parse::<usize>().unwrap()] += 1;
+        }
+        tokio::time::advance(Duration::from_secs(1)).await;
+    }
+
+    assert!(copies.iter().all(|count| *count >= 10), "{copies:?}");
+    assert!(copies.iter().sum::<usize>() * ROWS / SECONDS <= 6000, "{copies:?}");
+}
+
+#[test]
+fn only_an_announced_column_with_an_unused_name_needs_no_copy() {
+    let mut layout = Layout::default();
+    let needs_copy = |layout: &mut Layout, columns: &[&str]| {
+        let (definition, fields) = definition(columns);
+        layout.update(&definition, &fields).doubt.is_some()
+    };
+
+    assert!(!needs_copy(&mut layout, &["id", "a"]));
+    assert!(layout.expect("b"));
+    assert!(!needs_copy(&mut layout, &["id", "b"]));
+
+    assert!(!layout.expect("A"));
+    assert!(needs_copy(&mut layout, &["id", "b", "c"]));
+    assert!(needs_copy(&mut layout, &["b", "id", "c"]), "the key has changed");
+}

@@ -1,0 +1,113 @@
+//! Builds records in the format of Debezium's connectors for MySQL and MariaDB. This module does no I/O.
+
+mod audit;
+mod column;
+mod history;
+mod modes;
+mod source;
+mod table;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use connect_api::Result;
+use connect_api::tables::TableReporter;
+use connect_capture::SkippedOperations;
+use connect_capture::envelope::{EnvelopeFormat, run_headers};
+
+use self::column::RuledColumn;
+pub(crate) use self::column::zero_value;
+use self::history::NameHistory;
+pub(crate) use self::modes::ValueModes;
+use self::source::SourceFormat;
+pub(crate) use self::table::TableRecords;
+use crate::session::Flavor;
+use crate::settings::{RecordSettings, Settings, TableFilter};
+use crate::table::{TableDefinition, TableName};
+
+/// Why a [withheld](RecordFactory::is_withheld) table is not captured.
+pub(crate) const WITHHELD: &str = "it was renamed from a name in table.exclude.list or database.exclude.list. Exclude \
+                                   its new name, or remove the old one to capture it";
+
+/// Creates the records of one task.
+pub(crate) struct RecordFactory {
+    /// Determines the schemas. The caller converts the values.
+    pub modes: ValueModes,
+    settings: Arc<RecordSettings>,
+    filter: TableFilter,
+    skipped: SkippedOperations,
+    source: Arc<SourceFormat>,
+    envelope: Arc<EnvelopeFormat>,
+    history: NameHistory,
+}
+
+impl RecordFactory {
+    pub fn new(
+        settings: &Settings,
+        flavor: Flavor,
+        memos: &BTreeMap<String, String>,
+        reporter: TableReporter,
+    ) -> RecordFactory {
+        let RecordSettings { has_headers, is_compact, .. } = *settings.records;
+        let connector = match flavor {
+            Flavor::MySql => "mysql",
+            Flavor::MariaDb => "mariadb",
+        };
+
+        let run_id = uuid::Uuid::new_v4().to_string();
+        let headers = if has_headers { run_headers(connector, &settings.topic_prefix, &run_id) } else { vec![] };
+        let source = SourceFormat::new(connector, &settings.topic_prefix, is_compact);
+
+        RecordFactory {
+            modes: ValueModes::default(),
+            settings: settings.records.clone(),
+            filter: settings.tables.clone(),
+            skipped: settings.skipped.clone(),
+            envelope: EnvelopeFormat::new(source.schema.clone(), headers, is_compact),
+            source: Arc::new(source),
+            history: NameHistory::restore(memos, reporter),
+        }
+    }
+
+    pub fn topic(&self, table: &TableName) -> String {
+        self.settings.topics.for_table(&table.database, &table.name)
+    }
+
+    /// Creates the builder for an [observed](RecordFactory::observe) definition. A rename makes it obsolete.
+    pub fn table(&self, definition: &TableDefinition) -> Result<TableRecords> {
+        TableRecords::new(self, definition)
+    }
+
+    /// Records a table's columns. Definitions and renames must be reported in the order of the log.
+    pub fn observe(&mut self, definition: &TableDefinition) {
+        if self.settings.rules.hides_columns() {
+            self.history.observe(&self.settings.rules, definition);
+        }
+    }
+
+    /// Records the old and new column names of one statement, even if the table is not captured.
+    pub fn on_column_renames(&mut self, table: &TableName, renames: &[(String, String)]) {
+        if self.settings.rules.hides_columns() {
+            self.history.rename_columns(&self.settings.rules, table, renames);
+        }
+    }
+
+    /// Records a table's rename, even if neither name is captured.
+    pub fn on_rename(&mut self, from: &TableName, to: &TableName) {
+        self.history.rename_table(&self.settings.rules, &self.filter, from, to);
+    }
+
+    /// Returns whether the table is excluded under a former name.
+    pub fn is_withheld(&self, table: &TableName) -> bool {
+        self.history.get(table).excluded_as.iter().any(|name| self.filter.excludes_by_name(name))
+    }
+
+    fn ruled_columns<'a>(&'a self, table: &'a TableDefinition) -> impl Iterator<Item = RuledColumn<'a>> {
+        let history = self.history.get(&table.name);
+        let rules = &self.settings.rules;
+
+        table.columns.iter().map(move |column| RuledColumn::new(rules, self.modes, history, &table.name, column))
+    }
+}

@@ -1,0 +1,200 @@
+//! Builds a table's change events.
+
+use connect_api::{ConnectError, Record, Result, SchemaAndValue, SchemaBuilder, SchemaRef, Struct, Value};
+use connect_capture::envelope::{CREATE, DELETE, Envelope, EventParts, READ, TRUNCATE, UPDATE};
+use connect_capture::{SkippedOperations, now_nanos};
+use connect_change_events::TableShape;
+use connect_change_events::shape::ColumnShape;
+use twox_hash::XxHash3_64;
+
+use super::RecordFactory;
+use super::column::{RuledColumn, SentColumn, zero_value};
+use super::source::SourceBlocks;
+use crate::log::Origin;
+use crate::table::{Change, Row, TableDefinition};
+
+/// Builds the records for one definition of a table. The records share their schemas.
+pub(crate) struct TableRecords {
+    table: TableDefinition,
+    columns: Vec<SentColumn>,
+    fields: Vec<(usize, u32)>,
+    /// Whether the rules leave rows as they are.
+    is_plain: bool,
+    key_schema: Option<SchemaRef>,
+    row_schema: SchemaRef,
+    envelope: Envelope,
+    source: SourceBlocks,
+    skipped: SkippedOperations,
+    skips_unchanged: bool,
+}
+
+impl TableRecords {
+    pub(super) fn new(factory: &RecordFactory, table: &TableDefinition) -> Result<TableRecords> {
+        let settings = &factory.settings;
+        let topic = factory.topic(&table.name);
+        let named = |part| SchemaBuilder::new_struct().name(settings.schema_names.schema(&format!("{topic}.{part}")));
+        let invalid = |error: ConnectError| {
+            let name = &table.name;
+            ConnectError::config(format!("cannot build a schema for {name}: {error}. Exclude or rename the column"))
+        };
+
+        let ruled: Vec<RuledColumn<'_>> = factory.ruled_columns(table).collect();
+        let included = ruled.iter().enumerate().filter(|(_, column)| column.is_included);
+        let columns = included.map(|(index, column)| column.to_sent(index, settings.field_names));
+        let columns: Vec<SentColumn> = columns.collect::<Result<_>>().map_err(invalid)?;
+
+        let row_schema = columns.iter().fold(named("Value"), |row, it| row.field(&*it.field, it.schema.clone()));
+        let row_schema = row_schema.optional().try_build().map_err(invalid)?;
+
+        // The rules do not apply to keys, because different rows would then share one.
+        let key_columns = table.key.iter().map(|index| &ruled[*index]);
+        let key_schema = key_columns
+            .fold(named("Key"), |key, it| key.field(settings.field_names.field(&it.column.name), it.schema.clone()));
+        let key_schema = (!table.key.is_empty()).then_some(key_schema.try_build().map_err(invalid)?);
+
+        let has_tombstones = settings.emits_tombstones && key_schema.is_some();
+        let field = |it: &SentColumn| (it.index, stable_hash(&it.describe(&table.columns[it.index].column_type)));
+
+        Ok(TableRecords {
+            table: table.clone(),
+            fields: columns.iter().map(field).collect(),
+            is_plain: columns.len() == ruled.len() && columns.iter().all(|column| !column.is_changed),
+            columns,
+            envelope: Envelope::new(&factory.envelope, &topic, named("Envelope"), &row_schema, has_tombstones),
+            key_schema,
+            row_schema,
+            source: SourceBlocks::new(factory.source.clone(), &table.name),
+            skipped: factory.skipped.clone(),
+            skips_unchanged: settings.skips_unchanged,
+        })
+    }
+
+    pub fn columns(&self) -> &[SentColumn] {
+        &self.columns
+    }
+
+    /// Returns the index of each column that is sent, with a stable hash of its type and its mask.
+    pub fn fields(&self) -> &[(usize, u32)] {
+        &self.fields
+    }
+
+    /// Appends the records of a change, unless the settings skip it. A key change becomes a delete and a create.
+    pub fn append(&self, change: Change, origin: &Origin, out: &mut Vec<Record>) -> Result<()> {
+        let event = match change {
+            Change::Read(row) => {
+                let event = EventParts::new(READ, self.key(&row)?, Value::Null, self.row(row)?);
+                return self.envelope.push(out, event, self.source.for_read(origin)?, Value::Null, now_nanos);
+            }
+            Change::Absent(mut row) => {
+                // `ExtractNewRecordState` would take a delete without an old row for a truncation.
+                for (value, column) in row.values.iter_mut().zip(&self.table.columns) {
+                    if value.is_null() && !column.is_optional() {
+                        *value = zero_value(&column.schema().build());
+                    }
+                }
+
+                let event = EventParts::new(DELETE, self.key(&row)?, self.row(row)?, Value::Null);
+                return self.push(event, self.source.for_read(origin)?, out);
+            }
+            Change::Update { before, after } => return self.append_update(before, after, origin, out),
+            Change::Insert(row) => EventParts::new(CREATE, self.key(&row)?, Value::Null, self.row(row)?),
+            Change::Delete(row) => EventParts::new(DELETE, self.key(&row)?, self.row(row)?, Value::Null),
+            Change::Truncate => EventParts::new(TRUNCATE, SchemaAndValue::NULL, Value::Null, Value::Null),
+        };
+
+        self.push(event, self.source.for_change(origin)?, out)
+    }
+
+    /// Builds an event that has no row, and only tells consumers the table's schema and key.
+    pub fn definition(&self, origin: &Origin) -> Result<Record> {
+        let event = EventParts::definition(self.key_schema.as_ref());
+
+        self.envelope.wrap(event, self.source.for_definition(origin)?, Value::Null, now_nanos)
+    }
+
+    pub fn shape(&self, id: &str) -> TableShape {
+        let key = self.table.key.iter().map(|index| self.table.columns[*index].name.clone()).collect();
+        let mut shape = TableShape { id: id.to_owned(), key, ..TableShape::default() };
+        let mut remaining = self.columns.iter().peekable();
+
+        for (index, column) in self.table.columns.iter().enumerate() {
+            let sent = remaining.next_if(|sent| sent.index == index);
+            let is_key = self.table.key.contains(&index);
+            if sent.is_none() && !is_key {
+                continue;
+            }
+
+            shape.columns.push(ColumnShape {
+                number: Some((stable_hash(&column.name) >> 1) as i32),
+                name: column.name.clone(),
+                sql_type: sent.is_none_or(|sent| !sent.is_changed).then(|| column.column_type.sql()),
+                is_nullable: column.is_optional() && !is_key,
+                generation: None,
+            });
+        }
+        shape
+    }
+
+    fn append_update(&self, before: Row, after: Row, origin: &Origin, out: &mut Vec<Record>) -> Result<()> {
+        let has_new_key = self.table.key.iter().any(|index| before.values.get(*index) != after.values.get(*index));
+        let old_key = has_new_key.then(|| self.key(&before)).transpose()?;
+        let key = self.key(&after)?;
+
+        let (before, after) = (self.row(before)?, self.row(after)?);
+        let source = self.source.for_change(origin)?;
+
+        match old_key {
+            Some(old_key) => {
+                let [deletion, creation] = EventParts::key_change(old_key, key, before, after);
+
+                self.push(deletion, source.clone(), out)?;
+                self.push(creation, source, out)
+            }
+            None if self.skips_unchanged && before == after => Ok(()),
+            None => self.push(EventParts::new(UPDATE, key, before, after), source, out),
+        }
+    }
+
+    fn push(&self, event: EventParts, source: Value, out: &mut Vec<Record>) -> Result<()> {
+        if self.skipped.has(event.operation) {
+            return Ok(());
+        }
+
+        self.envelope.push(out, event, source, Value::Null, now_nanos)
+    }
+
+    fn key(&self, row: &Row) -> Result<SchemaAndValue> {
+        let Some(schema) = &self.key_schema else { return Ok(SchemaAndValue::NULL) };
+        let values = self.table.key.iter().map(|index| row.values[*index].clone()).collect();
+
+        Ok(SchemaAndValue::new(schema.clone(), self.to_struct(schema, values)?))
+    }
+
+    fn row(&self, row: Row) -> Result<Value> {
+        let mut values = row.values;
+
+        if !self.is_plain {
+            // A field never comes after its column, so the values can move in place.
+            for (field, column) in self.columns.iter().enumerate() {
+                let value = std::mem::take(&mut values[column.index]);
+
+                values[field] = column.apply(value).map_err(|reason| {
+                    ConnectError::data(format!("cannot mask {}.{}: {reason}", self.table.name, column.field))
+                })?;
+            }
+            values.truncate(self.columns.len());
+        }
+
+        self.to_struct(&self.row_schema, values)
+    }
+
+    fn to_struct(&self, schema: &SchemaRef, values: Vec<Value>) -> Result<Value> {
+        Struct::from_values(schema.clone(), values).map(Value::from).map_err(|error| {
+            ConnectError::data(format!("a row of {} does not match its definition", self.table.name)).caused_by(error)
+        })
+    }
+}
+
+fn stable_hash(text: &str) -> u32 {
+    XxHash3_64::oneshot(text.as_bytes()) as u32
+}

@@ -1,0 +1,169 @@
+//! Parses and cross-validates the connector settings.
+
+mod definition;
+mod filter;
+#[cfg(test)]
+pub(crate) mod tests;
+mod unsupported;
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use connect_api::{ConfigValue, ConnectError, ParsedConfig, Props};
+pub(crate) use connect_capture::definition::*;
+use connect_capture::{
+    ColumnRules, NameMode, RuleProblem, SkippedOperations, TopicNames, add_error, may_drop_records, mode, modes,
+    provides_positions, provides_shapes, server_url, unknown_filters,
+};
+use connect_jdbc::binlog_check::TLS_SETTINGS;
+use connect_jdbc::url::ServerConfig;
+use connect_jdbc::{JdbcUrl, LoginSettings};
+
+pub(crate) use self::definition::definition;
+pub(crate) use self::filter::{TableFilter, is_shadow_table};
+pub(crate) use self::unsupported::unsupported_settings;
+
+pub(crate) const DATABASE_SERVER_ID: &str = "database.server.id";
+pub(crate) const DATABASE_SSL_MODE: &str = "database.ssl.mode";
+pub(crate) const DATABASE_INCLUDE_LIST: &str = "database.include.list";
+pub(crate) const DATABASE_EXCLUDE_LIST: &str = "database.exclude.list";
+pub(crate) const CASCADE_COPY_MAX_ROWS: &str = "cascade.copy.max.rows";
+
+/// The settings that fix a failed login.
+pub(crate) const LOGIN: LoginSettings = LoginSettings {
+    address: DATABASE_HOSTNAME,
+    user: DATABASE_USER,
+    password: DATABASE_PASSWORD,
+    database: DATABASE_INCLUDE_LIST,
+    tls: DATABASE_SSL_MODE,
+};
+
+/// Avoids the small numbers that administrators give to their servers.
+pub(crate) const RANDOM_SERVER_IDS: Range<u32> = 1 << 24..1 << 31;
+
+modes! {
+    /// `snapshot.mode`
+    pub(crate) SnapshotMode {
+        Initial => "initial",
+        /// Also replaces a position that the server has lost.
+        WhenNeeded => "when_needed",
+        NoData => "no_data",
+    }
+}
+
+/// The settings of the connector and its task.
+#[derive(Clone)]
+pub(crate) struct Settings {
+    /// The connector's name.
+    pub name: String,
+    pub server: ServerConfig,
+    /// Identifies the task among the server's replicas.
+    pub server_id: u32,
+    pub topic_prefix: String,
+    pub tables: TableFilter,
+    pub snapshot_mode: SnapshotMode,
+    pub copies_automatically: bool,
+    pub provides_definitions: bool,
+    pub provides_positions: bool,
+    pub provides_shapes: bool,
+    /// See [`may_drop_records`].
+    pub is_filtered: bool,
+    /// Whether repeated copies have markers. A sink would delete the rows whose reads or deletes were skipped.
+    pub has_copy_markers: bool,
+    pub skipped: SkippedOperations,
+    pub max_batch_size: usize,
+    pub cascade_rows_max: u64,
+    pub records: Arc<RecordSettings>,
+}
+
+/// The settings that determine the format of the records.
+pub(crate) struct RecordSettings {
+    pub topics: TopicNames,
+    pub schema_names: NameMode,
+    pub field_names: NameMode,
+    pub rules: ColumnRules,
+    /// The unknown settings that were probably meant as rules.
+    pub misspelled_rules: Vec<RuleProblem>,
+    pub emits_tombstones: bool,
+    pub has_headers: bool,
+    pub is_compact: bool,
+    pub skips_unchanged: bool,
+}
+
+/// Validates the configuration and returns each setting with its errors.
+pub(crate) fn validate(props: &Props) -> Vec<ConfigValue> {
+    let mut values = definition().validate(props);
+
+    if values.iter().all(|value| value.errors.is_empty())
+        && let Err(error) = Settings::parse(props)
+    {
+        add_error(&mut values, &error);
+    }
+    values
+}
+
+impl Settings {
+    /// An error message starts with the name of the invalid setting.
+    pub fn parse(props: &Props) -> connect_api::Result<Settings> {
+        let config = definition().parse(props)?;
+
+        Settings::read(&config, props).map_err(ConnectError::config)
+    }
+
+    fn read(config: &ParsedConfig, props: &Props) -> Result<Settings, String> {
+        let JdbcUrl::MySql(server) = server_url(config, props, "mysql", "", &TLS_SETTINGS)? else {
+            return Err(format!("{DATABASE_HOSTNAME}: not the address of a MySQL or MariaDB server"));
+        };
+
+        let server_id = config.opt_long(DATABASE_SERVER_ID).and_then(|id| u32::try_from(id).ok());
+        let skipped = SkippedOperations::new(config.list(SKIPPED_OPERATIONS));
+        let provides_definitions = config.bool(PROVIDE_TABLE_DEFINITIONS);
+        let is_filtered = may_drop_records(props);
+
+        Ok(Settings {
+            name: props.get("name").cloned().unwrap_or_default(),
+            server,
+            server_id: server_id.unwrap_or_else(|| fastrand::u32(RANDOM_SERVER_IDS)),
+            topic_prefix: config.string(TOPIC_PREFIX).to_owned(),
+            tables: TableFilter::new(config)?,
+            snapshot_mode: mode(config, SNAPSHOT_MODE, SnapshotMode::parse)?,
+            copies_automatically: config.bool(SNAPSHOT_AUTOMATIC),
+            provides_definitions,
+            provides_positions: provides_positions(config)?,
+            provides_shapes: provides_shapes(config, &[])?,
+            is_filtered,
+            has_copy_markers: provides_definitions && !is_filtered && !skipped.has_delete(),
+            skipped,
+            max_batch_size: config.int(MAX_BATCH_SIZE).unsigned_abs() as usize,
+            cascade_rows_max: config.long(CASCADE_COPY_MAX_ROWS).unsigned_abs(),
+            records: Arc::new(RecordSettings::read(config, props)?),
+        })
+    }
+}
+
+impl RecordSettings {
+    fn read(config: &ParsedConfig, props: &Props) -> Result<RecordSettings, String> {
+        let mut rules = ColumnRules::new(config, props)?;
+        rules.prefer_hiding();
+
+        if config.bool(PROVIDE_TABLE_DEFINITIONS) {
+            rules.adapt_to_copy();
+        }
+
+        Ok(RecordSettings {
+            topics: TopicNames {
+                prefix: config.string(TOPIC_PREFIX).to_owned(),
+                delimiter: config.string(TOPIC_DELIMITER).to_owned(),
+                ..TopicNames::default()
+            },
+            schema_names: mode(config, SCHEMA_NAME_ADJUSTMENT_MODE, NameMode::parse)?,
+            field_names: mode(config, FIELD_NAME_ADJUSTMENT_MODE, NameMode::parse)?,
+            rules,
+            misspelled_rules: unknown_filters(props, &definition()),
+            emits_tombstones: config.bool(TOMBSTONES_ON_DELETE),
+            has_headers: config.bool(EXTENDED_HEADERS_ENABLED),
+            is_compact: config.bool(COMPACT_ENVELOPE),
+            skips_unchanged: config.bool(SKIP_MESSAGES_WITHOUT_CHANGE),
+        })
+    }
+}

@@ -1,0 +1,77 @@
+//! Rejects the Debezium settings that would change the records, but that this connector does not implement. Settings
+//! that only tune the Java implementation, such as `schema.history.*`, are left undefined and have no effect.
+
+use connect_api::{ConfigKey, Props};
+use connect_capture::UnsupportedSetting;
+
+use super::{SNAPSHOT_MODE, SnapshotMode};
+
+const REMEDY: &str = "Remove the setting, or use Debezium's own connector from its JAR (docs/guides/java-plugins.md)";
+
+const UNSUPPORTED: &[UnsupportedSetting] = &[
+    UnsupportedSetting("bigint.unsigned.handling.mode", &["", "precise"], "Sending BIGINT UNSIGNED as a signed number"),
+    UnsupportedSetting("binary.handling.mode", &["", "bytes"], "Sending binary values as strings"),
+    UnsupportedSetting("decimal.handling.mode", &["", "precise"], "Sending decimals as doubles or strings"),
+    UnsupportedSetting("time.precision.mode", &["", "adaptive_time_microseconds"], "Another representation of times"),
+    UnsupportedSetting("enable.time.adjuster", &["", "false"], "Changing years below 100"),
+    UnsupportedSetting("converters", &[""], "Custom column conversion"),
+    UnsupportedSetting("post.processors", &[""], "Post processing"),
+    UnsupportedSetting("message.key.columns", &[""], "A custom record key"),
+    UnsupportedSetting("include.query", &["", "false"], "The query field of the source block"),
+    UnsupportedSetting("include.schema.changes", &["", "false"], "The schema change topic"),
+    UnsupportedSetting("include.schema.comments", &["", "false"], "Sending comments"),
+    UnsupportedSetting("provide.transaction.metadata", &["", "false"], "Transaction metadata"),
+    UnsupportedSetting("sourceinfo.struct.maker", &[""], "A custom Java class for the source block"),
+    UnsupportedSetting(
+        "topic.naming.strategy",
+        &["", "io.debezium.schema.DefaultTopicNamingStrategy"],
+        "A custom topic naming strategy class",
+    ),
+    UnsupportedSetting("heartbeat.interval.ms", &["", "0"], "Sending heartbeats"),
+    UnsupportedSetting("heartbeat.action.query", &[""], "A heartbeat statement"),
+    UnsupportedSetting("signal.data.collection", &[""], "A signal table"),
+    UnsupportedSetting("signal.enabled.channels", &["", "source"], "A signal channel"),
+    UnsupportedSetting("notification.enabled.channels", &[""], "Sending notifications"),
+    UnsupportedSetting("openlineage.integration.enabled", &["", "false"], "OpenLineage"),
+    UnsupportedSetting("snapshot.include.collection.list", &[""], "A snapshot of only some tables"),
+    UnsupportedSetting("snapshot.select.statement.overrides", &[""], "A custom snapshot query"),
+    UnsupportedSetting("snapshot.query.mode", &["", "select_all"], "A custom Java class for snapshot queries"),
+    UnsupportedSetting("gtid.source.includes", &[""], "Selecting transactions by their GTID"),
+    UnsupportedSetting("gtid.source.excludes", &[""], "Excluding transactions by their GTID"),
+    UnsupportedSetting("binlog.buffer.size", &["", "0"], "Buffering transactions until their commit"),
+    UnsupportedSetting("table.ignore.builtin", &["", "true"], "Capturing system tables"),
+    UnsupportedSetting("database.whitelist", &[""], "The former name of database.include.list"),
+    UnsupportedSetting("database.blacklist", &[""], "The former name of database.exclude.list"),
+    UnsupportedSetting("table.whitelist", &[""], "The former name of table.include.list"),
+    UnsupportedSetting("table.blacklist", &[""], "The former name of table.exclude.list"),
+    UnsupportedSetting("column.whitelist", &[""], "The former name of column.include.list"),
+    UnsupportedSetting("column.blacklist", &[""], "The former name of column.exclude.list"),
+    UnsupportedSetting("database.initial.statements", &[""], "Running statements at the start of a session"),
+    UnsupportedSetting("database.connection.factory.class", &[""], "Authentication through a Java class"),
+    UnsupportedSetting(
+        "event.converting.failure.handling.mode",
+        &["", "warn"],
+        "Handling an unconvertible value other than by marking its table",
+    ),
+    UnsupportedSetting(
+        "event.processing.failure.handling.mode",
+        &["", "fail"],
+        "Skipping changes that fail to process",
+    ),
+    UnsupportedSetting("event.deserialization.failure.handling.mode", &["", "fail"], "Skipping unreadable events"),
+    UnsupportedSetting("inconsistent.schema.handling.mode", &["", "fail"], "Skipping the changes of unknown tables"),
+];
+
+pub(super) fn unsupported_keys() -> Vec<ConfigKey> {
+    UNSUPPORTED.iter().map(|setting| setting.key(REMEDY)).collect()
+}
+
+/// Returns the names of the settings whose values need Debezium itself. The configuration may be incomplete.
+pub(crate) fn unsupported_settings(props: &Props) -> Vec<String> {
+    let is_unsupported = |name: &str, value: &str| match name {
+        SNAPSHOT_MODE => SnapshotMode::parse(value).is_none(),
+        _ => UNSUPPORTED.iter().any(|setting| setting.0 == name && !setting.accepts(value)),
+    };
+
+    props.iter().filter(|(name, value)| is_unsupported(name, value.trim())).map(|(name, _)| name.clone()).collect()
+}

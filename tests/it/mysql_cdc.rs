@@ -1,0 +1,20 @@
+//! Tests the source for MySQL and MariaDB against a real server. `CONNECT_NODE_TEST_MYSQL` names a `mysqld` to use
+//! instead of Debian's MariaDB.
+
+pub(crate) mod fixture;
+#[cfg(feature = "slow-tests")]
+mod random_changes;
+#[cfg(feature = "slow-tests")]
+mod records;
+#[cfg(feature = "slow-tests")]
+mod types;
+#[cfg(feature = "slow-tests")]
+mod targets;
+#[cfg(feature = "slow-tests")]
+mod snapshots;
+#[cfg(feature = "slow-tests")]
+mod log;
+#[cfg(feature = "slow-tests")]
+mod operations;
+#[cfg(feature = "slow-tests")]
+mod verification;

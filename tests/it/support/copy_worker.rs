@@ -1,0 +1,155 @@
+//! Operates a copy named `copy` from any source, through the command line and the REST API.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::process::{Worker, holds_within, sleep_for};
+use crate::commands::{Finished, run};
+
+pub const SOURCE: &str = "/connectors/copy-source";
+pub const SINK: &str = "/connectors/copy-sink";
+
+/// At full size, an unoptimized worker that shares its cores with other tests needs minutes for one copy.
+const TIMEOUT: Duration = Duration::from_secs(240);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A worker in its own process, with an embedded store.
+pub struct CopyWorker {
+    pub worker: Worker,
+    /// The schema or database of the source's tables.
+    schema: String,
+    _store: TempDir,
+}
+
+impl CopyWorker {
+    /// Starts the worker, without waiting until it is ready.
+    pub fn launch(schema: &str, failpoints: &str) -> CopyWorker {
+        let store = tempfile::tempdir().unwrap();
+        let bootstrap = format!("embedded:{}", store.path().display());
+
+        let mut worker = Worker::new(&bootstrap, &[("offset.flush.interval.ms", "1000")]);
+        worker.environment.push(("FAILPOINTS", failpoints.to_owned()));
+        worker.start();
+
+        CopyWorker { worker, schema: schema.to_owned(), _store: store }
+    }
+
+    /// Runs a command against the worker.
+    pub async fn run(&self, arguments: &[&str]) -> Finished {
+        run(self.worker.url(), arguments).await
+    }
+
+    /// Creates the connectors, without waiting for the copy.
+    pub async fn create_copy(&self, source_url: &str, target_url: &str, options: &[&str]) {
+        let command = ["replicate", source_url, target_url, "--yes", "--wait=0s", "--name=copy"];
+        let finds_topics = ["--sink-setting=consumer.override.metadata.max.age.ms=200"];
+
+        let output = self.run(&[&command, options, &finds_topics].concat()).await;
+        assert_eq!(self.worker.get(SINK).await.status, 200, "{output:?}");
+    }
+
+    pub async fn start_worker(&mut self) {
+        self.worker.start();
+        self.worker.ready().await;
+    }
+
+    pub async fn get(&self, path: &str) -> Value {
+        self.worker.get(path).await.body.json().clone()
+    }
+
+    pub async fn send(&self, method: &str, path: &str, body: Value) {
+        let reply = self.worker.call(method, path, Some(&body)).await.unwrap();
+        assert!(reply.status < 300, "{method} {path}: {reply:?}");
+    }
+
+    pub async fn request_copy(&self, tables: &[&str]) {
+        let tables: Vec<String> = tables.iter().map(|table| self.qualified(table)).collect();
+
+        self.send("POST", &format!("{SOURCE}/tables/copy"), json!({ "tables": tables })).await;
+    }
+
+    /// Returns the problem in the source's health.
+    pub async fn problem(&self) -> Option<Value> {
+        self.get(&format!("{SOURCE}/health")).await.get("problem").cloned()
+    }
+
+    pub async fn sink_problem(&self) -> Option<Value> {
+        self.get(&format!("{SINK}/health")).await.get("problem").cloned()
+    }
+
+    /// Requests the copy that the health proposes, and returns whether there is one.
+    pub async fn take_proposed_action(&self) -> bool {
+        let Some(problem) = self.problem().await.filter(|it| it["action"] == "copy_tables") else { return false };
+
+        println!("taking the action for {problem}");
+        let body = problem.get("tables").map_or(json!({}), |tables| json!({ "tables": tables }));
+        self.send("POST", &format!("{SOURCE}/tables/copy"), body).await;
+        true
+    }
+
+    pub async fn is_copying(&self, table: &str) -> bool {
+        let list = self.get(&format!("{SOURCE}/tables")).await;
+        let name = self.qualified(table);
+
+        list["tables"].as_array().into_iter().flatten().any(|it| it["name"] == name && it["state"] == "copying")
+    }
+
+    /// Returns whether the source runs, and has no table left to copy.
+    pub async fn is_only_streaming(&self) -> bool {
+        let list = self.get(&format!("{SOURCE}/tables")).await;
+        let is_done = |table: &Value| table["state"] == "streaming" && table["copy_requested_ms"].is_null();
+
+        list["tables"].as_array().is_some_and(|tables| !tables.is_empty() && tables.iter().all(is_done))
+    }
+
+    /// Returns whether all tables stream, and neither connector has a problem.
+    pub async fn is_healthy(&self) -> bool {
+        self.is_only_streaming().await && self.problem().await.is_none() && self.sink_problem().await.is_none()
+    }
+
+    /// Returns whether the condition holds in time. If not, prints the state of the connectors.
+    pub async fn reaches(&self, mut condition: impl AsyncFnMut() -> bool) -> bool {
+        let paced_condition = async || {
+            sleep_for(POLL_INTERVAL).await;
+            condition().await
+        };
+        if holds_within(TIMEOUT, paced_condition).await {
+            return true;
+        }
+
+        for path in [format!("{SOURCE}/tables"), format!("{SOURCE}/offsets"), format!("{SINK}/tables")] {
+            println!("{path}: {}", self.get(&path).await);
+        }
+        println!("{}\n{}", json!([self.problem().await, self.sink_problem().await]), self.worker.log_tail());
+        false
+    }
+
+    pub async fn topic_end(&self, table: &str) -> u64 {
+        self.records(table, "limit=1").await["ends"][0].as_u64().unwrap_or(0)
+    }
+
+    /// Returns the JSON events of a table from an offset on. Other formats are skipped.
+    pub async fn events(&self, table: &str, mut offset: u64) -> Vec<Value> {
+        let end = self.topic_end(table).await;
+        let mut events = Vec::new();
+
+        while offset < end {
+            let page = self.records(table, &format!("limit=1000&from={offset}")).await;
+            let values = page["records"].as_array().unwrap().iter().filter_map(|record| record["value"].as_str());
+
+            events.extend(values.filter_map(|value| serde_json::from_str::<Value>(value).ok()));
+            offset = page["next"][0].as_u64().unwrap();
+        }
+        events
+    }
+
+    async fn records(&self, table: &str, query: &str) -> Value {
+        self.get(&format!("/topics/copy.{}/records?{query}", self.qualified(table))).await
+    }
+
+    fn qualified(&self, table: &str) -> String {
+        format!("{}.{table}", self.schema)
+    }
+}
