@@ -260,7 +260,8 @@ async fn snapshot_resumes_after_a_kill() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn keyless_tables_are_copied_under_writes() {
-    let pipeline = Pipeline::new(if is_mysql() { &["--gtid-mode=OFF"] } else { &[] }).await;
+    let pipeline =
+        Pipeline::new(if is_mysql() { &["--gtid-mode=OFF", "--enforce-gtid-consistency=OFF"] } else { &[] }).await;
     let engines = ["innodb", "myisam"];
     for engine in engines {
         pipeline.shop.run(&format!("CREATE TABLE {engine} ENGINE {engine} SELECT i % 7 AS n FROM {} a", numbers(500)));

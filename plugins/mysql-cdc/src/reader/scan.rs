@@ -102,7 +102,7 @@ async fn lock(session: &mut Session, table: &TableName) -> Result<()> {
     let obstacle = if error.number() == Some(DATABASE_DENIED) {
         let account = catalog::account(session).await?;
         format!(
-            "the user may not take. Add a primary key, or run: GRANT LOCK TABLES ON {}.* TO {account};",
+            "the user may not take. Add a primary key, or run: GRANT LOCK TABLES ON {}.* TO {account}",
             quote(&table.database)
         )
     } else if error.reason() == ErrorReason::Contention {
