@@ -54,8 +54,6 @@ modes! {
 /// The settings of the connector and its task.
 #[derive(Clone)]
 pub(crate) struct Settings {
-    /// The connector's name.
-    pub name: String,
     pub server: ServerConfig,
     /// Identifies the task among the server's replicas.
     pub server_id: u32,
@@ -121,7 +119,6 @@ impl Settings {
         let is_filtered = may_drop_records(props);
 
         Ok(Settings {
-            name: props.get("name").cloned().unwrap_or_default(),
             server,
             server_id: server_id.unwrap_or_else(|| fastrand::u32(RANDOM_SERVER_IDS)),
             topic_prefix: config.string(TOPIC_PREFIX).to_owned(),
