@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use connect_api::{Bytes, Decimal, Result, Schema, SchemaBuilder, SchemaRef, SchemaType, Value};
+use connect_api::{Bytes, Decimal, Result, Schema, SchemaBuilder, SchemaRef, SchemaType, Struct, Value};
 use connect_capture::{
     ColumnName, ColumnRules, ColumnSize, ColumnTransform, NameMode, Origins, SOURCE_TYPE, TransformRule,
 };
@@ -104,6 +104,12 @@ impl<'a> RuledColumn<'a> {
 
 impl SentColumn {
     pub(super) fn apply(&self, value: Value) -> std::result::Result<Value, &'static str> {
+        // A struct carries its schema, which must have the parameters that the rules have added.
+        if let Value::Struct(geometry) = value {
+            let (_, fields) = Arc::unwrap_or_clone(geometry).into_parts();
+            return Struct::from_values(self.schema.clone(), fields).map(Value::from).map_err(|_| "not a geometry");
+        }
+
         match &self.transform {
             None => Ok(value),
             Some(ColumnTransform::Mask(mask)) => Ok(Value::String(mask.clone())),

@@ -58,7 +58,8 @@ impl TableRecords {
         Ok(TableRecords {
             table: table.clone(),
             fields: columns.iter().map(field).collect(),
-            is_plain: columns.len() == ruled.len() && columns.iter().all(|column| !column.is_changed),
+            is_plain: columns.len() == ruled.len()
+                && columns.iter().all(|it| !it.is_changed && it.schema.fields().is_empty()),
             columns,
             envelope: Envelope::new(&factory.envelope, &topic, named("Envelope"), &row_schema, has_tombstones),
             key_schema,
