@@ -122,6 +122,9 @@ impl Run {
     async fn repeat_copy(&mut self) {
         self.pipeline.on_target(&traffic::damage()).unwrap();
 
+        let fault = checks::comparison(&self.pipeline, &self.workloads)().unwrap_err();
+        assert!(fault.contains("has the extra rows [\"keyed|"), "{fault}");
+
         let traffic = self.start_traffic();
         self.pipeline.copy.request_copy(&[KEYED, KEYLESS]).await;
 

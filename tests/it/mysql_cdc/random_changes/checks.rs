@@ -21,20 +21,7 @@ const TARGET_COLUMNS: &str = "SELECT table_name, column_name FROM information_sc
 
 /// Waits until both connectors are healthy, and both databases have the same tables, columns and rows.
 pub(super) async fn await_equal(pipeline: &Pipeline, workloads: &[Workload]) {
-    let catalog = pipeline.shop.run(SOURCE_COLUMNS);
-    let types: BTreeMap<&str, &str> = catalog.lines().filter_map(|line| line.split_once('\t')).collect();
-    let [source_query, target_query] = [source_text, target_text].map(|text| row_query(&types, text));
-
-    let columns = types.keys().map(|column| column.to_string()).collect();
-    let rows = lines(&pipeline.shop.run(&format!("SET sql_mode = ANSI_QUOTES; {source_query}")));
-
-    let compare = || -> Verdict {
-        [(&columns, TARGET_COLUMNS), (&rows, &target_query)].into_iter().try_for_each(|(expected, query)| {
-            let seeds = workloads.iter().map(|workload| (&workload.prefix, &workload.history));
-
-            compare_seeds(seeds, expected, &lines(&pipeline.on_target(query)?))
-        })
-    };
+    let compare = comparison(pipeline, workloads);
 
     let is_settled = async || {
         sleep_for(COMPARISON_INTERVAL).await;
@@ -43,6 +30,24 @@ pub(super) async fn await_equal(pipeline: &Pipeline, workloads: &[Workload]) {
 
     if !pipeline.copy.reaches(is_settled).await {
         panic!("{}", compare().err().unwrap_or_else(|| "the copy is equal, but not healthy".to_owned()));
+    }
+}
+
+/// Reads the source, and returns a function that compares the target with it.
+pub(super) fn comparison(pipeline: &Pipeline, workloads: &[Workload]) -> impl Fn() -> Verdict {
+    let catalog = pipeline.shop.run(SOURCE_COLUMNS);
+    let types: BTreeMap<&str, &str> = catalog.lines().filter_map(|line| line.split_once('\t')).collect();
+    let [source_query, target_query] = [source_text, target_text].map(|text| row_query(&types, text));
+
+    let columns = types.keys().map(|column| column.to_string()).collect();
+    let rows = lines(&pipeline.shop.run(&format!("SET sql_mode = ANSI_QUOTES; {source_query}")));
+
+    move || {
+        [(&columns, TARGET_COLUMNS), (&rows, &target_query)].into_iter().try_for_each(|(expected, query)| {
+            let seeds = workloads.iter().map(|workload| (&workload.prefix, &workload.history));
+
+            compare_seeds(seeds, expected, &lines(&pipeline.on_target(query)?))
+        })
     }
 }
 
