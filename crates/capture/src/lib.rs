@@ -20,6 +20,7 @@ mod server;
 mod settings;
 mod skipped;
 mod unsupported;
+mod uuid;
 
 pub use audit::{AuditedColumn, RuleAudit, RuleProblem};
 pub use clock::now_nanos;
@@ -36,3 +37,4 @@ pub use server::server_url;
 pub use settings::{add_error, may_drop_records, provides_positions, provides_shapes};
 pub use skipped::SkippedOperations;
 pub use unsupported::{UnsupportedSetting, unknown_filters};
+pub use uuid::new_uuid;

@@ -56,7 +56,7 @@ impl RecordFactory {
             Flavor::MariaDb => "mariadb",
         };
 
-        let run_id = uuid::Uuid::new_v4().to_string();
+        let run_id = connect_capture::new_uuid();
         let headers = if has_headers { run_headers(connector, &settings.topic_prefix, &run_id) } else { vec![] };
         let source = SourceFormat::new(connector, &settings.topic_prefix, is_compact);
 

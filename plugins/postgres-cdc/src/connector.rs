@@ -88,7 +88,6 @@ mod structure;
 mod table_status;
 mod task;
 mod unsupported;
-mod uuid;
 mod verification;
 mod watch;
 mod write_safety;

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use connect_api::{ConnectError, ErrorKind, Result};
+use connect_capture::new_uuid;
 use connect_capture::now_nanos;
 use connect_jdbc::url::ServerConfig;
 use connect_jdbc::{ErrorReason, SqlError};
@@ -29,7 +30,6 @@ use super::offset::{ChunkRequest, KeyValue, RowKey};
 use super::scan::relation;
 use super::session::{CopyPoll, DISABLE_TIMEOUTS, SqlSession, get};
 use super::standby::may_be_standby;
-use super::uuid::new_uuid;
 use crate::records::{RecordFactory, TableRecordBuilder};
 use crate::{Datum, Relation, Tuple};
 

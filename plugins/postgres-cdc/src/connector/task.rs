@@ -11,6 +11,7 @@ use connect_api::{
     SourceTaskContext, async_trait,
 };
 use connect_capture::RunTracker;
+use connect_capture::new_uuid;
 use connect_jdbc::ErrorReason;
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout};
@@ -31,7 +32,6 @@ use super::snapshot_tables::{self, Candidates};
 use super::startup::{ActiveSource, SourceOpener};
 use super::streaming::StreamReader;
 use super::table_status::statuses;
-use super::uuid::new_uuid;
 use super::watch::{PublicationState, PublicationWatcher};
 use crate::records::RecordFactory;
 

@@ -8,6 +8,7 @@ use std::future::pending;
 use std::num::NonZeroU32;
 
 use connect_api::{Result, SourceRecord};
+use connect_capture::new_uuid;
 use connect_capture::now_nanos;
 use connect_change_events::CopyMarker;
 use connect_jdbc::{ErrorReason, SqlError};
@@ -25,7 +26,6 @@ use crate::connector::processor::ChangeProcessor;
 use crate::connector::scan::{Isolation, RangeRows, Readers, View};
 use crate::connector::session::SqlSession;
 use crate::connector::settings::ConnectorSettings;
-use crate::connector::uuid::new_uuid;
 use crate::records::{RowChange, SnapshotMarker};
 use crate::stream::{Event, Lsn};
 

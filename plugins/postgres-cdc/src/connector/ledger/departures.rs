@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use connect_api::Result;
 use connect_api::tables::Difference::{MissingRows, WrongValues};
+use connect_capture::new_uuid;
 use connect_change_events::ShapeEvent;
 use connect_change_events::shape::{QualifiedName, Rename};
 use serde::{Deserialize, Serialize};
@@ -16,7 +17,6 @@ use tokio::time::sleep;
 use super::entry::TableEntry;
 use super::layout::{Layout, StreamPosition};
 use super::{State, TableLedger};
-use crate::connector::uuid::new_uuid;
 
 /// Precedes the OID in the name of a table whose new name is not known yet.
 const UNNAMED_PREFIX: &str = "__renamed:";

@@ -1,7 +1,7 @@
 //! Generates random UUIDs.
 
 /// Returns a random version 4 UUID.
-pub(super) fn new_uuid() -> String {
+pub fn new_uuid() -> String {
     uuid::Builder::from_random_bytes(fastrand::u128(..).to_be_bytes()).into_uuid().to_string()
 }
 
