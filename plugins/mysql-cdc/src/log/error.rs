@@ -10,8 +10,17 @@ const CANNOT_SEND_LOG: u16 = 1236;
 
 const DUPLICATE_ID: &str = "same server_uuid/server_id";
 const TRUNCATED: &str = "truncated in the middle of event";
-const DAMAGED: &[&str] =
-    &[TRUNCATED, "bogus data", "crc check", "corrupt", "max_allowed_packet", "event too", "decrypt"];
+const DAMAGED: &[&str] = &[
+    TRUNCATED,
+    "bogus data",
+    "crc check",
+    "corrupt",
+    "max_allowed_packet",
+    "event too",
+    "decrypt",
+    "i/o error",
+    "could not open log",
+];
 const LOST: &[&str] = &[
     "purged",
     "could not find first log",

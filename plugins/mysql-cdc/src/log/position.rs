@@ -109,15 +109,6 @@ impl LogOffset {
     pub fn is_same_server(&self, server: &ServerInfo) -> bool {
         self.server.as_ref().is_none_or(|identity| *identity == server.identity)
     }
-
-    /// Returns whether every transaction before `other` is known to be before this offset too.
-    pub fn covers(&self, other: &LogOffset) -> bool {
-        if self.server == other.server {
-            return self.position >= other.position;
-        }
-
-        self.gtids.as_ref().zip(other.gtids.as_ref()).is_some_and(|(own, other)| own.contains(other))
-    }
 }
 
 fn field<'a, T>(fields: &'a FieldMap, name: &str, read: impl Fn(&'a Value) -> Option<T>) -> Result<Option<T>, String> {
@@ -147,12 +138,10 @@ mod tests {
     }
 
     #[test]
-    fn positions_are_compared_only_within_a_server() {
-        let old = offset("1", "binlog.999999:900", "0-1-5");
+    fn files_are_ordered_by_their_numbers() {
+        let position = |text: &str| text.parse::<FilePosition>().unwrap();
 
-        assert!(offset("1", "binlog.1000000:4", "0-1-5").covers(&old));
-        assert!(!offset("1", "binlog.999999:899", "0-1-5").covers(&old));
-        assert!(offset("2", "binlog.000001:4", "0-1-5,0-2-6").covers(&old));
-        assert!(!offset("2", "binlog.1000000:4", "0-1-4,0-2-6").covers(&old));
+        assert!(position("binlog.1000000:4") > position("binlog.999999:900"));
+        assert!(position("binlog.999999:899") < position("binlog.999999:900"));
     }
 }

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use super::dump::Dump;
 use super::framer::Framer;
 use super::resume::{Resumed, resume, skip_cut_event};
-use super::{LogError, LogEvent, LogOffset, Origin, status};
+use super::{FilePosition, LogError, LogEvent, LogOffset, Origin, status};
 use crate::session::{Endpoint, Session};
 
 enum Input {
@@ -52,6 +52,12 @@ impl LogStream {
 
     pub fn is_in_transaction(&self) -> bool {
         self.replay_end.is_none() && self.framer.is_in_transaction()
+    }
+
+    /// Returns whether it is between two transactions, and has delivered all that precede `position`.
+    pub fn has_reached(&self, position: &FilePosition) -> bool {
+        // After a start by GTID, the offset's position can be ahead of the first transaction.
+        !self.is_in_transaction() && self.offset().position >= *position && self.framer.position() >= position
     }
 
     /// Describes the open transaction, or else the last one.
