@@ -8,8 +8,9 @@ mod output;
 mod run;
 mod statements;
 mod surveys;
+mod xa;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +33,8 @@ use crate::settings::{LOGIN, Settings, SnapshotMode};
 
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(200);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
+/// How long a position stays lost before it is replaced automatically. A replica may still be catching up.
+const LOSS_GRACE: Duration = Duration::from_secs(10);
 
 /// Why a run has ended.
 enum Interruption {
@@ -72,6 +75,8 @@ struct Context {
     reporter: HealthReporter,
     health: TaskHealth,
     output: Output,
+    /// The open XA transactions whose tables are known.
+    prepared: HashMap<u64, xa::Prepared>,
 }
 
 pub(crate) struct Engine {
@@ -85,28 +90,34 @@ pub(crate) struct Engine {
 impl Engine {
     pub fn new(settings: Settings, reporter: HealthReporter, output: Output, memos: BTreeMap<String, String>) -> Self {
         let health = TaskHealth::new(reporter.clone(), JdbcUrl::MySql(settings.server.clone()), &LOGIN);
+        let context = Context { settings: Arc::new(settings), reporter, health, output, prepared: HashMap::new() };
 
-        Engine { context: Context { settings: Arc::new(settings), reporter, health, output }, memos, emitter: None }
+        Engine { context, memos, emitter: None }
     }
 
     pub async fn run(mut self) {
-        let mut previous = None;
+        let mut is_stuck = false;
+        let mut lost_at: Option<Instant> = None;
+        let mut is_lost = false;
         let mut failures = 0;
 
         loop {
             let started_at = Instant::now();
-            let Err(interruption) = self.connect_and_read(previous.take()).await;
+            let Err(interruption) = self.connect_and_read(is_stuck, is_lost).await;
+
+            let earlier_loss = lost_at.filter(|_| !is_lost);
+            lost_at = matches!(interruption, Interruption::Lost(_)).then(|| earlier_loss.unwrap_or_else(Instant::now));
+
+            is_lost = lost_at.is_some_and(|time| time.elapsed() >= LOSS_GRACE);
+            is_stuck = !matches!(interruption, Interruption::Failed(_));
 
             let error = match interruption {
                 Interruption::Failed(error) if !error.is_retriable() => return self.context.output.fail(error).await,
                 Interruption::Failed(error) => error,
-                Interruption::Lost(ref cause) | Interruption::Damaged(ref cause) => {
+                Interruption::Lost(cause) | Interruption::Damaged(cause) => {
                     let remedy = "To continue from the present and copy all tables again, run `connect-node snapshot \
                                   CONNECTOR --all`";
-                    let error = ConnectError::retriable(format!("{}. {remedy}", cause.trim_end_matches('.')));
-
-                    previous = Some(interruption);
-                    error
+                    ConnectError::retriable(format!("{}. {remedy}", cause.trim_end_matches('.')))
                 }
             };
 
@@ -118,7 +129,8 @@ impl Engine {
         }
     }
 
-    async fn connect_and_read(&mut self, previous: Option<Interruption>) -> Result<Infallible> {
+    /// `is_stuck` says that the last run could not pass its position, and `is_lost` that the server keeps lacking it.
+    async fn connect_and_read(&mut self, is_stuck: bool, is_lost: bool) -> Result<Infallible> {
         let context = &mut self.context;
         let waiting = context.health.waiting_for_response();
 
@@ -135,11 +147,7 @@ impl Engine {
         let present = LogOffset::current(&mut session).await?;
         let survey = Survey::take(&mut session, &context.settings, emitter).await?;
 
-        let starts_over = match previous {
-            Some(interruption) => context.may_start_over(&interruption, &survey, emitter).await?,
-            None => false,
-        };
-
+        let starts_over = is_stuck && context.may_start_over(is_lost, &survey, emitter).await?;
         let (offset, phase) = match context.output.offset().filter(|_| !starts_over) {
             Some(offset) => resume(offset.clone(), &session, &context.settings, emitter),
             None => start_at(present, emitter),
@@ -153,14 +161,14 @@ impl Engine {
 }
 
 impl Context {
-    async fn may_start_over(&self, cause: &Interruption, survey: &Survey, emitter: &Emitter) -> Result<bool> {
+    async fn may_start_over(&self, is_lost: bool, survey: &Survey, emitter: &Emitter) -> Result<bool> {
         let is_automatic = matches!(self.settings.snapshot_mode, SnapshotMode::WhenNeeded);
 
         // An empty or unrelated server at the same address must not empty the target.
         let known = emitter.ledger.present_tables();
         let is_related = known.is_empty() || known.iter().any(|name| survey.has_table(name));
 
-        if is_automatic && is_related && matches!(cause, Interruption::Lost(_)) {
+        if is_automatic && is_related && is_lost {
             return Ok(true);
         }
 
@@ -171,6 +179,10 @@ impl Context {
 
 fn resume(mut offset: Offset, session: &Session, settings: &Settings, emitter: &mut Emitter) -> (Offset, Phase) {
     let is_same_server = offset.log.is_same_server(session.server());
+
+    if offset.batch == 0 && settings.provides_positions {
+        emitter.ledger.doubt_all("the offset was altered, so changes may be missing or repeated");
+    }
 
     // The last chunks may have rows that the new server never got.
     if !is_same_server {

@@ -29,6 +29,7 @@ struct Policy {
     cascade_rows_max: u64,
     rest: SharedRest,
     needs_flush: AtomicBool,
+    has_changed: AtomicBool,
 }
 
 impl Policy {
@@ -62,6 +63,7 @@ impl Ledger {
             cascade_rows_max: settings.cascade_rows_max,
             rest: SharedRest::default(),
             needs_flush: AtomicBool::new(true),
+            has_changed: AtomicBool::new(true),
         });
 
         let mut entries = BTreeMap::new();
@@ -96,6 +98,11 @@ impl Ledger {
 
     pub fn entries_mut(&mut self) -> impl Iterator<Item = &mut Entry> {
         self.entries.values_mut()
+    }
+
+    /// Returns whether the state of a table may have changed since the last call.
+    pub fn take_change(&self) -> bool {
+        self.policy.has_changed.swap(false, Ordering::Relaxed)
     }
 
     pub fn present_tables(&self) -> Vec<TableName> {
@@ -139,13 +146,17 @@ impl Ledger {
         self.descendants.get(name).into_iter().flatten().map(|(descendant, _)| descendant)
     }
 
-    /// Handles a change of a table for each descendant that it `reaches`.
-    pub fn cascade(&mut self, name: &TableName, reaches: impl Fn(&Ancestor) -> bool) {
+    /// Handles a change of a table for each descendant that it `reaches`. Returns whether there was one.
+    pub fn cascade(&mut self, name: &TableName, reaches: impl Fn(&Ancestor) -> bool) -> bool {
+        let mut has_cascade = false;
+
         for (descendant, _) in self.descendants.get(name).into_iter().flatten().filter(|(_, it)| reaches(it)) {
             if let Some(entry) = self.entries.get_mut(descendant).filter(|entry| !entry.is_gone()) {
                 entry.on_cascade();
+                has_cascade = true;
             }
         }
+        has_cascade
     }
 
     /// Must be called after the ancestors of an entry have changed.

@@ -21,7 +21,9 @@ const STATEMENT_BYTES_MAX: usize = 16 << 20;
 pub(crate) enum Statement {
     Harmless,
     Truncate(TableName),
-    /// Changes no value, but may change the definition, or create the table. The added columns are null in all rows.
+    /// Creates an empty table unless it exists. Some applications repeat this for each request.
+    Ensure(TableName),
+    /// Changes no value, but may change the definition. The added columns are null in all rows.
     Alter {
         table: TableName,
         added: Vec<String>,

@@ -6,8 +6,9 @@ use std::time::{Duration, SystemTime};
 
 use connect_jdbc::ErrorReason;
 
-use super::emitter::Version;
+use super::emitter::{Emitter, Version};
 use super::run::Run;
+use super::xa::Prepared;
 use super::{Interruption, Result};
 use crate::catalog::{self, Refined};
 use crate::decode::TableMap;
@@ -16,11 +17,9 @@ use crate::table::{Change, TableDefinition, TableName};
 
 /// A change of a key has two events.
 const EVENTS_PER_CHANGE: u64 = 2;
-/// The number of prepared transactions in an offset. The outcome of any other puts all tables in doubt.
-const PREPARED_MAX: usize = 1000;
 const CACHED_MAPPINGS_MAX: usize = 20_000;
 
-const ROLLED_BACK: &str = "a transaction was rolled back after its rows were logged";
+pub(super) const ROLLED_BACK: &str = "a transaction was rolled back after its rows were logged";
 
 /// What to do with the rows that follow a table map.
 struct Mapping {
@@ -36,8 +35,6 @@ struct Mapping {
 pub(super) struct Changes {
     /// By the bytes of their table maps.
     cache: HashMap<Vec<u8>, Arc<Mapping>>,
-    /// The tables of each XA transaction that was prepared in this run, if they are known.
-    prepared: HashMap<u64, Vec<Arc<TableName>>>,
     /// The commit time of each table's last change since the previous report.
     changed_at: HashMap<Arc<TableName>, i64>,
     transaction: Transaction,
@@ -48,16 +45,34 @@ struct Transaction {
     id: u64,
     row_events: u64,
     has_statement: bool,
+    has_cascade: bool,
     /// By table ID.
     mappings: HashMap<u64, Arc<Mapping>>,
     /// The index of each table's last event. Counting by table makes it independent of the table list.
     indexes: HashMap<Arc<TableName>, u64>,
 }
 
+impl Transaction {
+    /// Returns `None` if its tables are unknown.
+    fn to_prepared(&self) -> Option<Prepared> {
+        let tables = self.mappings.values().map(|mapping| mapping.name.clone()).collect();
+
+        (!self.has_statement).then_some(Prepared { tables, has_cascade: self.has_cascade })
+    }
+}
+
 impl Changes {
-    /// Must be called when the definition, the selection or the descendants of a table may have changed.
-    pub fn forget_mappings(&mut self) {
-        self.cache.clear();
+    pub fn forget_mappings(&mut self, name: &TableName) {
+        self.cache.retain(|_, mapping| *mapping.name != *name);
+    }
+
+    /// Must be called after a survey. It keeps what it can, because a new mapping needs queries on MariaDB.
+    pub fn forget_outdated_mappings(&mut self, emitter: &Emitter) {
+        self.cache.retain(|_, mapping| {
+            let is_current = matches!(&mapping.version, Some(Ok(version)) if emitter.is_current(version));
+
+            is_current && mapping.has_descendants == emitter.ledger.has_descendants(&mapping.name)
+        });
     }
 
     pub fn take_change_times(&mut self) -> impl Iterator<Item = (Arc<TableName>, SystemTime)> {
@@ -84,7 +99,7 @@ impl Run<'_> {
             LogEvent::Rollback => {
                 self.changes.transaction.indexes.keys().for_each(|name| self.emitter.ledger.doubt(name, ROLLED_BACK));
             }
-            LogEvent::XaPrepare(xid) => self.on_prepare(xid),
+            LogEvent::XaPrepare(xid) => self.on_xa_prepare(xid, self.changes.transaction.to_prepared()),
             LogEvent::XaCommit(xid) => self.on_xa_commit(xid),
             LogEvent::XaRollback(xid) => self.on_xa_rollback(xid),
             LogEvent::End => self.end_transaction(),
@@ -104,44 +119,7 @@ impl Run<'_> {
         transaction.mappings.clear();
         transaction.row_events = 0;
         transaction.has_statement = false;
-    }
-
-    fn on_prepare(&mut self, xid: u64) {
-        if self.offset.prepared.len() >= PREPARED_MAX {
-            return;
-        }
-        self.offset.prepared.insert(xid);
-
-        let Changes { transaction, prepared, .. } = &mut self.changes;
-        if !transaction.has_statement {
-            prepared.insert(xid, transaction.mappings.values().map(|mapping| mapping.name.clone()).collect());
-        }
-    }
-
-    fn on_xa_commit(&mut self, xid: u64) {
-        self.changes.prepared.remove(&xid);
-
-        if !self.offset.prepared.remove(&xid) {
-            self.emitter.ledger.doubt_all("an XA transaction was committed whose rows may precede the first copy");
-        }
-    }
-
-    fn on_xa_rollback(&mut self, xid: u64) {
-        self.offset.prepared.remove(&xid);
-
-        match self.changes.prepared.remove(&xid) {
-            Some(tables) => tables.iter().for_each(|name| self.emitter.ledger.doubt(name, ROLLED_BACK)),
-            None => self.emitter.ledger.doubt_all(ROLLED_BACK),
-        }
-    }
-
-    /// Returns whether a prepared transaction may have changed the table, which a query cannot see yet.
-    pub(super) fn has_prepared_changes(&mut self, name: &TableName) -> bool {
-        let ancestors = self.emitter.entry(name).ancestors();
-        let affects = |table: &Arc<TableName>| **table == *name || ancestors.iter().any(|it| it.table == **table);
-
-        let mut transactions = self.offset.prepared.iter().map(|xid| self.changes.prepared.get(xid));
-        transactions.any(|tables| tables.is_none_or(|tables| tables.iter().any(affects)))
+        transaction.has_cascade = false;
     }
 
     async fn resolve(&mut self, event: &MapEvent) -> Result<Arc<Mapping>> {
@@ -164,7 +142,7 @@ impl Run<'_> {
         };
 
         if self.changes.cache.len() >= CACHED_MAPPINGS_MAX {
-            self.changes.forget_mappings();
+            self.changes.cache.clear();
         }
 
         let map = map.and_then(|map| map.ok());
@@ -181,7 +159,7 @@ impl Run<'_> {
     ) -> Result<Option<std::result::Result<Arc<Version>, String>>> {
         let _waiting = self.context.health.waiting_for_response();
 
-        let previous = self.emitter.version(&definition.name).map(|version| &version.definition);
+        let previous = self.emitter.last_definition(&definition.name);
         match catalog::refine(&mut self.session, definition, previous).await? {
             Refined::Table => {}
             Refined::Ignored => return Ok(None),
@@ -191,7 +169,7 @@ impl Run<'_> {
         let name = &definition.name;
         match self.emitter.version(name) {
             Some(version) if version.definition == *definition => return Ok(Some(Ok(version.clone()))),
-            Some(_) => self.changes.forget_mappings(),
+            Some(_) => self.changes.forget_mappings(name),
             None => {}
         }
 
@@ -224,12 +202,15 @@ impl Run<'_> {
         let decoded = mapping.map.as_ref().map(|map| map.decode(event, &mut changes).map(|()| &map.definition));
 
         if mapping.has_descendants && event.checks_foreign_keys {
-            self.emitter.ledger.cascade(&mapping.name, |ancestor| match (&event.kind, &decoded) {
-                (RowsKind::Insert, _) => false,
-                (RowsKind::Delete, _) => ancestor.on_delete,
-                (_, Some(Ok(definition))) => ancestor.on_update.iter().any(|it| may_change(it, definition, &changes)),
-                _ => !ancestor.on_update.is_empty(),
-            });
+            transaction.has_cascade |=
+                self.emitter.ledger.cascade(&mapping.name, |ancestor| match (&event.kind, &decoded) {
+                    (RowsKind::Insert, _) => false,
+                    (RowsKind::Delete, _) => ancestor.on_delete,
+                    (_, Some(Ok(definition))) => {
+                        ancestor.on_update.iter().any(|it| may_change(it, definition, &changes))
+                    }
+                    _ => !ancestor.on_update.is_empty(),
+                });
         }
 
         match (&mapping.version, &decoded) {

@@ -17,7 +17,7 @@ use crate::log::{self, FilePosition};
 use crate::table::TableName;
 
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
-const RETENTION_INTERVAL: Duration = Duration::from_secs(10);
+pub(super) const RETENTION_INTERVAL: Duration = Duration::from_secs(10);
 const RETENTION: &str = "retention";
 
 /// Work that has been sent.
@@ -39,6 +39,8 @@ pub(super) struct Checkpoints {
     pending: Option<Checkpoint>,
     /// The progress of the reached checkpoints, each with the number of its batch.
     uncommitted: VecDeque<(u64, Vec<Progress>)>,
+    /// The time of the last one that was reached.
+    reached: Option<SystemTime>,
     next_tick: Instant,
     next_retention_check: Instant,
     /// The count of transactions and events at the last tick.
@@ -50,6 +52,7 @@ impl Checkpoints {
         Checkpoints {
             pending: None,
             uncommitted: VecDeque::new(),
+            reached: None,
             next_tick: Instant::now(),
             next_retention_check: Instant::now(),
             last_count: None,
@@ -120,16 +123,16 @@ impl Run<'_> {
         copies.chain(self.copies.sent_repairs().map(Progress::Repair)).collect()
     }
 
-    async fn check_retention(&mut self, is_lagging: bool) -> Result<()> {
+    pub(super) async fn check_retention(&mut self, is_lagging: bool) -> Result<()> {
         let micros = self.stream.origin().time_micros;
-        let oldest = (is_lagging && micros > 0).then(|| system_time(micros));
+        let oldest = (micros > 0).then(|| system_time(micros)).max(self.checkpoints.reached).filter(|_| is_lagging);
         let lag = oldest.and_then(|time| time.elapsed().ok()).unwrap_or_default();
 
         let offset = self.stream.offset().clone();
         let retention = log::retention(&mut self.session, &offset, lag).await?;
 
         let mut backlog = Backlog::default().with_bytes(retention.unread_bytes);
-        backlog.oldest = oldest;
+        backlog.oldest = oldest.filter(|_| retention.unread_bytes > 0);
         self.context.reporter.set_backlog(Some(backlog));
 
         match retention.warning {
@@ -143,6 +146,7 @@ impl Run<'_> {
 
     pub(super) async fn complete_checkpoint(&mut self) -> Result<()> {
         let Some(Checkpoint { time, mut progress, .. }) = self.checkpoints.pending.take() else { return Ok(()) };
+        self.checkpoints.reached = Some(time);
 
         self.apply_survey(&mut progress)?;
         self.accept_requests().await?;

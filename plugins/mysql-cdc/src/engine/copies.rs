@@ -94,8 +94,8 @@ impl Run<'_> {
         match &self.copies.wait {
             None => true,
             Some(Wait::Time(time)) => !self.stream.is_in_transaction() && Instant::now() >= *time,
-            Some(Wait::Position(position)) => self.has_reached(position),
-            Some(Wait::Scan(_, scan)) => self.has_reached(scan.position()),
+            Some(Wait::Position(position)) => self.stream.has_reached(position),
+            Some(Wait::Scan(_, scan)) => self.stream.has_reached(scan.position()),
         }
     }
 
@@ -128,7 +128,8 @@ impl Run<'_> {
     }
 
     fn next_table(&self) -> Option<Arc<Version>> {
-        let needs_repair = |name: &TableName| self.copies.repairs.iter().any(|it| it.table == *name && !it.keys.is_empty());
+        let needs_repair =
+            |name: &TableName| self.copies.repairs.iter().any(|it| it.table == *name && !it.keys.is_empty());
 
         let entries = self.emitter.ledger.entries();
         let ready = entries.filter(|entry| entry.is_ready() || (needs_repair(entry.name()) && entry.may_be_read()));
@@ -212,7 +213,7 @@ impl Run<'_> {
     async fn send_scan(&mut self, version: &Arc<Version>, mut scan: Box<Scan>) -> Result<()> {
         let name = &version.definition.name;
 
-        if !self.emitter.version(name).is_some_and(|current| Arc::ptr_eq(current, version)) {
+        if !self.emitter.is_current(version) {
             return Ok(());
         }
         if self.has_prepared_changes(name) {

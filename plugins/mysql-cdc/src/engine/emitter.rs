@@ -51,7 +51,15 @@ impl Emitter {
             entry.depart(is_dropped);
         }
 
-        Emitter { ledger, factory, records: Vec::new(), settings, runs, versions: HashMap::new(), last_versions: HashMap::new() }
+        Emitter {
+            ledger,
+            factory,
+            records: Vec::new(),
+            settings,
+            runs,
+            versions: HashMap::new(),
+            last_versions: HashMap::new(),
+        }
     }
 
     pub fn selects(&self, name: &TableName) -> bool {
@@ -64,6 +72,14 @@ impl Emitter {
 
     pub fn version(&self, name: &TableName) -> Option<&Arc<Version>> {
         self.versions.get(name)
+    }
+
+    pub fn is_current(&self, version: &Arc<Version>) -> bool {
+        self.version(&version.definition.name).is_some_and(|current| Arc::ptr_eq(current, version))
+    }
+
+    pub fn last_definition(&self, name: &TableName) -> Option<&TableDefinition> {
+        self.last_versions.get(name).map(|version| &version.definition)
     }
 
     pub fn outdate(&mut self, name: &TableName) {

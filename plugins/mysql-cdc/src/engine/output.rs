@@ -58,6 +58,10 @@ impl Output {
         self.commits.committed.load(Ordering::Relaxed) >= number
     }
 
+    pub(super) async fn await_capacity(&self) {
+        _ = self.sender.reserve().await;
+    }
+
     /// Waits while the task's queue is full. Only the last record gets the new offset.
     pub(super) async fn send(
         &mut self,

@@ -8,7 +8,7 @@ use futures_util::FutureExt;
 use tokio::time::{sleep, timeout};
 
 use super::changes::Changes;
-use super::checkpoints::Checkpoints;
+use super::checkpoints::{Checkpoints, RETENTION_INTERVAL};
 use super::copies::Copies;
 use super::emitter::Emitter;
 use super::surveys::{Survey, Surveys};
@@ -77,7 +77,7 @@ impl<'a> Run<'a> {
             if self.checkpoints.is_tick_due() {
                 Box::pin(self.tick()).await?;
             }
-            if self.checkpoints.position().is_some_and(|position| self.has_reached(position)) {
+            if self.checkpoints.position().is_some_and(|position| self.stream.has_reached(position)) {
                 Box::pin(self.complete_checkpoint()).await?;
             }
             self.store_committed_progress();
@@ -106,10 +106,6 @@ impl<'a> Run<'a> {
         Ok(timeout(IDLE_TIMEOUT, self.stream.next()).await.ok().transpose()?)
     }
 
-    pub fn has_reached(&self, position: &FilePosition) -> bool {
-        !self.stream.is_in_transaction() && self.stream.offset().position >= *position
-    }
-
     /// Returns the origin of an event that does not come from the log.
     pub fn present_origin(&self) -> Origin {
         let FilePosition { file, offset } = &self.stream.offset().position;
@@ -132,10 +128,19 @@ impl<'a> Run<'a> {
         }
 
         self.offset.log = self.stream.offset().clone();
-        if self.surveys.has_applied_one() {
-            self.offset.set_awaited(self.emitter.ledger.entries().filter(|it| it.awaits_rows()).map(Entry::label));
-        } else {
+        if !self.surveys.has_applied_one() {
             self.offset.await_all_tables();
+        } else if self.emitter.ledger.take_change() {
+            self.offset.set_awaited(self.emitter.ledger.entries().filter(|it| it.awaits_rows()).map(Entry::label));
+        }
+
+        // The log also expires while the task is paused, or Kafka is down.
+        while timeout(RETENTION_INTERVAL, self.context.output.await_capacity()).await.is_err() {
+            let is_lagging = true;
+
+            if Box::pin(self.check_retention(is_lagging)).await.is_err() {
+                self.context.reporter.set_backlog(None);
+            }
         }
 
         self.batch_bytes = 0;

@@ -18,11 +18,16 @@ impl Run<'_> {
         match classify(event, self.session.server()) {
             Statement::Harmless => {}
             Statement::Truncate(table) => self.on_truncate(table),
+            Statement::Ensure(table) => {
+                if self.emitter.selects(&table) && !self.surveys.knows(&table) {
+                    self.surveys.request();
+                }
+            }
             Statement::Alter { table, added } => {
                 self.outdate(&table);
 
                 if let Some(entry) = self.emitter.ledger.get(&table) {
-                    entry.on_new_columns(&added);
+                    entry.on_alter(&added);
                 }
             }
             Statement::Change { tables, keeps_rows, adds_cascade } => {
@@ -82,7 +87,7 @@ impl Run<'_> {
     fn outdate(&mut self, table: &TableName) {
         if self.context.settings.tables.includes(table) || self.emitter.ledger.has_descendants(table) {
             self.surveys.outdate(table);
-            self.changes.forget_mappings();
+            self.changes.forget_mappings(table);
             self.emitter.outdate(table);
         }
 

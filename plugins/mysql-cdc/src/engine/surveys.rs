@@ -164,7 +164,7 @@ impl Run<'_> {
         }
 
         self.emitter.ledger.index_descendants();
-        self.changes.forget_mappings();
+        self.changes.forget_outdated_mappings(self.emitter);
         self.surveys.last = Some((Instant::now(), duration));
         Ok(())
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use connect_api::tables::Difference::{self, ExtraRows, MissingRows, WrongValues};
@@ -71,6 +72,7 @@ pub(crate) struct Entry {
     attempt: Option<Attempt>,
     /// Whether a target may have rows that no event will remove.
     needs_markers: bool,
+    has_started_over: bool,
     /// Why the table cannot be captured.
     problem: Option<String>,
     /// Why some of its changes may be missed.
@@ -102,6 +104,7 @@ impl Entry {
             attempt: memo.attempt.clone(),
             memo,
             needs_markers: true,
+            has_started_over: false,
             problem: None,
             warning: None,
             failures: Failures::default(),
@@ -197,10 +200,18 @@ impl Entry {
         self.mark(difference, cause, remedy);
     }
 
-    /// Like [`Entry::doubt`], for a change that may also have reordered the rows.
+    /// Like [`Entry::doubt`], for a statement. A running copy starts over, but only once.
     pub fn on_rewrite(&mut self, difference: Difference, cause: &str) {
-        self.abandon_copy();
+        if self.attempt.is_some() && !std::mem::replace(&mut self.has_started_over, true) {
+            self.abandon_copy();
+        }
         self.doubt(difference, cause);
+
+        // The server does not confirm the drop of a table that the user may not read.
+        if self.problem.is_some() && !self.was_defined() {
+            let is_dropped = false;
+            self.depart(is_dropped);
+        }
     }
 
     pub fn on_cascade(&mut self) {
@@ -239,8 +250,11 @@ impl Entry {
         self.mark(WrongValues, &cause, "Correct the value, and run `connect-node snapshot`");
     }
 
-    pub fn on_new_columns(&mut self, columns: &[String]) {
-        for column in columns {
+    pub fn on_alter(&mut self, added_columns: &[String]) {
+        // It may have dropped a foreign key that no survey has seen.
+        self.needs_markers |= self.was_defined();
+
+        for column in added_columns {
             if !self.memo.layout.expect(column) {
                 self.on_rewrite(MissingRows, &format!("its new column {column} has the name of an earlier one"));
             }
@@ -256,7 +270,8 @@ impl Entry {
         self.memo.is_gone = false;
 
         if let Some(cause) = change.doubt {
-            self.on_rewrite(MissingRows, &cause);
+            self.abandon_copy();
+            self.doubt(MissingRows, &cause);
         }
 
         // A sink gives up a repeated copy whose columns change.
@@ -279,7 +294,7 @@ impl Entry {
         let has_new_ancestor = ancestors.iter().any(|ancestor| !self.memo.ancestors.contains(ancestor));
         let has_changed = ancestors != self.memo.ancestors;
 
-        // The server caches its estimate for up to a day.
+        // The estimate can be far below the count of the last copy.
         self.memo.estimated_rows = self.memo.estimated_rows.max(estimated_rows);
         self.memo.ancestors = ancestors;
         self.warning = warning;
@@ -397,6 +412,11 @@ impl Entry {
     }
 
     pub fn on_failure(&mut self, error: SqlError) {
+        // The cursor may not fit the table any more.
+        if self.memo.is_doubted && !error.is_retriable() {
+            self.abandon_copy();
+        }
+
         self.failures.record(error);
         self.report();
     }
@@ -413,6 +433,7 @@ impl Entry {
         if committed.is_complete {
             self.remove_marks(committed.has_markers);
             self.attempt = None;
+            self.has_started_over = false;
         }
 
         self.memo.attempt = Some(committed).filter(|attempt| !attempt.is_complete);
@@ -464,6 +485,8 @@ impl Entry {
     }
 
     fn report(&self) {
+        self.policy.has_changed.store(true, Ordering::Relaxed);
+
         if self.memo.is_gone {
             return self.policy.reporter.remove(&self.label);
         }

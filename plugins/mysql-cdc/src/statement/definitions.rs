@@ -72,8 +72,7 @@ fn classify_new_table(mut sql: Cursor<'_>) -> Option<Statement> {
     } else if is_temporary {
         Statement::Harmless
     } else if keeps_existing && query.is_none() {
-        // MySQL logs this even if the table exists, and some applications send it all the time.
-        Statement::Alter { table, added: Vec::new() }
+        Statement::Ensure(table)
     } else {
         Statement::Change { tables: vec![table], keeps_rows: false, adds_cascade: alter::adds_cascade(sql) }
     })

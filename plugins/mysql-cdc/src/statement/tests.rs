@@ -49,6 +49,7 @@ alter d.t
     ALTER ONLINE TABLE IF EXISTS t NOWAIT FORCE
     CREATE UNIQUE INDEX `on` USING BTREE ON t (c)
     DROP INDEX i ON d.t
+ensure d.t
     CREATE TABLE IF NOT EXISTS t (c int)
 alter d.t c
     @ ADD c int NULL DEFAULT NULL
@@ -161,6 +162,7 @@ fn describe(event: &QueryEvent, server: &ServerInfo) -> String {
     let (kind, names) = match classify(event, server) {
         Statement::Harmless => ("harmless", vec![]),
         Statement::Truncate(table) => ("truncate", vec![table.to_string()]),
+        Statement::Ensure(table) => ("ensure", vec![table.to_string()]),
         Statement::Alter { table, added } => ("alter", [vec![table.to_string()], added].concat()),
         Statement::Change { tables, keeps_rows, adds_cascade } => {
             let cascade = adds_cascade.then(|| "cascade".to_owned());
