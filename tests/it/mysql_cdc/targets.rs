@@ -165,7 +165,7 @@ async fn nul_neither_blocks_rows_nor_merges_keys() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn unmanaged_copy_follows_unrelated_types_and_a_lost_key() {
+async fn unmanaged_copy_follows_unrelated_types_and_keys() {
     let pipeline = Pipeline::new(&[]).await;
     let Pipeline { shop, copy, .. } = &pipeline;
 
@@ -182,5 +182,8 @@ async fn unmanaged_copy_follows_unrelated_types_and_a_lost_key() {
 
     shop.run("DELETE FROM t WHERE name = 'A'");
     await_moved(&pipeline, "SELECT name FROM t", "a").await;
+
+    shop.run("ALTER TABLE t ADD number int AUTO_INCREMENT PRIMARY KEY");
+    await_moved(&pipeline, "SELECT number FROM t", "1").await;
     pipeline.await_healthy().await;
 }

@@ -223,6 +223,13 @@ impl Partition {
             self.tables().set_memo(&self.memo_key(), Some(self.id.clone()));
         }
 
+        // A short copy may end before the next report, which still has to reset the table's status.
+        for name in progress.state.tables.iter().filter(|it| it.recopy.is_some()).map(|it| it.target.to_string()) {
+            if !self.recopied.contains(&name) {
+                self.recopied.push(name);
+            }
+        }
+
         self.progress = Some(progress);
         self.needs_report = true;
     }

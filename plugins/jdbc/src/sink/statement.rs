@@ -76,7 +76,7 @@ impl<'a> StatementRows<'a> {
         };
         rows.converted = rows.convert(product, change.origin.is_some())?;
 
-        if target.is_from_binlog() {
+        if target.is_from_binlog() && !change.is_definition {
             rows.fit_mysql_values(product)?;
         }
         Ok(rows)
