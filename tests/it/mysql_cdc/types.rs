@@ -127,7 +127,7 @@ async fn snapshot_and_stream_have_the_values_of_the_server() {
     let tables = create_tables(shop);
 
     pipeline.create_source(&[("tombstones.on.delete", "false"), ("column.propagate.source.type", ".*")]).await;
-    assert!(copy.reaches(async || copy.is_only_streaming().await || copy.problem().await.is_some()).await);
+    assert!(copy.reaches(async || copy.is_only_streaming().await && copy.problem().await.is_none()).await);
 
     for table @ Table { name, rows, .. } in &tables {
         shop.run(&format!(
