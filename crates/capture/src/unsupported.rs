@@ -16,6 +16,14 @@ const SHOWN_PARTS_MAX: usize = 5;
 pub struct UnsupportedSetting(pub &'static str, pub &'static [&'static str], pub &'static str);
 
 impl UnsupportedSetting {
+    pub const CONVERTERS: Self = Self("converters", &[""], "Custom column conversion");
+    pub const FAILURE_HANDLING: Self =
+        Self("event.processing.failure.handling.mode", &["", "fail"], "Skipping changes that fail to process");
+    pub const SYSTEM_TABLES: Self = Self("table.ignore.builtin", &["", "true"], "Capturing system tables");
+    pub const SNAPSHOT_QUERY: Self =
+        Self("snapshot.query.mode", &["", "select_all"], "A custom Java class for snapshot queries");
+    pub const OPENLINEAGE: Self = Self("openlineage.integration.enabled", &["", "false"], "OpenLineage");
+
     pub fn accepts(self, value: &str) -> bool {
         self.1.iter().any(|word| value.eq_ignore_ascii_case(word))
     }

@@ -133,7 +133,10 @@ impl SqlError {
 
     /// Returns whether a value is beyond the database's types or limits, as opposed to violating a constraint.
     pub(crate) fn is_unstorable(&self) -> bool {
-        self.is_row_error() && (self.sqlstate().starts_with("22") || self.sqlstate() == "54000")
+        // MySQL has only general SQLSTATEs for a truncated or incorrect value.
+        let is_incorrect = matches!(self.number, Some(1265 | 1366));
+
+        self.is_row_error() && (is_incorrect || self.sqlstate().starts_with("22") || self.sqlstate() == "54000")
     }
 
     /// Returns true if the user lacks a privilege for the statement.

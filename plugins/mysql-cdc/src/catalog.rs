@@ -30,6 +30,8 @@ pub(crate) struct CatalogTable {
     /// Whether the definition is missing only because of a concurrent statement.
     pub is_transient: bool,
     pub estimated_rows: u64,
+    /// The name and the expression of each generated column.
+    pub generated: Vec<(String, String)>,
     pub ancestors: Vec<Ancestor>,
     /// Why `ancestors` may be incomplete.
     pub warning: Option<String>,
@@ -38,11 +40,13 @@ pub(crate) struct CatalogTable {
 impl CatalogTable {
     fn new(name: &TableName, description: &Result<Description>) -> CatalogTable {
         let definition = description.as_ref().map_err(SqlError::clone).and_then(|it| it.definition(name));
+        let generated = description.iter().flat_map(|it| &it.columns).filter(|it| !it.expression.is_empty());
 
         CatalogTable {
             is_transient: definition.as_ref().is_err_and(SqlError::is_retriable),
             definition: definition.map_err(|error| error.to_string()),
             estimated_rows: description.as_ref().map_or(0, |it| it.estimated_rows),
+            generated: generated.map(|it| (it.name.clone(), it.expression.clone())).collect(),
             ancestors: Vec::new(),
             warning: None,
         }

@@ -16,7 +16,7 @@ use tokio::try_join;
 use self::database::{Database, Relation};
 use crate::catalog;
 use crate::session::Session;
-use crate::settings::Settings;
+use crate::settings::{Settings, is_shadow_table};
 use crate::table::TableName;
 
 /// The server does not tell where a transaction has written, so its session's database decides.
@@ -27,6 +27,7 @@ const WRITING_TRANSACTIONS: &str = "\
     WHERE t.trx_rows_modified > 0 AND (p.DB IS NULL OR p.DB = DATABASE())";
 
 const UNSEEN_TRANSACTIONS: &str = "Uncommitted writes were not checked, because the source's user lacks PROCESS.";
+const OTHER_SESSIONS: &str = "Uncommitted writes were not checked in sessions with another default database.";
 const ZERO_DATES: &str = "A zero date is NULL in the target, unless its column is NOT NULL in both databases. \
                           Statements that involve zero dates need an empty sql_mode.";
 
@@ -100,7 +101,7 @@ impl Mover for MySqlMover {
         for table in relations.iter().filter(|relation| !relation.is_sequence) {
             let name = TableName::new(&*source.name, &*table.name);
 
-            match captured.get(&name).is_some_and(|table| table.definition.is_ok()) {
+            match !is_shadow_table(&name) && captured.get(&name).is_some_and(|table| table.definition.is_ok()) {
                 true => comparison.copied_tables.push(name.to_string()),
                 false => comparison.findings.extend(compare_rows(&mut source, target.as_mut(), table).await?),
             }
@@ -110,9 +111,9 @@ impl Mover for MySqlMover {
             let problem = "it is a replica, so the writes to its primary are unknown; copy from the primary";
             comparison.findings.push(Finding::new("source", &source.name, problem));
         }
-        if source.rows_if_allowed(WRITING_TRANSACTIONS).await?.is_none() {
-            comparison.notes.push(UNSEEN_TRANSACTIONS.to_owned());
-        }
+
+        let sees_transactions = source.rows_if_allowed(WRITING_TRANSACTIONS).await?.is_some();
+        comparison.notes.push(if sees_transactions { OTHER_SESSIONS } else { UNSEEN_TRANSACTIONS }.to_owned());
         Ok(comparison)
     }
 
@@ -149,12 +150,13 @@ async fn compare_schemas(source: &mut Database, relations: &[Relation], target: 
     let target_relations = target.relations().await?;
     let (wanted, present) = try_join!(source.objects(relations), target.objects(&target_relations))?;
 
+    let unproven = source.unproven_privileges().await?;
     let is_same_product = source.session.server().flavor == target.session.server().flavor;
-    let mut comparison = objects::compare(&wanted, &present, is_same_product);
+    let mut comparison = objects::compare(&wanted, &present, is_same_product, !unproven.contains(&"TRIGGER"));
     comparison.notes.extend(["Users and grants are not compared.", ZERO_DATES].map(str::to_owned));
 
-    let unproven = source.unproven_privileges().await?.join(", ");
     if !unproven.is_empty() {
+        let unproven = unproven.join(", ");
         comparison.notes.push(format!(
             "The target may lack triggers or events, or have other views, unless the source's user has {unproven}."
         ));

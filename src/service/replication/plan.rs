@@ -189,10 +189,14 @@ impl<'a> Planner<'a> {
 /// Returns whether two configurations connect the same database to the same topics.
 pub(super) fn is_same_connector(plugin: &dyn CopyConnector, planned: &Props, stored: &Props) -> bool {
     plugin.identity_settings().iter().chain(&[TOPIC_PREFIX, TOPICS_REGEX]).all(|setting| {
-        // The parameters of a URL may have been tuned since.
-        let [planned, stored] = [planned, stored].map(|config| config.get(*setting)?.split('?').next());
+        let [planned, stored] = [planned, stored].map(|config| config.get(*setting).map(|it| identity(it)));
         planned == stored
     })
+}
+
+/// Removes the parameters of a URL, which may have been tuned. A pattern such as `(?-i)shop` stays whole.
+fn identity(value: &str) -> &str {
+    value.split('?').next().filter(|start| start.contains(':')).unwrap_or(value)
 }
 
 /// Returns the client and its setting, if this is an override that the worker does not allow.

@@ -107,6 +107,10 @@ fn each_target_has_its_own_slot() {
 
     assert_ne!(first.source.config["slot.name"], other.source.config["slot.name"]);
     assert!(!is_same_connector(&JdbcTarget, &first.sink.config, &other.sink.config));
+
+    let [shop, blog] = ["(?-i)shop", "(?-i)blog"]
+        .map(|it| connect_api::Props::from_iter([("topics.regex".to_owned(), it.to_owned())]));
+    assert!(!is_same_connector(&JdbcTarget, &shop, &blog));
 }
 
 #[test]

@@ -62,6 +62,10 @@ async fn plan_names_what_it_cannot_do() {
     pipeline.shop.run("CREATE TABLE calls (person int, FOREIGN KEY (person) REFERENCES people (id) ON DELETE CASCADE)");
     replicate(&pipeline, &["--print"]).await.expect(0, &["cannot resume: shop.calls", "after each: shop.calls"]);
 
+    pipeline.shop.run("ALTER TABLE people ADD login text AS (lower(email))");
+    let plan = replicate(&pipeline, &["--print", "--mask-columns=people.email"]).await;
+    assert!(plan.stdout.contains("hidden ones: shop.people.login"), "{plan:?}");
+
     pipeline.shop.run("CREATE DATABASE Shop; CREATE TABLE Shop.other (id int PRIMARY KEY)");
     replicate(&pipeline, &[]).await.expect(3, &["database.include.list=(?-i)shop"]);
     replicate(&pipeline, &["--print", "--source-setting=database.include.list=(?-i)shop"]).await.expect(0, &[]);

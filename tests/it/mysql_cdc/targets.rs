@@ -114,7 +114,10 @@ async fn loaded_schema_is_kept_and_its_trigger_is_named() {
     assert!(matches!(&statements[..], [only] if only.contains("bonus")), "{statements:?}");
 
     shop.run(&format!("USE moved; {TRIGGER}"));
-    copy.run(&["promote", "copy", "--rehearse"]).await.expect(0, &["The target is ready"]);
+    copy.run(&["promote", "copy", "--rehearse"]).await.expect(0, &["The target is ready", "another default database"]);
+
+    shop.run("CREATE TABLE _prices_old AS SELECT 1 AS id");
+    copy.run(&["promote", "copy", "--rehearse"]).await.expect(3, &["_prices_old", "not copied"]);
 
     copy.request_copy(&["posts"]).await;
     await_mark(&pipeline, "its trigger bonus").await;

@@ -60,7 +60,7 @@ impl Dialect {
                 let set_clause = self.equality_list(target.non_keys, ", ");
                 format!("UPDATE {table} SET {set_clause} WHERE {}", self.equality_list(target.keys, " AND "))
             }
-            WriteAction::DeleteOne => self.delete_one(target, |_| "?"),
+            WriteAction::DeleteOne => self.delete_one(target, |_| &["?"]),
             WriteAction::Delete if row_count == 1 => {
                 format!("DELETE FROM {table} WHERE {}", self.equality_list(target.keys, " AND "))
             }
@@ -78,15 +78,22 @@ impl Dialect {
         }
     }
 
-    /// Returns the MySQL or SQLite statement for [`WriteAction::DeleteOne`]. `param` returns the expression that a
+    /// Returns the MySQL or SQLite statement for [`WriteAction::DeleteOne`]. `params` returns the expressions that a
     /// column is compared with.
-    pub(crate) fn delete_one(&self, target: StatementTarget<'_>, param: impl Fn(&str) -> &'static str) -> String {
+    pub(crate) fn delete_one(
+        &self,
+        target: StatementTarget<'_>,
+        params: impl Fn(&str) -> &'static [&'static str],
+    ) -> String {
         let table = self.quote_table(target.table);
         let is_mysql = self.product == Product::MySql;
         let operator = if is_mysql { "<=>" } else { "IS" };
 
-        let equals = |name: &String| format!("{} {operator} {}", self.quote(name), param(name));
-        let condition = target.keys.iter().map(equals).collect::<Vec<_>>().join(" AND ");
+        let equals = |name: &String| {
+            let column = self.quote(name);
+            params(name).iter().map(move |param| format!("{column} {operator} {param}"))
+        };
+        let condition = target.keys.iter().flat_map(equals).collect::<Vec<_>>().join(" AND ");
 
         let row = format!("FROM {table} WHERE {condition} LIMIT 1");
         if is_mysql {

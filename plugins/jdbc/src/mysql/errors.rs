@@ -21,7 +21,7 @@ pub fn to_sql_error(error: &Error) -> SqlError {
             return SqlError::new(ErrorReason::Unreachable, "received an unexpected packet from the server");
         }
         Error::Driver(DriverError::BulkExecute(_)) => {
-            return SqlError::data("a row exceeds the server's max_allowed_packet");
+            return SqlError::unstorable("a row exceeds the server's max_allowed_packet".to_owned());
         }
         Error::Driver(_) | Error::Other(_) => ErrorReason::Rejected,
     };
@@ -135,6 +135,14 @@ mod tests {
             (9999, "08S01", ErrorReason::Unreachable),
         ] {
             assert_eq!(classify(code, state), reason, "{code}");
+        }
+    }
+
+    #[test]
+    fn incorrect_values_are_unstorable() {
+        for (code, state, expected) in [(1265, "01000", true), (1366, "HY000", true), (1364, "HY000", false)] {
+            let error = ServerError { code, message: String::new(), state: state.into() };
+            assert_eq!(from_server_error(&error).is_unstorable(), expected, "{code}");
         }
     }
 

@@ -97,16 +97,22 @@ impl Connection {
 fn prepare(write: &Write<'_>, settings: &Settings, max_packet: usize) -> Result<Vec<PreparedWrite>> {
     let (columns, dialect) = (write.columns()?, settings.dialect());
     let order = Dialect::param_order(write.action, write.keys.len(), write.non_keys.len());
+    let uses = |index: usize| match write.action {
+        WriteAction::DeleteOne => compared_params(write, &write.keys[index]).len(),
+        _ => 1,
+    };
+    let order: Vec<usize> = order.flat_map(|index| std::iter::repeat_n(index, uses(index))).collect();
+
     let is_per_row = matches!(write.action, WriteAction::Update | WriteAction::DeleteOne);
     let max_rows = max_rows_per_statement(write, dialect, max_packet);
     // A delete sends each key twice: once to select the row, and once for `ORDER BY`.
     let packet_budget =
         max_packet.saturating_sub(OVERHEAD_BYTES) / if write.action == WriteAction::Delete { 2 } else { 1 };
-    let row_overhead = columns.len() * OVERHEAD_BYTES;
+    let row_overhead = columns.len().max(order.len()) * OVERHEAD_BYTES;
     let mut chunks = vec![];
     let (mut chunk, mut bytes) = (vec![], 0);
     for row in write.rows() {
-        let values = order.clone().map(|index| {
+        let values = order.iter().map(|&index| {
             let value = encode_for_column(columns[index], row[index], &settings.zone);
             value.map_err(|error| error.with_context(format_args!("column {}", columns[index].name)))
         });
@@ -124,7 +130,7 @@ fn prepare(write: &Write<'_>, settings: &Settings, max_packet: usize) -> Result<
     chunks.extend((!chunk.is_empty()).then_some(chunk));
     let prepared = |rows: Vec<Vec<MySqlValue>>| PreparedWrite {
         sql: match write.action {
-            WriteAction::DeleteOne => dialect.delete_one(write.target(), |name| compared_param(write, name)),
+            WriteAction::DeleteOne => dialect.delete_one(write.target(), |name| compared_params(write, name)),
             action => dialect.write_rows(action, write.target(), if is_per_row { 1 } else { rows.len() }),
         },
         rows,
@@ -133,17 +139,22 @@ fn prepare(write: &Write<'_>, settings: &Settings, max_packet: usize) -> Result<
     Ok(chunks.into_iter().map(prepared).collect())
 }
 
-/// Returns the expression that equals only the same value in a column, whose collation may ignore case.
-fn compared_param(write: &Write<'_>, name: &str) -> &'static str {
-    let Some(column) = write.table.column(name) else { return "?" };
+/// Returns the expressions that together match only the same value in a column, whose collation may ignore case.
+fn compared_params(write: &Write<'_>, name: &str) -> &'static [&'static str] {
+    const CONVERTED: &str = "CONVERT(? USING utf8mb4) COLLATE utf8mb4_bin";
+
+    let Some(column) = write.table.column(name) else { return &["?"] };
 
     match (column.type_word(), &column.collation) {
         // MySQL would take the text for a JSON string. In MariaDB, the type is `LONGTEXT`.
-        ("json", _) => "CAST(? AS JSON)",
-        ("enum" | "set", _) | (_, None) => "?",
+        ("json", _) => &["CAST(? AS JSON)"],
+        ("enum" | "set", _) | (_, None) => &["?"],
         // Trailing spaces count too, except in a `CHAR`.
-        (word, Some(collation)) if word != "char" && collation.starts_with("utf8") => "CAST(? AS BINARY)",
-        _ => "CONVERT(? USING utf8mb4) COLLATE utf8mb4_bin",
+        (word, Some(collation)) if word != "char" && collation.starts_with("utf8") => &["CAST(? AS BINARY)"],
+        // Such a value may not fit into a packet twice.
+        ("mediumtext" | "longtext", _) => &[CONVERTED],
+        // Only the plain comparison can use an index.
+        _ => &["?", CONVERTED],
     }
 }
 
@@ -284,20 +295,29 @@ mod tests {
     }
 
     #[test]
-    fn delete_without_a_key_compares_json_and_bits_by_value() {
-        let keys = ["json", "bit"].map(str::to_owned);
-        let column = |name: &String| Column { name: name.clone(), base_type: name.clone(), ..Column::default() };
+    fn delete_without_a_key_compares_exact_values() {
+        let keys = ["json", "bit", "char"].map(str::to_owned);
+        let column = |name: &String| Column {
+            name: name.clone(),
+            base_type: name.clone(),
+            collation: (name == "char").then(|| "latin1_swedish_ci".into()),
+            ..Column::default()
+        };
         let columns = keys.iter().map(column).collect();
         let table = Table { name: TableName::new(None, "t"), columns, primary_key: vec![] };
 
-        let values = [&Value::text("{}"), &Value::Bytes(vec![1, 2].into())];
+        let values = [&Value::text("{}"), &Value::Bytes(vec![1, 2].into()), &Value::text("a")];
         let write =
             Write { table: &table, action: WriteAction::DeleteOne, keys: &keys, non_keys: &[], values: &values };
         let settings = Settings::new(JdbcUrl::parse("jdbc:mysql://db1/shop", None, None).unwrap());
         let statement = prepare(&write, &settings, usize::MAX).unwrap().remove(0);
 
-        assert_eq!(statement.sql, "DELETE FROM `t` WHERE `json` <=> CAST(? AS JSON) AND `bit` <=> ? LIMIT 1");
-        assert_eq!(statement.rows[0][1], MySqlValue::UInt(258));
+        assert_eq!(
+            statement.sql,
+            "DELETE FROM `t` WHERE `json` <=> CAST(? AS JSON) AND `bit` <=> ? AND `char` <=> ? \
+             AND `char` <=> CONVERT(? USING utf8mb4) COLLATE utf8mb4_bin LIMIT 1"
+        );
+        assert_eq!(statement.rows[0][1..], [MySqlValue::UInt(258), MySqlValue::from("a"), MySqlValue::from("a")]);
     }
 
     #[test]

@@ -88,8 +88,8 @@ impl Evolution<'_> {
         }))
     }
 
-    /// Returns the alterations that the rows need. Constraints are only relaxed if a write `has_failed` for a null,
-    /// because a trigger may satisfy them.
+    /// Returns the alterations that the rows need. A trigger may satisfy `NOT NULL`, so it is only dropped once a write
+    /// `has_failed` for a null. For the built-in MySQL source, it is dropped before the write.
     pub fn alterations(&self, rows: &StatementRows<'_>, details: &TableDetails, has_failed: bool) -> Vec<Alteration> {
         if !self.target.change.is_captured || self.target.is_delete || self.target.change.is_definition {
             return vec![];
@@ -187,7 +187,7 @@ impl Evolution<'_> {
             }
             // Without a key, a row is found by its text, which MySQL's `JSON` has not kept.
             Value::String(json)
-                if product == Product::MySql && capacity == Capacity::Json && !is_free_text(binding) =>
+                if product == Product::MySql && capacity == Capacity::Json && is_json(binding.field) =>
             {
                 self.target.layout.key_count() == 0 || !has_rounded_number(json)
             }
@@ -285,6 +285,11 @@ pub(super) fn is_free_text(binding: &Binding<'_>) -> bool {
 
     field.field_type == FieldType::Text
         && ["CHAR", "TEXT"].iter().any(|suffix| SourceColumn::of(&field.schema).type_name.ends_with(suffix))
+}
+
+/// Returns whether a field's values are known to be JSON in MySQL.
+pub(super) fn is_json(field: &ColumnField) -> bool {
+    matches!(field.field_type, FieldType::Json | FieldType::Array(_))
 }
 
 /// Checks an `ENUM` or a `SET` of MySQL, whose catalog shows an emoji as `?`.

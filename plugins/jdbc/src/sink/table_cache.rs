@@ -5,9 +5,8 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use connect_api::Value;
-use connect_change_events::FieldType;
 
-use super::evolution::Evolution;
+use super::evolution::{Evolution, is_json};
 use super::reports::Reports;
 use super::settings::AUTO_EVOLVE;
 use super::statement::StatementRows;
@@ -462,8 +461,7 @@ fn prevents_rounded_json(target: &SinkTarget, alteration: &Alteration) -> bool {
     let Alteration::Widen { column, .. } = alteration else { return false };
     let mut fields = target.layout.fields.iter().filter(|field| field.name.eq_ignore_ascii_case(&column.name));
 
-    column.type_word() == "json"
-        && fields.any(|field| matches!(field.field_type, FieldType::Json | FieldType::Array(_)))
+    column.type_word() == "json" && fields.any(is_json)
 }
 
 async fn mysql_trigger(database: &Database, table: &TableName) -> Result<Option<String>> {

@@ -17,6 +17,8 @@ pub(crate) struct CatalogColumn {
     pub is_nullable: bool,
     pub is_in_key: bool,
     pub is_selectable: bool,
+    /// Empty unless the column is generated.
+    pub expression: String,
 }
 
 impl CatalogColumn {

@@ -146,10 +146,11 @@ impl<'a> Catalog<'a> {
             "IS_NULLABLE",
             "COLUMN_KEY",
             "PRIVILEGES",
+            "GENERATION_EXPRESSION",
         ];
 
         self.read_view("COLUMNS", columns, "ORDER BY ORDINAL_POSITION", tables, |table, row| {
-            let [name, sql_type, charset, collation, nullable, key, privileges] = row;
+            let [name, sql_type, charset, collation, nullable, key, privileges, expression] = row;
 
             table.columns.push(CatalogColumn {
                 name,
@@ -159,6 +160,7 @@ impl<'a> Catalog<'a> {
                 is_nullable: nullable == "YES",
                 is_in_key: key == "PRI",
                 is_selectable: privileges.contains("select"),
+                expression,
             });
         })
         .await
@@ -393,8 +395,12 @@ fn strings<const N: usize>(row: &Row, start: usize) -> [String; N] {
 
 fn literals<'a>(names: impl Iterator<Item = &'a String>) -> String {
     let distinct: BTreeSet<&String> = names.collect();
-    let literals: Vec<String> = distinct.iter().map(|name| format!("_utf8mb4 x'{}'", hex::encode(name))).collect();
+    let mut literals: Vec<String> = distinct.iter().map(|name| format!("_utf8mb4 x'{}'", hex::encode(name))).collect();
 
+    // MariaDB reduces `IN ('a', 'A')` to `= 'a'`, and then opens only the file with that spelling.
+    if literals.len() > 1 {
+        literals.push("''".to_owned());
+    }
     literals.join(", ")
 }
 

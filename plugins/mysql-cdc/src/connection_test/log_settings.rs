@@ -15,6 +15,7 @@ const FORMAT: &str = "binlog_format";
 const IMAGE: &str = "binlog_row_image";
 const METADATA: &str = "binlog_row_metadata";
 const VALUE_OPTIONS: &str = "binlog_row_value_options";
+const COMPRESSION: &str = "binlog_transaction_compression";
 const EXPIRY_SECONDS: &str = "binlog_expire_logs_seconds";
 const EXPIRY_DAYS: &str = "expire_logs_days";
 
@@ -25,6 +26,7 @@ const VARIABLES: &[&str] = &[
     IMAGE,
     METADATA,
     VALUE_OPTIONS,
+    COMPRESSION,
     EXPIRY_SECONDS,
     EXPIRY_DAYS,
     "binlog_expire_logs_auto_purge",
@@ -132,7 +134,7 @@ impl LogSettings {
         faults
     }
 
-    /// Returns what can lose changes or cause repeated copies.
+    /// Returns what can lose changes, cause repeated copies or exhaust memory.
     pub fn risks(&self) -> Vec<Finding> {
         let mut risks = Vec::from_iter(self.wrong_session_default(VALUE_OPTIONS));
 
@@ -144,6 +146,11 @@ impl LogSettings {
             let message = "the server filters its log by database, so it can omit a TRUNCATE or ALTER TABLE from a \
                            session with another default database";
             risks.push(Finding { message: message.to_owned(), remedy: REMOVE_FILTERS.to_owned() });
+        }
+
+        if self.facts.is(COMPRESSION, "ON") {
+            let message = format!("{COMPRESSION} is ON, so each whole transaction must fit into the worker's memory");
+            risks.push(Finding { message, remedy: self.set(COMPRESSION, "'OFF'") });
         }
 
         if let Some(message) = self.facts.short_retention() {
@@ -217,6 +224,7 @@ mod tests {
             (Flavor::MariaDb, (FORMAT, "MIXED"), true, "SET GLOBAL binlog_format = 'ROW'; Also add binlog_format=ROW"),
             (Flavor::MariaDb, ("log_bin", "OFF"), true, "restart the server"),
             (Flavor::MySql, (VALUE_OPTIONS, "PARTIAL_JSON"), false, "binlog_row_value_options = '';"),
+            (Flavor::MySql, (COMPRESSION, "ON"), false, "binlog_transaction_compression = 'OFF';"),
             (Flavor::MySql, (EXPIRY_SECONDS, "60"), false, "binlog_expire_logs_seconds = 259200;"),
             (Flavor::MariaDb, (EXPIRY_DAYS, "1"), false, "expire_logs_days = 3;"),
         ] {

@@ -13,8 +13,8 @@ use crate::catalog::{self, CatalogTable};
 use crate::records::RecordFactory;
 use crate::session::{Flavor, text};
 use crate::settings::{
-    CASCADE_COPY_MAX_ROWS, DATABASE_EXCLUDE_LIST, DATABASE_INCLUDE_LIST, DATABASE_USER, SNAPSHOT_AUTOMATIC,
-    TABLE_EXCLUDE_LIST, TABLE_INCLUDE_LIST, TableFilter, is_shadow_table,
+    CASCADE_COPY_MAX_ROWS, COLUMN_EXCLUDE_LIST, DATABASE_EXCLUDE_LIST, DATABASE_INCLUDE_LIST, DATABASE_USER,
+    SNAPSHOT_AUTOMATIC, TABLE_EXCLUDE_LIST, TABLE_INCLUDE_LIST, TableFilter, is_shadow_table,
 };
 use crate::table::{TableDefinition, TableName, quote};
 
@@ -24,6 +24,9 @@ const FOREIGN_KEYS: &str = "foreign keys";
 
 /// The maximum number of findings of one kind.
 const FINDINGS_MAX: usize = 20;
+
+/// A smaller table without a key is no cause for a warning.
+const KEYLESS_ROWS_MAX: u64 = 100_000;
 
 /// The server checks privileges before it looks for a table, so a statement about this one tests them harmlessly.
 const ABSENT_TABLE: &str = "__connect_absent";
@@ -44,11 +47,13 @@ impl Checks<'_> {
         self.check_include_lists(&tables, &all);
         self.check_spelling(&tables);
         self.check_definitions(&tables);
+        self.check_keys(&tables);
         self.check_cascades(&tables);
         self.check_privileges(&tables).await?;
 
         let audit = self.audit(&tables, &all);
         self.report_captured_tables(&tables, &audit).await?;
+        self.check_generated_columns(&tables, &audit);
         audit.report(self.test);
         Ok(())
     }
@@ -57,7 +62,10 @@ impl Checks<'_> {
     fn check_include_lists(&self, tables: &Tables, all: &BTreeSet<TableName>) {
         let filter = &self.settings.tables;
         let remedy = if all.is_empty() {
-            format!("Check the database's name. It may also lack tables, or be hidden. {}", self.select_remedy())
+            format!(
+                "Check that the database exists and has tables. If so, the user cannot see them. {}",
+                self.select_remedy()
+            )
         } else {
             format!("An entry must match DATABASE.TABLE, and not a view. The user can see {}.", list(all))
         };
@@ -115,15 +123,20 @@ impl Checks<'_> {
                 self.test.skipped(TABLES, format!("{name} was not checked: {problem}"));
             } else {
                 let message = format!("{name} cannot be captured: {problem}");
-                self.test.warning(TABLES, TABLE_EXCLUDE_LIST, message, "Fix that, or exclude the table.");
+                self.test.warning(TABLES, TABLE_EXCLUDE_LIST, message, "Until then, the health names the table.");
             }
         }
+    }
 
-        let keyless = list(keyless(tables));
-        if !keyless.is_empty() {
-            let message =
-                format!("these tables have no key, so each is read in one pass that cannot resume: {keyless}");
+    fn check_keys(&self, tables: &Tables) {
+        let names = keyless(tables);
+        let listed = list(names.iter().copied());
+        let message = format!("these tables have no key, so each is read in one pass that cannot resume: {listed}");
+
+        if names.iter().any(|name| tables[name].estimated_rows > KEYLESS_ROWS_MAX) {
             self.test.warning(SNAPSHOT, TABLE_INCLUDE_LIST, message, "Give each large one a primary key.");
+        } else if !names.is_empty() {
+            self.test.passed(SNAPSHOT, message);
         }
     }
 
@@ -209,6 +222,26 @@ impl Checks<'_> {
             audit.problems.extend(entries.into_iter().map(problem));
         }
         audit
+    }
+
+    fn check_generated_columns(&self, tables: &Tables, audit: &RuleAudit) {
+        let hidden: BTreeSet<&String> = audit.excluded.iter().chain(&audit.masked).collect();
+        let mut revealing = Vec::new();
+
+        for (name, table) in tables {
+            let prefix = format!("{name}.");
+            let inputs = hidden.iter().filter_map(|column| column.strip_prefix(&prefix));
+            let reveals = |sql: &str| inputs.clone().any(|it| sql.to_lowercase().contains(&quote(it).to_lowercase()));
+
+            let columns = table.generated.iter().filter(|(_, expression)| reveals(expression));
+            revealing.extend(columns.map(|(column, _)| format!("{prefix}{column}")).filter(|it| !hidden.contains(it)));
+        }
+
+        if !revealing.is_empty() {
+            let columns = first_names(revealing.into_iter());
+            let message = format!("generated columns are sent although they are computed from hidden ones: {columns}");
+            self.test.warning("settings", COLUMN_EXCLUDE_LIST, message, "Exclude or mask them too.");
+        }
     }
 
     /// Reports the tables for the test of a copy's sink. A copy reads only one database.

@@ -9,8 +9,7 @@ use tokio::try_join;
 
 use super::objects::{self, SchemaObject};
 use crate::session::{Session, text};
-use crate::settings::is_shadow_table;
-use crate::table::{TableName, quote};
+use crate::table::quote;
 
 const SETTINGS: &str = "SET character_set_results = utf8mb4, sql_quote_show_create = 1, lock_wait_timeout = 10";
 
@@ -97,7 +96,7 @@ impl Database {
 
         for row in self.rows("SHOW FULL TABLES WHERE Table_type <> 'VIEW'").await? {
             let name = row[0].clone();
-            if is_own_table(&name) || is_shadow_table(&TableName::new(&*self.name, &*name)) {
+            if is_own_table(&name) {
                 continue;
             }
 

@@ -76,7 +76,12 @@ impl SchemaObject {
 }
 
 /// The parts of a missing table are not listed. The statements are in an order in which they can run.
-pub(super) fn compare(wanted: &[SchemaObject], present: &[SchemaObject], is_same_product: bool) -> Comparison {
+pub(super) fn compare(
+    wanted: &[SchemaObject],
+    present: &[SchemaObject],
+    is_same_product: bool,
+    has_trigger_privilege: bool,
+) -> Comparison {
     let tables = |objects: &[SchemaObject]| objects.iter().flat_map(|it| it.table.clone()).collect::<BTreeSet<_>>();
     let common = &tables(wanted) & &tables(present);
     let is_compared = |object: &&SchemaObject| object.table.as_ref().is_none_or(|table| common.contains(table));
@@ -84,6 +89,7 @@ pub(super) fn compare(wanted: &[SchemaObject], present: &[SchemaObject], is_same
     let mut unmatched: BTreeMap<_, _> = present.iter().map(|object| ((&object.kind, &object.name), object)).collect();
     let mut findings = Vec::new();
     let mut similar = Vec::new();
+    let mut hidden = Vec::new();
 
     for object in wanted.iter().filter(is_compared) {
         let is_active = matches!(&*object.kind, "trigger" | "event");
@@ -94,22 +100,30 @@ pub(super) fn compare(wanted: &[SchemaObject], present: &[SchemaObject], is_same
                 findings.push(object.finding(problem, object.create.as_ref()));
             }
             None => findings.push(object.finding("missing in the target", object.create.as_ref())),
-            Some(other) if object.definition.is_empty() || object.definition == other.definition => {}
+            Some(_) if object.definition.is_empty() => hidden.push(&*object.name),
+            Some(other) if object.definition == other.definition => {}
             Some(other) if !is_same_product && object.resembles(other) => similar.push(&*object.name),
             Some(_) => findings.push(object.finding("defined differently in the target", object.replace.as_ref())),
         }
     }
 
     // The source's user may be unable to see any trigger.
-    let sees_triggers = wanted.iter().any(|object| object.kind == "trigger");
-    let extra = unmatched.into_values().filter(is_compared).filter(|it| it.kind != "trigger" || sees_triggers);
+    let sees_triggers = has_trigger_privilege || wanted.iter().any(|object| object.kind == "trigger");
+    let (extra, unseen): (Vec<_>, Vec<_>) =
+        unmatched.into_values().filter(is_compared).partition(|it| it.kind != "trigger" || sees_triggers);
+    hidden.extend(unseen.iter().map(|trigger| &*trigger.name));
 
     let problem = "only in the target, where it may reject or change the application's writes";
-    findings.extend(extra.filter(|object| object.is_intrusive()).map(|object| object.finding(problem, None)));
+    findings.extend(extra.iter().filter(|object| object.is_intrusive()).map(|object| object.finding(problem, None)));
     findings.sort_by_key(|finding| finding.kind == "foreign key");
 
-    let note = format!("MySQL and MariaDB print these differently, so compare them yourself: {}.", similar.join(", "));
-    Comparison { findings, notes: Vec::from_iter((!similar.is_empty()).then_some(note)), ..Comparison::default() }
+    let notes =
+        [("MySQL and MariaDB print these differently", similar), ("The source's user cannot see these", hidden)]
+            .into_iter()
+            .filter(|(_, names)| !names.is_empty())
+            .map(|(cause, names)| format!("{cause}, so compare them yourself: {}.", names.join(", ")));
+
+    Comparison { findings, notes: notes.collect(), ..Comparison::default() }
 }
 
 /// Returns a table and its parts. `collations` is keyed by table and column.
@@ -236,12 +250,26 @@ mod tests {
     }
 
     #[test]
+    fn hidden_bodies_and_extra_triggers_are_named() {
+        let wanted = [SchemaObject::new("function", "f", "", None)];
+        let present =
+            [("function", "f"), ("trigger", "g")].map(|(kind, name)| SchemaObject::new(kind, name, "x", None));
+
+        for (has_privilege, count, noted) in [(true, 1, ": f."), (false, 0, ": f, g.")] {
+            let Comparison { findings, notes, .. } = compare(&wanted, &present, true, has_privilege);
+
+            assert_eq!(findings.len(), count);
+            assert!(notes[0].ends_with(noted), "{notes:?}");
+        }
+    }
+
+    #[test]
     fn spelling_of_the_other_product_is_only_noted() {
         let mariadb = ["`a` int(11) DEFAULT 5", "`b` text DEFAULT NULL", "`c` int(11) NOT NULL"];
         let mysql = ["`a` int DEFAULT '5'", "`b` text CHARACTER SET utf8mb4", "`c` int DEFAULT NULL"];
         let [wanted, present] = [mariadb, mysql].map(|lines| of_table("t", &table(&lines, ""), &HashMap::new()));
 
-        let Comparison { findings, notes, .. } = compare(&wanted, &present, false);
+        let Comparison { findings, notes, .. } = compare(&wanted, &present, false, true);
         let statements: Vec<_> = findings.into_iter().flat_map(|finding| finding.statement).collect();
 
         assert_eq!(statements, ["ALTER TABLE `t` MODIFY `c` int(11) NOT NULL AFTER `b`"]);

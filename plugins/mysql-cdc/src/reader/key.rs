@@ -89,7 +89,9 @@ impl KeyOrder {
         let order: Vec<String> = self.parts[constant_parts..].iter().map(Part::order).collect();
 
         // Ordering by a prefix has the same effect, but a clustered index can only be read in its own order anyway.
-        let is_implied = self.is_clustered && self.parts.iter().any(|part| part.prefix.is_some());
+        let is_implied = self.is_clustered
+            && self.parts.iter().any(|part| part.prefix.is_some())
+            && !self.parts.iter().any(Part::is_ordered_as_binary);
         if !is_implied && !order.is_empty() {
             sql += &format!(" ORDER BY {}", order.join(", "));
         }
@@ -125,10 +127,16 @@ fn condition(comparisons: &[Comparison]) -> String {
 }
 
 impl Part {
+    /// MariaDB pads such a `CHAR` in its index but not in comparisons, so they disagree about control characters.
+    fn is_ordered_as_binary(&self) -> bool {
+        matches!(self.column.column_type, ColumnType::Char { .. }) && self.collation.contains("nopad")
+    }
+
     fn indexed_value(&self) -> String {
         let name = quote(&self.column.name);
+        let value = self.prefix.map_or_else(|| name.clone(), |length| format!("LEFT({name}, {length})"));
 
-        self.prefix.map_or_else(|| name.clone(), |length| format!("LEFT({name}, {length})"))
+        if self.is_ordered_as_binary() { format!("CAST({value} AS BINARY)") } else { value }
     }
 
     fn order(&self) -> String {
@@ -162,7 +170,11 @@ impl Part {
         // This redundant condition is a range of the index. `LIKE` admits the values that continue with a control
         // character, and therefore sort before their own prefix.
         let mut range = String::new();
-        if self.prefix.is_some() && !self.is_descending && self.column.column_type != ColumnType::Geometry {
+        if self.prefix.is_some()
+            && !self.is_descending
+            && !self.is_ordered_as_binary()
+            && self.column.column_type != ColumnType::Geometry
+        {
             let collation = quote(if self.collation.is_empty() { "binary" } else { &self.collation });
             let escaped =
                 format!("REPLACE(REPLACE(REPLACE({value} COLLATE {collation}, '!', '!!'), '%', '!%'), '_', '!_')");
@@ -241,6 +253,17 @@ mod tests {
         ] {
             assert_eq!(order(true).clauses(Some(&cursor(label))), expected);
         }
+    }
+
+    #[test]
+    fn char_without_padding_is_ordered_as_binary() {
+        let charset = crate::values::Charset::from_name("latin1").unwrap();
+        let mut part = order(false).parts.remove(0);
+        part.column.column_type = ColumnType::Char { length: 4, charset };
+        part.collation = "latin1_nopad_bin".into();
+
+        assert_eq!(part.order(), "CAST(`e` AS BINARY)");
+        assert_eq!(part.compare("61").unwrap().later.unwrap(), "CAST(`e` AS BINARY) > _latin1 x'61'");
     }
 
     #[test]

@@ -20,7 +20,7 @@ const UNSUPPORTED: &[UnsupportedSetting] = &[
         &[""],
         "Authentication through a Java class, such as for AWS IAM,",
     ),
-    UnsupportedSetting("converters", &[""], "Custom column conversion"),
+    UnsupportedSetting::CONVERTERS,
     UnsupportedSetting(
         "topic.naming.strategy",
         &["", "io.debezium.schema.SchemaTopicNamingStrategy"],
@@ -36,15 +36,11 @@ const UNSUPPORTED: &[UnsupportedSetting] = &[
         &["", "io.debezium.pipeline.txmetadata.DefaultTransactionMetadataFactory"],
         "A custom Java class for transaction metadata",
     ),
-    UnsupportedSetting(
-        "event.processing.failure.handling.mode",
-        &["", "fail"],
-        "Skipping changes that fail to process",
-    ),
-    UnsupportedSetting("table.ignore.builtin", &["", "true"], "Capturing system tables"),
+    UnsupportedSetting::FAILURE_HANDLING,
+    UnsupportedSetting::SYSTEM_TABLES,
     UnsupportedSetting("xmin.fetch.interval.ms", &["", "0"], "The xmin field of the source block"),
-    UnsupportedSetting("snapshot.query.mode", &["", "select_all"], "A custom Java class for snapshot queries"),
-    UnsupportedSetting("openlineage.integration.enabled", &["", "false"], "OpenLineage"),
+    UnsupportedSetting::SNAPSHOT_QUERY,
+    UnsupportedSetting::OPENLINEAGE,
 ];
 
 /// Returns definitions that accept only the no-op values and give a remedy for all others.
