@@ -54,7 +54,7 @@ impl LoginSettings {
             (self.user, "Use a user that exists and may log in from the worker's address.")
         } else if has_code("3D000", 1049) {
             (self.database, "Correct the name of the database, or create it.")
-        } else if error.is_about_tls() || mentions(&["TLS", "certificate"]) {
+        } else if error.is_about_tls() || mentions(&["TLS", "certificate", "asked for SSL"]) {
             (self.tls, "Check the TLS mode and the certificates.")
         } else {
             (self.address, "Check the location of the database, and that it is available to the worker.")
@@ -126,6 +126,7 @@ mod tests {
             ("database \"certificates\" does not exist", "3D000", None, "database"),
             ("Unknown database", "42000", Some(1049), "database"),
             ("error performing TLS handshake: server does not support TLS", "", None, "tls"),
+            ("Client asked for SSL but server does not have this capability", "", None, "tls"),
             ("Connection refused (os error 111)", "", None, "address"),
         ] {
             let error = SqlError::settings(message).with_codes(sqlstate, number);

@@ -43,8 +43,11 @@ impl Report {
             .count()
     }
 
+    /// Omits the inactive tables, which are listed for their last verification even after they are dropped or moved.
     pub fn count_copied_tables(&self) -> usize {
-        self.tables.len() - self.count_tables(&[TableState::Unsupported])
+        let states = self.tables.iter().filter_map(|table| TableState::from_name(&table.state));
+
+        states.filter(|state| *state != TableState::Unsupported).count()
     }
 
     pub fn rows_done(&self) -> u64 {

@@ -157,7 +157,7 @@ fn conclude(console: &Console, phase: Phase, source: &Report, sink: &Report) -> 
 
     if phase == Phase::Done && problems.is_empty() {
         let tables = match source.missing.is_empty() || sink.missing.is_empty() {
-            true => plural(source.count_copied_tables().max(sink.tables.len()), "table"),
+            true => plural(source.count_copied_tables().max(sink.count_copied_tables()), "table"),
             false => "the tables".to_owned(),
         };
 
