@@ -248,6 +248,8 @@ fn a_team_uses_only_its_own_key_files() {
     for setting in [
         "database.sslkey=",
         "driver.SSLCert=",
+        "database.ssl.keystore=",
+        "database.ssl.truststore=",
         "value.converter.schema.registry.ssl.truststore.location=",
         "connection.url=jdbc:postgresql://h/a=b?sslkey=",
         "connection.url=\u{1}jdbc:postgresql://h/d?sslkey=",
