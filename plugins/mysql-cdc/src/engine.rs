@@ -64,7 +64,8 @@ impl From<LogError> for Interruption {
         match error {
             LogError::Sql(error) => error.into(),
             LogError::Lost(cause) => Interruption::Lost(cause),
-            LogError::Damaged(cause) => Interruption::Damaged(cause),
+            // A start by GTID scans the current file.
+            LogError::Damaged(cause) => Interruption::Damaged(format!("{cause}. Run FLUSH BINARY LOGS first")),
         }
     }
 }
