@@ -2,10 +2,11 @@
 
 use connect_api::{
     ConfigDef, ConfigValue, ConnectError, ConnectionTest, Connector, ConnectorContext, ExactlyOnceSupport, FieldMap,
-    Plugin, Props, Result, SourceConnector, SourceOffsetChange, async_trait,
+    Monitor, Plugin, Props, Result, SourceConnector, SourceOffsetChange, async_trait,
 };
 
 use crate::connection_test;
+use crate::monitor::RetentionMonitor;
 use crate::offset::Offset;
 use crate::settings::{Settings, TOPIC_PREFIX, definition, validate};
 use crate::task::MySqlSourceTask;
@@ -35,6 +36,10 @@ impl Connector for MySqlSourceConnector {
 
     async fn test_connection(&mut self, props: &Props, test: &ConnectionTest) {
         connection_test::run(props, test).await;
+    }
+
+    fn monitor(&self) -> Option<Box<dyn Monitor>> {
+        Some(Box::<RetentionMonitor>::default())
     }
 
     async fn start(&mut self, _context: ConnectorContext, props: Props) -> Result<()> {

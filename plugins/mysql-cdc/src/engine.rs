@@ -6,6 +6,7 @@ mod copies;
 mod emitter;
 mod output;
 mod run;
+mod size;
 mod statements;
 mod surveys;
 mod xa;

@@ -8,6 +8,7 @@ mod decode;
 mod engine;
 mod ledger;
 mod log;
+mod monitor;
 mod moving;
 mod offset;
 mod reader;

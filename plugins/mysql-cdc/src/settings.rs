@@ -16,6 +16,7 @@ use connect_capture::{
     provides_positions, provides_shapes, server_url, unknown_filters,
 };
 use connect_jdbc::binlog_check::TLS_SETTINGS;
+use connect_jdbc::health::HEALTH_CHECKS_ENABLED;
 use connect_jdbc::url::ServerConfig;
 use connect_jdbc::{JdbcUrl, LoginSettings};
 
@@ -51,6 +52,8 @@ modes! {
     }
 }
 
+pub(crate) const MAX_REQUEST_SIZE: &str = "producer.override.max.request.size";
+
 /// The settings of the connector and its task.
 #[derive(Clone)]
 pub(crate) struct Settings {
@@ -71,6 +74,9 @@ pub(crate) struct Settings {
     pub skipped: SkippedOperations,
     pub max_batch_size: usize,
     pub cascade_rows_max: u64,
+    /// The size above which a copy skips an event. Other connectors leave that to `errors.tolerance`.
+    pub event_bytes_max: Option<usize>,
+    pub checks_health: bool,
     pub records: Arc<RecordSettings>,
 }
 
@@ -117,6 +123,7 @@ impl Settings {
         let skipped = SkippedOperations::new(config.list(SKIPPED_OPERATIONS));
         let provides_definitions = config.bool(PROVIDE_TABLE_DEFINITIONS);
         let is_filtered = may_drop_records(props);
+        let request_bytes_max = props.get(MAX_REQUEST_SIZE).and_then(|size| size.trim().parse().ok());
 
         Ok(Settings {
             server,
@@ -132,6 +139,8 @@ impl Settings {
             has_copy_markers: provides_definitions && !is_filtered && !skipped.has_delete(),
             skipped,
             max_batch_size: config.int(MAX_BATCH_SIZE).unsigned_abs() as usize,
+            event_bytes_max: request_bytes_max.filter(|_| provides_definitions),
+            checks_health: config.bool(HEALTH_CHECKS_ENABLED),
             cascade_rows_max: config.long(CASCADE_COPY_MAX_ROWS).unsigned_abs(),
             records: Arc::new(RecordSettings::read(config, props)?),
         })

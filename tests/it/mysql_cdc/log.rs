@@ -1,4 +1,4 @@
-//! Tests how the source reads and resumes the binary log. It runs alone, so no repeated copy can hide a gap.
+//! Tests how the source reads and resumes the binary log. It mostly runs alone, so no repeated copy can hide a gap.
 
 use std::fs;
 use std::os::unix::fs::{FileExt, PermissionsExt};
@@ -247,4 +247,36 @@ async fn missing_retention_is_reported_until_it_is_set() {
 
     pipeline.shop.run("UPDATE mysql.rds_configuration SET value = '168'");
     assert!(pipeline.copy.reaches(async || pipeline.copy.problem().await.is_none()).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn paused_source_warns_before_the_log_expires() {
+    let Source { pipeline, relay: _relay } = Source::start().await;
+    let warns = async || pipeline.copy.get(&format!("{SOURCE}/health")).await.to_string().contains("retention is 8 s");
+
+    pipeline.shop.run("SET GLOBAL binlog_expire_logs_seconds = 8");
+    pipeline.copy.send("PUT", &format!("{SOURCE}/pause"), Value::Null).await;
+    insert(&pipeline.shop, 2);
+    assert!(pipeline.copy.reaches(async || warns().await).await);
+
+    pipeline.copy.send("PUT", &format!("{SOURCE}/resume"), Value::Null).await;
+    assert!(pipeline.copy.reaches(async || !warns().await).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn oversized_row_names_its_table_and_stops_no_other_row() {
+    const IDS: &str = "SELECT id FROM t ORDER BY id";
+
+    let pipeline = Pipeline::new(&[]).await;
+    pipeline.shop.run(TABLE);
+    pipeline.replicate(&["--source-setting", "producer.override.max.request.size=1000000"]).await;
+    pipeline.await_target(IDS, "1").await;
+
+    pipeline.shop.run("INSERT INTO t VALUES (2, REPEAT(CHAR(1), 200000)), (3, REPEAT('a', 900000))");
+    pipeline.await_target(IDS, "1\n3").await;
+    await_problem(&pipeline, "a row was skipped").await;
+
+    pipeline.shop.run("UPDATE t SET v = '' WHERE id = 2");
+    pipeline.await_target(IDS, "1\n2\n3").await;
+    pipeline.await_healthy().await;
 }

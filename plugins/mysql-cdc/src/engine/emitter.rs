@@ -8,11 +8,12 @@ use connect_api::{Record, Result};
 use connect_capture::RunTracker;
 use connect_change_events::{CopyMarker, Phase, Position, ShapeEvent};
 
+use super::size;
 use crate::ledger::{Attempt, Entry, Ledger};
 use crate::log::Origin;
 use crate::records::{RecordFactory, TableRecords};
 use crate::session::Flavor;
-use crate::settings::{Settings, is_shadow_table};
+use crate::settings::{MAX_REQUEST_SIZE, Settings, is_shadow_table};
 use crate::table::{Change, TableDefinition, TableName};
 
 /// One definition of a table, with the builder of its records.
@@ -182,6 +183,14 @@ impl Emitter {
     /// Adds the events of a change. `position` belongs to the last of them.
     pub fn push_change(&mut self, version: &Version, change: Change, origin: &Origin, position: Option<Position>) {
         let TableDefinition { name, columns, .. } = &version.definition;
+
+        if self.settings.event_bytes_max.is_some_and(|limit| size::exceeds(&change, version.records.fields(), limit)) {
+            return match change {
+                Change::Read(_) => self.entry(name).on_oversized_row(),
+                // A copy needs no old rows, so it may succeed.
+                _ => self.ledger.doubt(name, &format!("one of its changes exceeds {MAX_REQUEST_SIZE}")),
+            };
+        }
 
         if let Change::Read(row) | Change::Insert(row) | Change::Update { after: row, .. } = &change {
             let is_sent = |column: &&usize| version.records.fields().iter().any(|field| field.0 == **column);

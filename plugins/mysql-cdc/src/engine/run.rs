@@ -134,7 +134,7 @@ impl<'a> Run<'a> {
             self.offset.set_awaited(self.emitter.ledger.entries().filter(|it| it.awaits_rows()).map(Entry::label));
         }
 
-        // The log also expires while the task is paused, or Kafka is down.
+        // The log also expires while Kafka is down.
         while timeout(RETENTION_INTERVAL, self.context.output.await_capacity()).await.is_err() {
             let is_lagging = true;
 

@@ -18,6 +18,7 @@ use super::layout::Layout;
 use super::rest::Rest;
 use crate::catalog::Ancestor;
 use crate::reader::KeyCursor;
+use crate::settings::MAX_REQUEST_SIZE;
 use crate::table::{TableDefinition, TableName};
 
 const DIFFERENCES: [Difference; 3] = [MissingRows, ExtraRows, WrongValues];
@@ -248,6 +249,12 @@ impl Entry {
         let cause = format!("its column {column} has an invalid date or string, which an event cannot hold");
 
         self.mark(WrongValues, &cause, "Correct the value, and run `connect-node snapshot`");
+    }
+
+    pub fn on_oversized_row(&mut self) {
+        let cause = format!("a row was skipped, because it exceeds {MAX_REQUEST_SIZE}");
+
+        self.mark(MissingRows, &cause, "Shorten its values or exclude their column, and run `connect-node snapshot`");
     }
 
     pub fn on_alter(&mut self, added_columns: &[String]) {

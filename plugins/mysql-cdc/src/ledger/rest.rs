@@ -14,8 +14,10 @@ const ROW_COST: Duration = Duration::from_micros(20);
 /// Even an empty table rests this long, doubled with each recurrence.
 const DELAY_MIN: Duration = Duration::from_millis(500);
 const DELAY_MAX: Duration = Duration::from_secs(20);
+/// How much shared rest may be owed, so that the children of one cascade need not wait for each other.
+const DEBT_MAX: Duration = Duration::from_secs(20);
 
-/// When the next recurring copy of any table may begin.
+/// When the rests of all tables would end if they followed one another.
 #[derive(Default)]
 pub(super) struct SharedRest(Mutex<Option<Instant>>);
 
@@ -33,7 +35,9 @@ impl Rest {
     }
 
     pub fn is_over(&self, shared: &SharedRest) -> bool {
-        self.until.is_none_or(|until| Some(until).max(*shared.0.lock()) <= Some(Instant::now()))
+        let now = Instant::now();
+
+        self.until.is_none_or(|until| until <= now && *shared.0.lock() <= Some(now + DEBT_MAX))
     }
 
     pub fn on_doubt(&mut self) {
@@ -56,6 +60,8 @@ impl Rest {
         let rest = if self.recurrences == 0 { cost } else { cost * REST_PER_COST };
 
         self.until = Some(now + rest.max(delay));
-        *shared.0.lock() = Some(now + rest.min(DELAY_MAX));
+
+        let mut shared_end = shared.0.lock();
+        *shared_end = Some(shared_end.unwrap_or(now).max(now) + rest.min(DELAY_MAX));
     }
 }

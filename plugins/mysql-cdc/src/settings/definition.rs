@@ -4,6 +4,7 @@ use connect_api::Importance::{High, Low, Medium};
 use connect_api::{ConfigDef, ConfigKey, ParsedValue, Type, Validator};
 use connect_capture::definition::{self as shared, choice, key, list};
 use connect_database_url::TlsMode;
+use connect_jdbc::health::HEALTH_CHECKS_ENABLED;
 
 use super::unsupported::unsupported_keys;
 use super::{
@@ -80,6 +81,8 @@ fn connection() -> Vec<ConfigKey> {
         key("database.ssl.keystore", Type::String, Medium, "Path to the client certificate and key: JKS or PKCS12.")
             .optional(),
         key("database.ssl.keystore.password", Type::Password, Medium, "Password of the keystore.").optional(),
+        key(HEALTH_CHECKS_ENABLED, Type::Boolean, Low, "Whether to check the log's retention while no task runs.")
+            .default_value(true),
     ]
 }
 
