@@ -64,7 +64,7 @@ async fn plan_names_what_it_cannot_do() {
 
     pipeline.shop.run("ALTER TABLE people ADD login text AS (lower(email))");
     let plan = replicate(&pipeline, &["--print", "--mask-columns=people.email"]).await;
-    assert!(plan.stdout.contains("hidden ones: shop.people.login"), "{plan:?}");
+    plan.expect(3, &["hidden ones: shop.people.login"]);
 
     pipeline.shop.run("CREATE DATABASE Shop; CREATE TABLE Shop.other (id int PRIMARY KEY)");
     replicate(&pipeline, &[]).await.expect(3, &["database.include.list=(?-i)shop"]);

@@ -65,7 +65,7 @@ impl<'a> Catalog<'a> {
         Ok(variables.values().any(|value| value == "OFF"))
     }
 
-    /// Lists only names, including those of views, so that the server opens no table.
+    /// Lists only the names of tables and views, so that the server opens no table.
     pub async fn list(&mut self, filter: &TableFilter) -> Result<BTreeSet<TableName>> {
         let mut databases: Vec<[String; 1]> = self.query("SELECT SCHEMA_NAME FROM information_schema.SCHEMATA").await?;
         databases.retain(|[name]| filter.includes_database(name));

@@ -35,7 +35,7 @@ pub(super) fn read(column_type: &ColumnType, input: &mut Input<'_>) -> Converted
     }
 }
 
-/// Reads the formats of MySQL 5.5, or those of MariaDB 5.3 if the column has fractional seconds.
+/// Reads the formats of MySQL 5.5, or of MariaDB 5.3 if the column has fractional seconds.
 pub(super) fn read_old(column_type: &ColumnType, input: &mut Input<'_>) -> Converted {
     const TIME_BYTES: [u8; 7] = [3, 4, 4, 5, 5, 5, 6];
     const DATETIME_BYTES: [u8; 7] = [5, 6, 6, 7, 7, 7, 8];

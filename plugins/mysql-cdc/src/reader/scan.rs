@@ -95,7 +95,7 @@ async fn start_snapshot(session: &mut Session, streamed: &LogOffset) -> Result<O
     Ok((position == expected).then_some(position))
 }
 
-/// Waits for the table's writers to commit. New writers wait behind this request, for at most a second.
+/// Waits for the table's writers to commit. New writers also wait, for at most a second.
 async fn lock(session: &mut Session, table: &TableName) -> Result<()> {
     let Err(error) = session.execute(&format!("LOCK TABLES {} READ", table.quoted())).await else { return Ok(()) };
 
