@@ -250,6 +250,7 @@ async fn missing_retention_is_reported_until_it_is_set() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
 async fn paused_source_warns_before_the_log_expires() {
     let Source { pipeline, relay: _relay } = Source::start().await;
     let warns = async || pipeline.copy.get(&format!("{SOURCE}/health")).await.to_string().contains("retention is 8 s");
@@ -264,6 +265,7 @@ async fn paused_source_warns_before_the_log_expires() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
 async fn oversized_row_names_its_table_and_stops_no_other_row() {
     const IDS: &str = "SELECT id FROM t ORDER BY id";
 
