@@ -3,18 +3,18 @@
 
 pub(crate) mod fixture;
 #[cfg(feature = "slow-tests")]
+mod log;
+#[cfg(feature = "slow-tests")]
+mod operations;
+#[cfg(feature = "slow-tests")]
 mod random_changes;
 #[cfg(feature = "slow-tests")]
 mod records;
 #[cfg(feature = "slow-tests")]
-mod types;
+mod snapshots;
 #[cfg(feature = "slow-tests")]
 mod targets;
 #[cfg(feature = "slow-tests")]
-mod snapshots;
-#[cfg(feature = "slow-tests")]
-mod log;
-#[cfg(feature = "slow-tests")]
-mod operations;
+mod types;
 #[cfg(feature = "slow-tests")]
 mod verification;
