@@ -20,7 +20,7 @@ mod error;
 mod gcs;
 #[cfg(feature = "hdfs")]
 mod hdfs;
-mod local;
+pub mod local;
 mod progress;
 #[cfg(feature = "s3")]
 mod s3;
@@ -37,6 +37,8 @@ use serde::{Deserialize, Serialize};
 pub use self::definitions::StoreFamily;
 pub use self::error::{Fault, StoreError, StoreErrorKind, StoreResult};
 pub use self::progress::Progress;
+#[cfg(feature = "s3")]
+pub use self::s3::{Signer, VendedKeys, open_with_vended_keys};
 pub use self::settings::{SettingError, StoreSettings};
 
 /// A file in a listing.
@@ -205,7 +207,7 @@ fn sorted(mut files: Vec<FileInfo>) -> Vec<FileInfo> {
 }
 
 /// Joins two paths, either of which may be empty.
-pub(crate) fn join(directory: &str, path: &str) -> String {
+pub fn join(directory: &str, path: &str) -> String {
     let separator = if directory.is_empty() || path.is_empty() { "" } else { "/" };
     format!("{directory}{separator}{path}")
 }

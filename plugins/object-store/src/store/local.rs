@@ -24,10 +24,10 @@ const MAX_KNOWN_DIRECTORIES: usize = 8192;
 const VISIT_QUEUE_FILES: usize = 1024;
 
 #[derive(Clone)]
-pub(super) struct LocalStore(Arc<Tree>);
+pub struct LocalStore(Arc<Tree>);
 
 /// The blocking operations of the store.
-struct Tree {
+pub struct Tree {
     root: PathBuf,
     /// Directories whose own entries are known to be on disk. That a directory exists does not prove this, because the
     /// process that created it may have crashed, or may still be syncing it.
@@ -40,7 +40,7 @@ impl LocalStore {
     }
 
     /// Runs `work` on the blocking pool, with the absolute form of `path`.
-    async fn run<T: Send + 'static>(
+    pub async fn run<T: Send + 'static>(
         &self,
         action: &'static str,
         path: &str,
@@ -82,7 +82,8 @@ fn describe(action: &str, path: &Path, error: &io::Error) -> StoreError {
     StoreError::with_remedy(kind, fault, error.to_string(), remedy).at(action, path.display())
 }
 
-fn sync_directory(directory: &Path) -> io::Result<()> {
+/// Makes the entries of a directory durable.
+pub fn sync_directory(directory: &Path) -> io::Result<()> {
     match File::open(directory)?.sync_all() {
         // Some network file systems cannot sync directories, because their servers apply every change at once.
         Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => Ok(()),
@@ -95,7 +96,7 @@ fn parent(path: &Path) -> &Path {
 }
 
 /// Turns a missing file into `None`.
-fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+pub fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         result => result.map(Some),
@@ -116,7 +117,7 @@ impl Tree {
     }
 
     /// Creates a directory and its parents, durably.
-    fn create_directory(&self, directory: &Path) -> io::Result<()> {
+    pub fn create_directory(&self, directory: &Path) -> io::Result<()> {
         let exists = directory.is_dir();
         if exists && self.durable.lock().contains(directory) {
             return Ok(());
@@ -202,12 +203,19 @@ impl Tree {
 
 /// Renames a file, unless the new name is taken.
 fn rename_if_free(from: &Path, to: &Path) -> io::Result<bool> {
+    match rename_exclusively(from, to)? {
+        Some(is_renamed) => Ok(is_renamed),
+        None if to.try_exists()? => Ok(false),
+        None => fs::rename(from, to).map(|()| true),
+    }
+}
+
+/// Renames a file if the new name is free. Returns `None` on network file systems that cannot check this atomically.
+pub fn rename_exclusively(from: &Path, to: &Path) -> io::Result<Option<bool>> {
     match renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE) {
-        Ok(()) => Ok(true),
-        Err(Errno::EXIST) => Ok(false),
-        // Some network file systems cannot check this atomically.
-        Err(Errno::INVAL | Errno::NOSYS | Errno::NOTSUP) if to.try_exists()? => Ok(false),
-        Err(Errno::INVAL | Errno::NOSYS | Errno::NOTSUP) => fs::rename(from, to).map(|()| true),
+        Ok(()) => Ok(Some(true)),
+        Err(Errno::EXIST) => Ok(Some(false)),
+        Err(Errno::INVAL | Errno::NOSYS | Errno::NOTSUP) => Ok(None),
         Err(error) => Err(error.into()),
     }
 }

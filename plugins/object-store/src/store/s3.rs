@@ -1,16 +1,21 @@
 //! Connects to Amazon S3 and compatible services.
 
 mod credentials;
+mod signer;
+mod vended;
 
 use std::sync::Arc;
 
 use connect_api::Props;
 use connect_login::aws::Chain;
-use object_store::aws::{AmazonS3Builder, Checksum};
+use object_store::aws::{AmazonS3Builder, AwsCredentialProvider, Checksum};
 use object_store::{Attribute, ClientOptions, HeaderMap, HeaderValue};
 use url::Url;
 
 use self::credentials::{Identity, KeyCache};
+pub use self::signer::Signer;
+use self::vended::VendedCredentials;
+pub use self::vended::{VendedKeys, open_with_vended_keys};
 use super::cloud::{Action, Bucket, Clients, CloudSettings, OpenSsl, Provider, Service, Transport, retry_config};
 use super::settings::{Location, Parsed, Settings, Value};
 use super::{StoreError, StoreErrorKind, StoreFamily, StoreResult};
@@ -54,6 +59,8 @@ struct S3 {
     endpoint: Option<Url>,
     is_path_style: bool,
     identity: Identity,
+    /// They take the place of `identity`.
+    vended_keys: Option<Arc<dyn VendedKeys>>,
     /// The encryption options of `object_store`.
     encryption: Vec<(&'static str, String)>,
     acl: Option<HeaderValue>,
@@ -61,7 +68,11 @@ struct S3 {
     sends_digests: bool,
 }
 
-pub(super) fn parse(settings: Settings<'_>, location: &Location<'_>) -> Parsed<CloudSettings> {
+pub(super) fn parse(
+    settings: Settings<'_>,
+    location: &Location<'_>,
+    vended_keys: Option<Arc<dyn VendedKeys>>,
+) -> Parsed<CloudSettings> {
     let bucket = location.authority.identifier("bucket name")?;
     if bucket.ends_with("--x-s3") {
         return Err(location.authority.invalid("directory buckets are not supported; use a general purpose bucket"));
@@ -89,6 +100,7 @@ pub(super) fn parse(settings: Settings<'_>, location: &Location<'_>) -> Parsed<C
         sends_digests: settings.flag("s3.send.digest")?.unwrap_or(false) && endpoint.is_some(),
         bucket,
         endpoint,
+        vended_keys,
     };
     CloudSettings::new(settings, location, s3)
 }
@@ -152,11 +164,18 @@ impl Provider for S3 {
         self.endpoint.clone()
     }
 
+    fn on_denial(&self) {
+        if let Some(keys) = &self.vended_keys {
+            keys.reject();
+        }
+    }
+
     fn connect(&self, transport: Transport, variables: &Props) -> StoreResult<Clients> {
         let chain = Chain::from_variables(variables);
-        let region = match &self.region {
-            Some(region) => region.clone(),
-            None => chain.region(None).map_err(credentials::login_error)?.unwrap_or_else(|| "us-east-1".to_owned()),
+        let region = credentials::find_region(self.region.clone(), &chain)?;
+        let credentials: AwsCredentialProvider = match &self.vended_keys {
+            Some(keys) => Arc::new(VendedCredentials(keys.clone())),
+            None => Arc::new(KeyCache::new(self.identity.clone(), chain, region.clone())),
         };
         if self.sends_digests {
             transport.send_digests();
@@ -166,7 +185,7 @@ impl Provider for S3 {
             .with_endpoint(self.base_url(&region))
             .with_virtual_hosted_style_request(!self.is_path_style)
             .with_region(&region)
-            .with_credentials(Arc::new(KeyCache::new(self.identity.clone(), chain, region)))
+            .with_credentials(credentials)
             .with_crypto_provider(Arc::new(OpenSsl))
             .with_http_connector(transport)
             .with_retry(retry_config());

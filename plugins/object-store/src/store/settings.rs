@@ -79,7 +79,7 @@ impl Value<'_> {
 #[derive(Clone, Copy)]
 pub(super) struct Settings<'a> {
     pub family: StoreFamily,
-    props: &'a Props,
+    pub props: &'a Props,
 }
 
 impl<'a> Settings<'a> {
@@ -178,7 +178,7 @@ impl<'a> Location<'a> {
     }
 
     /// Finds the store that the settings name.
-    fn find(settings: Settings<'a>) -> Parsed<Self> {
+    pub fn find(settings: Settings<'a>) -> Parsed<Self> {
         let either = |names: [&str; 2]| settings.first(&names).map_or_else(|| settings.required(names[0]), Ok);
         Ok(match settings.family {
             StoreFamily::Native => Location::parse(settings.required("store.url")?)?,
@@ -201,6 +201,12 @@ impl<'a> Location<'a> {
     }
 }
 
+/// Returns the worker's environment variables.
+pub(super) fn environment() -> Props {
+    let variables = std::env::vars_os();
+    variables.filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))).collect()
+}
+
 /// The parsed settings of one kind of store.
 pub(super) trait Opener: Send + Sync {
     /// Creates a client without any I/O. `variables` is the worker's environment.
@@ -212,7 +218,7 @@ type Parser = fn(Settings<'_>, &Location<'_>) -> Parsed<Arc<dyn Opener>>;
 /// The remote stores in this build, by cargo feature.
 const PARSERS: &[(&str, Parser)] = &[
     #[cfg(feature = "s3")]
-    ("s3", |settings, location| Ok(Arc::new(super::s3::parse(settings, location)?))),
+    ("s3", |settings, location| Ok(Arc::new(super::s3::parse(settings, location, None)?))),
     #[cfg(feature = "gcs")]
     ("gcs", |settings, location| Ok(Arc::new(super::gcs::parse(settings, location)?))),
     #[cfg(feature = "azure")]
@@ -317,10 +323,7 @@ impl StoreSettings {
 
     /// Creates a client. It sends no request.
     pub fn open(&self) -> connect_api::Result<Arc<dyn Store>> {
-        let variables = std::env::vars_os();
-        let variables =
-            variables.filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-        Ok(self.open_with(variables.collect()))
+        Ok(self.open_with(environment()))
     }
 
     pub(super) fn open_with(&self, variables: Props) -> Arc<dyn Store> {

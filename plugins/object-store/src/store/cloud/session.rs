@@ -16,7 +16,7 @@ use url::Url;
 
 use super::errors::{self, Action, Login, Service};
 use super::{CloudSettings, Transport, keys};
-use crate::store::{StagedFile, StoreError, StoreErrorKind, StoreResult, join};
+use crate::store::{Fault, StagedFile, StoreError, StoreErrorKind, StoreResult, join};
 
 /// The metadata that tells which upload has created an object. Its value is a hash of the staging path.
 const UPLOAD_METADATA: &str = "connect-upload";
@@ -32,6 +32,9 @@ pub(in crate::store) trait Provider: Send + Sync + 'static {
     fn secrets(&self) -> Vec<String> {
         Vec::new()
     }
+
+    /// Is called when the service has rejected the credentials, or has denied a request.
+    fn on_denial(&self) {}
 
     /// Creates the clients. It may block to read files, but sends no request.
     fn connect(&self, transport: Transport, variables: &Props) -> StoreResult<Clients>;
@@ -179,6 +182,9 @@ impl Session {
             }
             Err(error) => errors::diagnose(&error, action, self.service(), &self.settings.secrets),
         };
+        if login != Login::Fine || error.fault == Fault::Permission {
+            self.settings.provider.on_denial();
+        }
         if login != Login::Fine {
             self.connection.lock().await.take_if(|current| Arc::ptr_eq(&current.clients, &clients));
             // Credentials that used to work may have been rotated, so only fresh ones can fail for good.

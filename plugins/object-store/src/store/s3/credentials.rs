@@ -11,7 +11,7 @@ use object_store::aws::AwsCredential;
 use tokio::time::Instant;
 
 use crate::store::settings::{Parsed, Settings, Value, invalid};
-use crate::store::{Fault, StoreError, StoreErrorKind};
+use crate::store::{Fault, StoreError, StoreErrorKind, StoreResult};
 
 /// How long before their expiry keys are renewed, and how often keys without an expiry are looked up again.
 const RENEWAL_MARGIN: Duration = Duration::from_secs(300);
@@ -121,6 +121,22 @@ pub(super) fn login_error(error: TokenError) -> StoreError {
     StoreError::with_remedy(kind, Fault::Credentials, error.message, "")
 }
 
+pub(super) fn client_error(error: StoreError) -> object_store::Error {
+    object_store::Error::Generic { store: "S3", source: error.into() }
+}
+
+pub(super) fn to_credential(keys: Keys) -> Arc<AwsCredential> {
+    Arc::new(AwsCredential { key_id: keys.id, secret_key: keys.secret, token: keys.session })
+}
+
+/// Returns the configured region, or else the worker's. This blocks.
+pub(super) fn find_region(configured: Option<String>, chain: &Chain) -> StoreResult<String> {
+    match configured {
+        Some(region) => Ok(region),
+        None => Ok(chain.region(None).map_err(login_error)?.unwrap_or_else(|| "us-east-1".to_owned())),
+    }
+}
+
 /// The outcome of the last renewal. A failure is kept too, so that waiting requests do not each repeat it.
 struct Cached {
     credential: Result<Arc<AwsCredential>, StoreError>,
@@ -159,9 +175,8 @@ impl KeyCache {
             (Ok(keys), _) => {
                 let remaining = keys.expires_at_ms.map(|time| time - jiff::Timestamp::now().as_millisecond());
                 let lifetime = remaining.map(|millis| Duration::from_millis(millis.max(0) as u64));
-                let credential = AwsCredential { key_id: keys.id, secret_key: keys.secret, token: keys.session };
                 let expires_at = lifetime.map(|lifetime| now + lifetime);
-                Cached { credential: Ok(Arc::new(credential)), renew_at: now + renewal_delay(lifetime), expires_at }
+                Cached { credential: Ok(to_credential(keys)), renew_at: now + renewal_delay(lifetime), expires_at }
             }
             (Err(error), Some(Cached { credential: Ok(credential), expires_at, .. }))
                 if expires_at.is_none_or(|time| time > now) =>
@@ -175,13 +190,8 @@ impl KeyCache {
             }
         }
     }
-}
 
-#[async_trait]
-impl CredentialProvider for KeyCache {
-    type Credential = AwsCredential;
-
-    async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
+    pub async fn credential(&self) -> StoreResult<Arc<AwsCredential>> {
         let mut guard = self.cached.lock().await;
         let cached = match &*guard {
             Some(cached) if Instant::now() < cached.renew_at => cached,
@@ -190,6 +200,15 @@ impl CredentialProvider for KeyCache {
                 guard.insert(renewed)
             }
         };
-        cached.credential.clone().map_err(|error| object_store::Error::Generic { store: "S3", source: error.into() })
+        cached.credential.clone()
+    }
+}
+
+#[async_trait]
+impl CredentialProvider for KeyCache {
+    type Credential = AwsCredential;
+
+    async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
+        self.credential().await.map_err(client_error)
     }
 }
