@@ -118,20 +118,28 @@ def make_changes(bench: Bench) -> int:
 
 
 def measure(bench: Bench, pipeline: Pipeline, phase: str, start: Callable[[], object], condition: str) -> Samples:
+    with timed(bench, pipeline, phase) as samples:
+        start()
+        wait_until(bench.target, condition, PHASE_SECONDS + bench.rows / ROWS_PER_SECOND_MIN)
+
+    check_equal(bench)
+    return samples
+
+
+@contextlib.contextmanager
+def timed(bench: Bench, pipeline: Pipeline, phase: str) -> Iterator[Samples]:
+    """Fills the samples when the block ends."""
     for server in (bench.source, bench.target):
         server.run("CHECKPOINT")
 
+    samples: Samples = {}
     before = cpu_seconds(bench, pipeline)
     started = time.monotonic()
-    start()
-    wait_until(bench.target, condition, PHASE_SECONDS + bench.rows / ROWS_PER_SECOND_MIN)
-    seconds = time.monotonic() - started
+    yield samples
+
+    samples[f"{phase}_rate"] = [bench.rows / (time.monotonic() - started)]
     after = cpu_seconds(bench, pipeline)
-
-    check_equal(bench)
-
-    samples = {f"{phase}_{part}": [(after[part] - before[part]) * 1e6 / bench.rows] for part in after}
-    return {f"{phase}_rate": [bench.rows / seconds], **samples}
+    samples |= {f"{phase}_{part}": [(after[part] - before[part]) * 1e6 / bench.rows] for part in after}
 
 
 def cpu_seconds(bench: Bench, pipeline: Pipeline) -> dict[str, float]:

@@ -81,20 +81,7 @@ def node(bench: Bench, name: str, worker: Worker | None) -> Iterator[Pipeline]:
 def java(bench: Bench, name: str, worker: Worker | None) -> Iterator[Pipeline]:
     assert worker is not None
 
-    source = {
-        "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
-        **bench.source.login(),
-        **orders.converters(has_schemas=True),
-        "plugin.name": "pgoutput",
-        "topic.prefix": name,
-        "publication.name": name,
-        "publication.autocreate.mode": "filtered",
-        "tombstones.on.delete": "false",
-        "extended.headers.enabled": "false",
-        "poll.interval.ms": 50,
-        "producer.override.compression.type": "lz4",
-        "producer.override.batch.size": 500_000,
-    }
+    source = debezium_source(bench, name)
     sink = {
         "connector.class": "io.debezium.connector.jdbc.JdbcSinkConnector",
         **orders.connection(bench.target),
@@ -116,6 +103,23 @@ def java(bench: Bench, name: str, worker: Worker | None) -> Iterator[Pipeline]:
     yield on_worker(worker, name, start)
 
     clean_up(bench, name, worker)
+
+
+def debezium_source(bench: Bench, name: str) -> dict[str, object]:
+    return {
+        "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
+        **bench.source.login(),
+        **orders.converters(has_schemas=True),
+        "plugin.name": "pgoutput",
+        "topic.prefix": name,
+        "publication.name": name,
+        "publication.autocreate.mode": "filtered",
+        "tombstones.on.delete": "false",
+        "extended.headers.enabled": "false",
+        "poll.interval.ms": 50,
+        "producer.override.compression.type": "lz4",
+        "producer.override.batch.size": 500_000,
+    }
 
 
 def on_worker(worker: Worker, name: str, start: Callable[[], None]) -> Pipeline:
