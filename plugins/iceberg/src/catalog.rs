@@ -1,0 +1,81 @@
+//! Defines what the sink needs from a catalog, which knows the current version of each table.
+
+mod directory;
+pub(crate) mod rest;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use connect_positions::TargetName;
+use iceberg::spec::{FormatVersion, Schema, TableMetadataRef};
+use iceberg::{TableRequirement, TableUpdate};
+
+use self::directory::DirectoryCatalog;
+use self::rest::RestCatalog;
+use crate::error::{Error, Result};
+use crate::settings::{CatalogSettings, Settings};
+use crate::storage::TableStorage;
+
+/// One version of a table.
+#[derive(Clone)]
+pub(crate) struct Table {
+    pub name: TargetName,
+    pub metadata: TableMetadataRef,
+    pub metadata_location: String,
+    pub storage: TableStorage,
+}
+
+impl Table {
+    pub fn check_writable(&self) -> Result<()> {
+        let metadata = &self.metadata;
+
+        let obstacle = if metadata.format_version() != FormatVersion::V2 {
+            format!("has format {}", metadata.format_version() as u8)
+        } else if !metadata.default_partition_spec().fields().is_empty() {
+            "is partitioned".to_owned()
+        } else if metadata.properties().contains_key("encryption.key-id") {
+            "is encrypted".to_owned()
+        } else {
+            return Ok(());
+        };
+
+        Err(Error::other(format!(
+            "the table {} {obstacle}, but the sink writes only unpartitioned, unencrypted tables of format 2; drop the \
+             table, or choose another name with table.name.format",
+            self.name
+        )))
+    }
+}
+
+#[async_trait]
+pub(crate) trait Catalog: Send + Sync {
+    async fn load(&self, name: &TargetName) -> Result<Option<Table>>;
+
+    /// Creates a table and its namespace, or fails with a conflict if the table exists. Field IDs may be renumbered.
+    async fn create(&self, name: &TargetName, schema: Schema, properties: HashMap<String, String>) -> Result<Table>;
+
+    /// Makes one attempt to commit. It may have succeeded despite an error.
+    async fn commit(
+        &self,
+        table: &Table,
+        requirements: Vec<TableRequirement>,
+        updates: Vec<TableUpdate>,
+    ) -> Result<Table>;
+
+    /// Drops a table with its files. It is safe to repeat.
+    async fn drop_table(&self, table: &Table) -> Result<()>;
+
+    async fn list_tables(&self) -> Result<Vec<TargetName>>;
+
+    /// Tests the connection, and leaves nothing behind.
+    async fn check(&self) -> Result<()>;
+}
+
+/// Creates a client without any I/O.
+pub(crate) fn open(settings: &Settings) -> Result<Arc<dyn Catalog>> {
+    Ok(match &settings.catalog {
+        CatalogSettings::Directory(root) => Arc::new(DirectoryCatalog::new(root, settings.does_upkeep)),
+        CatalogSettings::Rest(_) => Arc::new(RestCatalog::new(settings)?),
+    })
+}
