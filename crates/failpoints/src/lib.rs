@@ -72,6 +72,8 @@ failpoints! {
     FilePublish "file.publish" "before a committed file is made visible"
     FilePublished "file.published" "after a file is made visible, possibly before others of the same entry"
     FileCleanup "file.cleanup" "before old commit log entries are deleted"
+    IcebergCommit "iceberg.commit" "after the files of an Iceberg snapshot are written, before it is committed"
+    IcebergCommitted "iceberg.committed" "after an Iceberg snapshot is committed"
     GroupChange "group.change" "before consumer group offsets are altered on request"
     GroupChanged "group.changed" "after consumer group offsets are altered, before their stored copies are updated"
     DeadLetterWrite "dead_letter.write" "before a bad record is sent to the dead letter queue"

@@ -91,6 +91,8 @@ pub fn kill_plan(failpoint: Failpoint) -> Option<(u32, FailpointTrigger)> {
         // The tests in `object_store` kill a worker at each of these.
         FileClaim | FileClaimed | FileStage | FileStaged | FileCommit | FileCommitted | FilePublish | FilePublished
         | FileCleanup => return None,
+        // So do the tests in `iceberg`.
+        IcebergCommit | IcebergCommitted => return None,
         WorkerActor | Herder | ConnectorActor | TaskActor | OffsetCommitter | StatusActor | ClusterActor
         | RestHandler => return None,
     };

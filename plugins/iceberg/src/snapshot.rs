@@ -1,0 +1,256 @@
+//! Turns an edited list of a table's files into a snapshot.
+//!
+//! In the sink's snapshots, a data file has at most one delete file, which applies to no other data file.
+
+pub(crate) mod manifests;
+mod request;
+pub(crate) mod summary;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{HashMap, HashSet};
+use std::mem::take;
+use std::sync::Arc;
+
+use connect_failpoints::Failpoint;
+use futures_util::future::try_join_all;
+use iceberg::spec::{DataFile, Operation, SchemaRef, Snapshot, TableMetadata, TableProperties};
+use roaring::RoaringTreemap;
+use uuid::Uuid;
+
+use self::manifests::Manifests;
+use self::request::Request;
+use crate::catalog::{Catalog, Table};
+use crate::columns::Evolution;
+use crate::error::Result;
+use crate::files::{Deletes, Files};
+
+/// A data file up to this size is rewritten instead of getting a delete file, which would slow down each scan.
+const SMALL_FILE_BYTES: u64 = 256 << 10;
+
+/// The default of `write.target-file-size-bytes`. Iceberg's 512 MiB would delay a table's changes during a rewrite.
+const TARGET_FILE_BYTES: u64 = 64 << 20;
+
+const CONCURRENT_DELETE_FILES: usize = 4;
+
+/// A data file with its deleted rows.
+#[derive(Clone)]
+pub(crate) struct LiveFile {
+    pub data: DataFile,
+    /// The positions of the rows whose deletion is not committed yet.
+    pub removed: RoaringTreemap,
+    pub deletes: Arc<Deletes>,
+    /// Whether the file is in no snapshot yet.
+    is_new: bool,
+}
+
+impl LiveFile {
+    /// Wraps a file that no snapshot has ever contained. Expiry relies on that.
+    pub fn new(data: DataFile) -> LiveFile {
+        LiveFile { data, removed: RoaringTreemap::new(), deletes: Arc::default(), is_new: true }
+    }
+}
+
+/// The next snapshot of a table. It starts with the files of the current one.
+pub(crate) struct Edit {
+    /// The oldest file comes first.
+    pub files: Vec<LiveFile>,
+    pub schema: Option<SchemaRef>,
+    pub properties: HashMap<String, String>,
+    pub removed_properties: Vec<String>,
+    pub summary: HashMap<String, String>,
+    table: Table,
+    manifests: Manifests,
+    /// New files that were rewritten before they entered a snapshot.
+    superseded: Vec<String>,
+    is_compaction: bool,
+}
+
+impl Edit {
+    pub async fn load(table: &Table) -> Result<Edit> {
+        let manifests = Manifests::load(table).await?;
+
+        Ok(Edit {
+            files: manifests.live_files(),
+            schema: None,
+            properties: HashMap::new(),
+            removed_properties: Vec::new(),
+            summary: HashMap::new(),
+            table: table.clone(),
+            manifests,
+            superseded: Vec::new(),
+            is_compaction: false,
+        })
+    }
+
+    /// Converts all files to the schema of `evolution`, and makes that the table's schema.
+    pub async fn rewrite_all(&mut self, evolution: &Evolution) -> Result<()> {
+        self.rewrite(&(0..self.files.len()).collect(), Some(evolution)).await?;
+        self.schema = Some(evolution.schema.clone());
+
+        Ok(())
+    }
+
+    /// Rewrites the files with the given indexes, and commits a snapshot that is marked as changing no rows.
+    pub async fn compact(mut self, indexes: &HashSet<usize>, catalog: &dyn Catalog) -> Result<Table> {
+        self.rewrite(indexes, None).await?;
+        self.is_compaction = true;
+
+        self.commit(catalog).await
+    }
+
+    /// Adds one snapshot, on the condition that the table's snapshot and schema have not changed.
+    pub async fn commit(mut self, catalog: &dyn Catalog) -> Result<Table> {
+        self.table.check_writable()?;
+        self.store_deletes().await?;
+
+        let mut request = Request::new(&self.table.metadata);
+        let schema = request.set_schema(self.current_schema())?;
+        request.add_snapshot(self.write_snapshot(&schema).await?)?;
+        request.change_properties(self.properties, self.removed_properties);
+
+        Failpoint::IcebergCommit.hit();
+        let table = catalog.commit(&self.table, request.requirements, request.updates).await?;
+        Failpoint::IcebergCommitted.hit();
+
+        if let Err(error) = table.storage.delete(&self.superseded).await {
+            tracing::debug!(table = %table.name, %error, "cannot delete unused files; upkeep will remove them");
+        }
+
+        Ok(table)
+    }
+
+    fn current_schema(&self) -> &SchemaRef {
+        self.schema.as_ref().unwrap_or(self.table.metadata.current_schema())
+    }
+
+    /// Applies the removed positions, through a new delete file or a rewrite.
+    async fn store_deletes(&mut self) -> Result<()> {
+        let files = Files::new(&self.table, self.current_schema().clone())?;
+        let is_copy_on_write = is_copy_on_write(&self.table.metadata);
+        let mut to_rewrite = HashSet::new();
+        let mut to_mask = Vec::new();
+
+        for (index, file) in self.files.iter_mut().enumerate() {
+            if file.removed.is_empty() && file.deletes.count().is_some() {
+                continue;
+            }
+
+            file.removed = files.deleted_positions(file).await?;
+            file.deletes = Arc::default();
+            if file.removed.is_empty() {
+                continue;
+            }
+
+            if is_copy_on_write || is_wholly_removed(file) || file.data.file_size_in_bytes() <= SMALL_FILE_BYTES {
+                to_rewrite.insert(index);
+            } else {
+                to_mask.push(file);
+            }
+        }
+
+        for chunk in to_mask.chunks_mut(CONCURRENT_DELETE_FILES) {
+            try_join_all(chunk.iter_mut().map(|file| write_delete_file(&files, file))).await?;
+        }
+
+        self.rewrite(&to_rewrite, None).await
+    }
+
+    /// Replaces some files with ones that lack their deleted rows. It merges neighbours, which keeps the ranges of
+    /// sequential keys narrow. After an error, the list of files is unchanged.
+    async fn rewrite(&mut self, indexes: &HashSet<usize>, evolution: Option<&Evolution>) -> Result<()> {
+        let files = Files::new(&self.table, self.current_schema().clone())?;
+        let target_bytes = target_file_bytes(&self.table.metadata)?;
+
+        let chosen = self.files.iter().enumerate().filter(|(index, _)| indexes.contains(index));
+        let groups = group(chosen.map(|(_, file)| file).filter(|file| !is_wholly_removed(file)), target_bytes);
+
+        let mut outputs = Vec::new();
+        for inputs in groups {
+            outputs.extend(files.rewrite(&inputs, evolution).await?.map(LiveFile::new));
+        }
+
+        for (index, file) in take(&mut self.files).into_iter().enumerate() {
+            if !indexes.contains(&index) {
+                self.files.push(file);
+            } else if file.is_new {
+                self.superseded.push(file.data.file_path().to_owned());
+            }
+        }
+        self.files.extend(outputs);
+
+        Ok(())
+    }
+
+    async fn write_snapshot(&self, schema: &SchemaRef) -> Result<Snapshot> {
+        let metadata = &self.table.metadata;
+        let (high, low) = Uuid::now_v7().as_u64_pair();
+        let snapshot_id = ((high ^ low) >> 1) as i64;
+
+        let difference = self.manifests.difference(&self.files);
+        let manifest_list = self.manifests.write(&self.table, schema, snapshot_id, &difference).await?;
+
+        let mut summary = summary::summarize(metadata, &difference);
+        summary.additional_properties.extend(self.summary.clone());
+        if self.is_compaction {
+            summary.operation = Operation::Replace;
+        }
+
+        // Time travel needs rising timestamps, even if the previous writer's clock was ahead.
+        let timestamp_ms = jiff::Timestamp::now().as_millisecond().max(metadata.last_updated_ms() + 1);
+
+        Ok(Snapshot::builder()
+            .with_snapshot_id(snapshot_id)
+            .with_parent_snapshot_id(metadata.current_snapshot_id())
+            .with_sequence_number(metadata.next_sequence_number())
+            .with_timestamp_ms(timestamp_ms)
+            .with_manifest_list(manifest_list)
+            .with_summary(summary)
+            .with_schema_id(schema.schema_id())
+            .build())
+    }
+}
+
+async fn write_delete_file(files: &Files, file: &mut LiveFile) -> Result<()> {
+    let delete_file = files.write_deletes(file.data.file_path(), &take(&mut file.removed)).await?;
+    file.deletes = Deletes::new(Vec::from_iter(delete_file.map(Arc::new)));
+
+    Ok(())
+}
+
+fn is_wholly_removed(file: &LiveFile) -> bool {
+    file.removed.len() == file.data.record_count()
+}
+
+/// Splits `files` into runs of at most `target_bytes`. A larger file is a run of its own.
+fn group<'a>(files: impl Iterator<Item = &'a LiveFile>, target_bytes: u64) -> Vec<Vec<LiveFile>> {
+    let mut groups: Vec<Vec<LiveFile>> = Vec::new();
+    let mut bytes = 0;
+
+    for file in files {
+        bytes += file.data.file_size_in_bytes();
+
+        match groups.last_mut() {
+            Some(group) if bytes <= target_bytes => group.push(file.clone()),
+            _ => {
+                groups.push(vec![file.clone()]);
+                bytes = file.data.file_size_in_bytes();
+            }
+        }
+    }
+
+    groups
+}
+
+pub(crate) fn is_copy_on_write(metadata: &TableMetadata) -> bool {
+    metadata.properties().get("write.delete.mode").is_some_and(|mode| mode.eq_ignore_ascii_case("copy-on-write"))
+}
+
+/// Returns the size up to which files are merged.
+pub(crate) fn target_file_bytes(metadata: &TableMetadata) -> Result<u64> {
+    if !metadata.properties().contains_key(TableProperties::PROPERTY_WRITE_TARGET_FILE_SIZE_BYTES) {
+        return Ok(TARGET_FILE_BYTES);
+    }
+
+    Ok(metadata.table_properties().write_target_file_size_bytes()? as u64)
+}
