@@ -76,6 +76,29 @@ impl AppliedShape {
         }
     }
 
+    /// Returns the index that each of these columns of `next` had in this shape. `names` must be in the table's order.
+    pub fn find_columns<'a>(&self, next: &TableShape, names: impl Iterator<Item = &'a str>) -> Vec<Option<usize>> {
+        let numbers: Vec<i32> = next.columns.iter().filter_map(|column| column.number).collect();
+        let mut last_index = None;
+
+        let find = |name: &str| {
+            let stated = next.columns.iter().find(|column| column.name == name);
+            let number = stated.and_then(|stated| stated.number);
+
+            let mut index = self.columns.iter().position(|(old_number, old_name)| match (*old_number, number) {
+                (Some(old), Some(new)) => old == new,
+                (old, _) => old_name == name && old.is_none_or(|old| !numbers.contains(&old)),
+            });
+
+            // Columns keep their order, so one that has moved was dropped and added again.
+            let is_unnumbered = self.id == next.id && stated.is_some() && number.is_none();
+            index.take_if(|index| is_unnumbered && Some(*index) < last_index);
+            last_index = last_index.max(index);
+            index
+        };
+        names.map(find).collect()
+    }
+
     /// Returns whether the column at `index` had the type of `column`.
     pub fn has_type(&self, index: usize, column: &ColumnShape) -> bool {
         self.column_types.get(index) == Some(&type_hash(column))

@@ -15,7 +15,7 @@ const NEW_NAME: &str = "its earlier rows were written to a table with another na
 pub(crate) const HAD_ROWS: &str = "it had rows before this copy began, which the next repeated copy removes. If they \
     are intended, set delete.stale.rows=false and dismiss this mark";
 pub(crate) const SHARED: &str = "another sink writes to it too. If that is intended, set delete.stale.rows=false. If \
-    that sink has ended, delete its rows from __connect_positions";
+    that sink has ended, delete its rows from __connect_positions, or its connect.position property in Iceberg";
 
 /// A mark that has to be stored before the position advances.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -99,6 +99,15 @@ impl<S: Store> Replica<S> {
         }
     }
 
+    pub fn store(&mut self) -> &mut S {
+        &mut self.store
+    }
+
+    /// Returns the ID of a partition's stored row.
+    pub fn row_id(&self, name: &TopicPartition) -> String {
+        partition::row_id(&self.context, &self.settings, name)
+    }
+
     /// Seeks to the stored positions, and fences the tasks that had these partitions before.
     pub async fn open(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         for name in partitions {

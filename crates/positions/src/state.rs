@@ -172,7 +172,7 @@ impl SourceName {
 }
 
 /// The unquoted name of a table in the target.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TargetName {
     pub schema: Option<String>,
     pub name: String,

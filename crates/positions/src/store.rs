@@ -6,12 +6,13 @@ use std::sync::Arc;
 use connect_api::tables::{Difference, TableState, TableStatus};
 use connect_api::{ConnectError, SinkRecord, async_trait};
 use connect_change_events::SourceTable;
+use serde::{Deserialize, Serialize};
 
 use crate::alteration::Alteration;
 use crate::state::{Facts, Recopy, TargetName};
 
 /// The stored position of one sink in one partition.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Row {
     /// 32 hexadecimal digits.
     pub id: String,
@@ -110,7 +111,8 @@ impl From<ConnectError> for Failure {
     }
 }
 
-/// A target database.
+/// A target database. It may make transactions durable later, except those that end a repeated copy or drop a table.
+/// Its task then has to hold back their offsets.
 #[async_trait]
 pub trait Store: Send {
     /// Returns the table for a source table in `topic`, which transformations have renamed to `route`.
@@ -132,6 +134,16 @@ pub trait Store: Send {
 
     /// Drops a work table if it exists.
     async fn discard(&mut self, work_table: &TargetName) -> Result<(), Failure>;
+
+    /// Returns whether one transaction can do the work of several partitions.
+    fn shares_transactions(&self) -> bool {
+        true
+    }
+
+    /// Returns false if a renamed table has to be dropped and copied again.
+    fn can_rename(&self) -> bool {
+        true
+    }
 
     /// Returns whether an earlier run of the sink has written a topic, perhaps without positions.
     fn has_written(&self, _topic: &str) -> bool {

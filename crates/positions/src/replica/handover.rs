@@ -58,11 +58,20 @@ impl<S: Store> Replica<S> {
             }
 
             let may_move = self.may_remove(name, index).await? && !is_taken;
+            let can_rename = self.store.can_rename();
 
             let progress = self.progress(name);
             let table = &mut progress.state.tables[index];
             if !(may_move && table.exists) {
                 progress.check_name(index, to);
+                continue;
+            }
+
+            if !can_rename {
+                let from = table.target.clone();
+                progress.check_name(index, to);
+
+                self.alter(name, Some(Alteration::Drop(from))).await?;
                 continue;
             }
 
@@ -89,7 +98,7 @@ impl<S: Store> Replica<S> {
         is_stale: bool,
     ) -> Result<(), Failure> {
         let may_remove = self.may_remove(name, index).await?;
-        let is_awaited = match &rename_id {
+        let is_awaited = match rename_id.as_ref().filter(|_| self.store.can_rename()) {
             Some(id) => !self.stored_tables(id).await?.iter().any(|table| table.renames.contains(id)),
             None => false,
         };
@@ -170,7 +179,8 @@ impl<S: Store> Replica<S> {
         let parked = former.iter().flat_map(|table| &table.parked).find(|parked| parked.rename_id == rename.id);
         let may_remove = self.may_remove(name, index).await?;
 
-        if may_remove && parked.is_none() && !former.iter().any(|table| table.renames.contains(&rename.id)) {
+        let may_arrive = may_remove && self.store.can_rename();
+        if may_arrive && parked.is_none() && !former.iter().any(|table| table.renames.contains(&rename.id)) {
             self.await_departure(name, &rename, former.iter().map(|table| table.next_offset).sum())?;
         }
         self.partition(name).awaited_departure = None;

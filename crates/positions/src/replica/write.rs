@@ -45,7 +45,7 @@ impl<S: Store> Replica<S> {
         let mut started = Instant::now();
 
         for together in pending.chunks_mut(PARTITIONS_MAX) {
-            if outage.is_none() {
+            if outage.is_none() && self.store.shares_transactions() {
                 outage = self.write_together(together).await.err().filter(is_outage);
             }
         }
