@@ -4,7 +4,8 @@
 //! limit, redirects are returned instead of followed, and errors contain no headers, bodies, queries or user info.
 //!
 //! A [`Client`] owns no threads or connections between requests. It can be created, used and dropped on any thread,
-//! including a thread of a tokio runtime, which a request blocks until it ends.
+//! including a thread of a tokio runtime, which a request blocks until it ends. An [`AsyncClient`] follows the same
+//! rules, but keeps its connections for frequent requests.
 
 mod plain;
 #[cfg(test)]
@@ -25,6 +26,9 @@ pub use tls::Tls;
 
 const USER_AGENT: &str = concat!("connect-node/", env!("CARGO_PKG_VERSION"));
 const CONNECT_TIMED_OUT: &str = "the connection attempt timed out";
+/// Shorter than the limits of common servers, which could otherwise close a connection as a request is sent.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
+const MAX_IDLE_CONNECTIONS: usize = 8;
 
 /// The limits and TLS settings of a [`Client`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -166,6 +170,8 @@ impl fmt::Debug for Response {
 pub struct Client {
     options: Options,
     material: tls::Material,
+    /// Zero for blocking requests, because a connection cannot outlive the runtime of its request.
+    max_idle_connections: usize,
     direct: OnceLock<Result<reqwest::Client, Error>>,
     proxied: OnceLock<Result<reqwest::Client, Error>>,
 }
@@ -174,23 +180,32 @@ impl Client {
     /// Creates a client. It fails if the TLS material is unusable.
     pub fn new(options: Options) -> Result<Client, Error> {
         let material = options.tls.parse().map_err(Error::Invalid)?;
-        Ok(Client { options, material, direct: OnceLock::new(), proxied: OnceLock::new() })
+        Ok(Client { options, material, max_idle_connections: 0, direct: OnceLock::new(), proxied: OnceLock::new() })
     }
 
     /// Sends a request once, and waits for the whole response.
     pub fn send(&self, request: Request) -> Result<Response, Error> {
         let url = parse_url(&request.url)?;
         let shown = without_secrets(&url);
-        let use_proxy = (self.options.use_proxy || self.options.proxy.is_some()) && !is_local(&url);
 
-        if let Some(uri) = plain::target(&url, &self.options, use_proxy) {
+        if let Some(uri) = plain::target(&url, &self.options, self.uses_proxy(&url)) {
             return block_on(plain::exchange(request, uri, &shown, &self.options), &shown);
         }
 
+        let builder = self.prepare(request, url, &shown)?;
+        block_on(exchange(builder, &shown, self.options.max_response_bytes), &shown)
+    }
+
+    fn uses_proxy(&self, url: &Url) -> bool {
+        (self.options.use_proxy || self.options.proxy.is_some()) && !is_local(url)
+    }
+
+    fn prepare(&self, request: Request, url: Url, shown: &str) -> Result<reqwest::RequestBuilder, Error> {
+        let use_proxy = self.uses_proxy(&url);
         let cell = if use_proxy { &self.proxied } else { &self.direct };
         let client = cell.get_or_init(|| self.build(use_proxy)).as_ref().map_err(Error::clone)?;
 
-        let headers = request.header_map(&shown)?;
+        let headers = request.header_map(shown)?;
         let mut builder = client.request(request.method, url);
         for (name, value) in &headers {
             builder = builder.header(name, value);
@@ -202,7 +217,7 @@ impl Client {
             builder = builder.timeout(timeout);
         }
 
-        block_on(exchange(builder, &shown, self.options.max_response_bytes), &shown)
+        Ok(builder)
     }
 
     fn build(&self, use_proxy: bool) -> Result<reqwest::Client, Error> {
@@ -211,8 +226,8 @@ impl Client {
             .connect_timeout(self.options.connect_timeout)
             .timeout(self.options.timeout)
             .redirect(redirect::Policy::none())
-            // A connection cannot outlive the runtime of its request.
-            .pool_max_idle_per_host(0);
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .pool_max_idle_per_host(self.max_idle_connections);
         let builder = match &self.options.proxy {
             _ if !use_proxy => builder.no_proxy(),
             Some(url) => builder.proxy(Proxy::all(url).map_err(|_| Error::Invalid("the proxy URL is invalid".into()))?),
@@ -226,6 +241,26 @@ impl Client {
 impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Client").field(&self.options).finish()
+    }
+}
+
+/// An HTTP client for the tasks of one tokio runtime.
+#[derive(Debug)]
+pub struct AsyncClient(Client);
+
+impl AsyncClient {
+    /// Creates a client. It fails if the TLS material is unusable.
+    pub fn new(options: Options) -> Result<AsyncClient, Error> {
+        Ok(AsyncClient(Client { max_idle_connections: MAX_IDLE_CONNECTIONS, ..Client::new(options)? }))
+    }
+
+    /// Sends a request once, and waits for the whole response.
+    pub async fn send(&self, request: Request) -> Result<Response, Error> {
+        let url = parse_url(&request.url)?;
+        let shown = without_secrets(&url);
+
+        let builder = self.0.prepare(request, url, &shown)?;
+        exchange(builder, &shown, self.0.options.max_response_bytes).await
     }
 }
 

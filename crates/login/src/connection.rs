@@ -148,12 +148,13 @@ fn proxy(properties: &Props, scheme: &str, host: &str) -> Option<String> {
     (!exceptions.split('|').map(str::trim).any(matches)).then(|| format!("http://{proxy}:{port}"))
 }
 
-pub(crate) fn encode(text: &str) -> String {
+/// Encodes a segment of a path, or a name or value of a query.
+pub fn encode(text: &str) -> String {
     utf8_percent_encode(text, RESERVED).to_string()
 }
 
 /// Encodes a form body or a query.
-pub(crate) fn form(fields: &[(&str, &str)]) -> String {
+pub fn form(fields: &[(&str, &str)]) -> String {
     fields.iter().map(|(name, value)| format!("{}={}", encode(name), encode(value))).collect::<Vec<_>>().join("&")
 }
 
@@ -163,7 +164,7 @@ pub(crate) fn shown(url: &str) -> String {
 }
 
 /// Describes an error response. Each of the server's `explanations` is included unless it repeats part of a secret.
-pub(crate) fn rejection(url: &str, response: &Response, explanations: &[&str], secrets: &[&str]) -> TokenError {
+pub fn rejection(url: &str, response: &Response, explanations: &[&str], secrets: &[&str]) -> TokenError {
     let mut message = format!("{} responded with status {}", shown(url), response.status);
     for explanation in explanations.iter().filter(|text| !text.is_empty()) {
         let text = explanation.chars().map(|c| if c.is_control() { ' ' } else { c });
@@ -182,7 +183,7 @@ fn repeats(text: &str, secret: &str) -> bool {
 }
 
 /// Returns the JSON body of a successful response, or an error with the explanation that RFC 6749 defines.
-pub(crate) fn json_body(url: &str, response: &Response, secrets: &[&str]) -> Result<Value, TokenError> {
+pub fn json_body(url: &str, response: &Response, secrets: &[&str]) -> Result<Value, TokenError> {
     let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
     if !response.is_success() {
         let explanations = [&body["error"], &body["error_description"], &body["error"]["message"]];

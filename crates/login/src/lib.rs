@@ -19,6 +19,7 @@ mod testing;
 mod token;
 mod unsecured;
 
+pub use connection::{encode, form, json_body, rejection};
 pub use login::{Inputs, Login, MSK_IAM_HANDLER, is_built_in};
 pub use policy::{Policy, Usage};
 pub use refresh::Refresh;
