@@ -50,7 +50,7 @@ groups:
         annotations:
           summary: "{{ $labels.connector }} is {{ $value | humanizeDuration }} behind."
       - alert: ConnectCopyBehind
-        expr: max by (job, namespace, connector) (kafka_connect_copy_age_seconds) > 300
+        expr: max by (job, namespace, connector) (kafka_connect_copy_age_seconds unless kafka_connect_copy_caught_up == 1) > 300
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -44,6 +44,10 @@ pub(super) async fn copy_age(call: ApiCall) -> ApiResult {
     ok(&call.service().copy_age(call.name().into()).await?)
 }
 
+pub(super) async fn publish_copy(call: ApiCall) -> ApiResult {
+    ok(&call.service().publish_copy(call.name().into()).await?)
+}
+
 pub(super) async fn copy_tables(call: ApiCall) -> ApiResult {
     let request = body::parse_object(&call.body, r#"{"tables": [".."]}, or {} for all tables"#)?;
     ok(&call.service().copy_tables(call.name().into(), request).await?)

@@ -149,6 +149,7 @@ routes! {
     "/connectors/{connector}/status"               => GET(View) connectors::status;
     "/connectors/{connector}/health"               => GET(View) health::connector;
     "/connectors/{connector}/age"                  => GET(View) health::copy_age;
+    "/connectors/{connector}/publish"              => POST(Operate) health::publish_copy [no_dry_run];
     "/connectors/{connector}/tables"               => GET(View) health::tables;
     "/connectors/{connector}/tables/copy"          => POST(Edit) health::copy_tables [no_dry_run];
     "/connectors/{connector}/tables/dismiss"       => POST(Edit) health::dismiss_marks [no_dry_run];

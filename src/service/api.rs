@@ -86,6 +86,9 @@ pub trait ManagementApi: Send + Sync {
     /// Returns how far a database copy is behind its source.
     fn copy_age(&self, name: String) -> Pending<'_, connect_rest_model::CopyAge>;
 
+    /// Makes the sink of a copy publish the changes so far, without waiting for its commit interval.
+    fn publish_copy(&self, sink: String) -> Pending<'_, connect_rest_model::CopyAge>;
+
     /// Removes the marks of tables.
     fn dismiss_marks(&self, name: String, request: DismissMarksRequest) -> Pending<'_, DismissMarksResponse>;
 

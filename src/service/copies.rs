@@ -7,6 +7,7 @@ mod age;
 mod checker;
 mod checkpoints;
 mod forwarding;
+mod publishing;
 mod sink;
 mod source;
 mod store;
@@ -28,6 +29,7 @@ use tokio::time::sleep;
 use tracing::Instrument;
 
 use self::checker::{Checker, RoundPermits, WantingSources};
+pub(super) use self::publishing::{PublishBackoff, PublishQuery};
 use self::sink::SinkFollower;
 use self::source::SourceFollower;
 use self::store::TaskKey;

@@ -39,6 +39,7 @@ const QUERIES: &[(&str, AnswerFn)] = &[
     query::<super::tap::TapQuery>(),
     query::<super::verification::JobQuery>(),
     query::<super::verification::CommitQuery>(),
+    query::<super::copies::PublishQuery>(),
     query::<PromiseQuery>(),
 ];
 

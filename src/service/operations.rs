@@ -109,6 +109,10 @@ impl ManagementApi for ConnectService {
         self.run(Needs::LATEST_STATE, move |context| async move { context.copy_age(&name).await })
     }
 
+    fn publish_copy(&self, sink: String) -> Pending<'_, connect_rest_model::CopyAge> {
+        self.run(Needs::KAFKA_AND_LATEST_STATE, move |context| async move { context.publish_copy(&sink).await })
+    }
+
     fn dismiss_marks(&self, name: String, request: DismissMarksRequest) -> Pending<'_, DismissMarksResponse> {
         self.run(Needs::KAFKA, move |context| async move { context.dismiss_marks(&name, request).await })
     }

@@ -88,7 +88,10 @@ fn fetch_copy_age(client: &Client, name: &str) -> Result<Option<CopyAge>> {
 }
 
 fn copy_line(copy: &CopyAge) -> Line {
+    const CAUGHT_UP_AGE_MS: u64 = 5000;
+
     let reason = match copy.state {
+        CopyState::CaughtUp if copy.age_ms > Some(CAUGHT_UP_AGE_MS) => ", as expected with its commit interval",
         CopyState::CaughtUp => return "The copy has caught up.".into(),
         CopyState::Behind | CopyState::Unknown => "",
         CopyState::Copying => ": existing rows are being copied",

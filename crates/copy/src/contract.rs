@@ -1,6 +1,7 @@
 //! Defines what the worker asks the source and the target of a copy. No method does I/O.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use connect_api::{CapturedTables, Props};
 use connect_rest_model::{ConnectionCheck, PlannedConnector, ReplicationDatabase};
@@ -146,6 +147,11 @@ pub trait CopyTarget: CopyConnector {
     /// Reads a URL. The error is the rest of a sentence whose subject is the URL, and must not quote it.
     fn endpoint(&self, database: &ReplicationDatabase, source: &dyn CopySource) -> Result<Endpoint, String>;
 
+    /// Says what the sink creates, for the plan.
+    fn new_tables(&self) -> &'static str {
+        "each missing table and its primary key"
+    }
+
     /// Returns the schema of all tables, which is empty by default. Returns `None` if a user has chosen their names.
     fn schema(&self, _config: &Props) -> Option<String> {
         Some(String::new())
@@ -162,6 +168,17 @@ pub trait CopyTarget: CopyConnector {
     /// Returns the setting, as `NAME=VALUE`, with which the user has declared that the tables also have other rows.
     fn merging_setting(&self, _config: &Props) -> Option<&'static str> {
         None
+    }
+
+    /// Returns how long the sink keeps records unpublished, unless its `pre_commit` publishes them all. Such a sink
+    /// reports them as its backlog, and the worker calls `publish_buffered` when something waits for them.
+    fn commit_interval(&self, _config: &Props) -> Option<Duration> {
+        None
+    }
+
+    /// Returns whether the sink cannot run without positions, as a replay of its dead letters would have to.
+    fn requires_positions(&self) -> bool {
+        false
     }
 
     /// Returns whether another sink, of any class, writes to the database of this one.

@@ -37,10 +37,16 @@ impl TaskProgress {
 }
 
 /// Combines the progress of all tasks of a sink and of its sources.
-pub fn assess(sources: &[&TaskProgress], sinks: &[&TaskProgress], obstacle: Option<CopyState>, now_ms: i64) -> CopyAge {
+pub fn assess(
+    sources: &[&TaskProgress],
+    sinks: &[&TaskProgress],
+    obstacle: Option<CopyState>,
+    commit_interval_ms: Option<u64>,
+    now_ms: i64,
+) -> CopyAge {
     let tasks = || sources.iter().chain(sinks);
     let obstacle = tasks().filter_map(|task| task.obstacle).chain(obstacle).max();
-    let age = CopyAge { has_positions: true, time_ms: now_ms, ..CopyAge::default() };
+    let age = CopyAge { has_positions: true, commit_interval_ms, time_ms: now_ms, ..CopyAge::default() };
 
     let Some(through_ms) = sinks.iter().map(|task| task.through_ms).min().flatten() else {
         return CopyAge { state: obstacle.unwrap_or(CopyState::Copying), ..age };
@@ -60,7 +66,13 @@ pub fn assess(sources: &[&TaskProgress], sinks: &[&TaskProgress], obstacle: Opti
         None => elapsed_ms.min(lag_ms(sources).saturating_add(lag_ms(sinks))),
     };
 
-    let is_late = age_ms > DELAY_MAX_MS || tasks().any(|task| task.late_since_ms.is_some());
+    // A commit and its measurement take time too.
+    let buffering_ms = commit_interval_ms.map_or(0, |interval_ms| interval_ms.saturating_add(interval_ms / 2));
+    let has_late_task = |tasks: &[&TaskProgress]| tasks.iter().any(|task| task.late_since_ms.is_some());
+
+    let is_late = age_ms > DELAY_MAX_MS.saturating_add_unsigned(buffering_ms)
+        || has_late_task(sources)
+        || (has_late_task(sinks) && commit_interval_ms.is_none());
     let state = obstacle.unwrap_or(if is_late { CopyState::Behind } else { CopyState::CaughtUp });
 
     CopyAge { state, age_ms: Some(age_ms.try_into().unwrap_or(0)), complete_through_ms: Some(through_ms), ..age }
@@ -78,7 +90,7 @@ mod tests {
         let mut sink = source.clone();
         change(&mut source, &mut sink);
 
-        let age = assess(&[&source], &[&sink], None, now_ms);
+        let age = assess(&[&source], &[&sink], None, None, now_ms);
         (age.state, age.age_ms)
     }
 
@@ -96,6 +108,18 @@ mod tests {
         assert_eq!(age_at(1000, |source, _| source.obstacle = Some(Copying)), (Copying, Some(1000)));
         assert_eq!(age_at(1000, |source, _| source.recovered_ms = Some(900)), (Behind, Some(1000)));
         assert_eq!(age_at(1000, |_, sink| sink.obstacle = Some(Waiting)), (Waiting, Some(1000)));
+    }
+
+    #[test]
+    fn unpublished_changes_have_an_age_but_are_late_only_after_the_commit_interval() {
+        let sink = TaskProgress { through_ms: Some(0), late_since_ms: Some(0), ..Default::default() };
+
+        for (now_ms, state) in [(70_000, CaughtUp), (100_000, Behind)] {
+            let source = TaskProgress { time_ms: now_ms, through_ms: Some(now_ms), ..Default::default() };
+            let age = assess(&[&source], &[&sink], None, Some(60_000), now_ms);
+
+            assert_eq!((age.state, age.age_ms), (state, Some(now_ms.unsigned_abs())));
+        }
     }
 
     #[test]

@@ -21,6 +21,8 @@ pub struct SentThrough {
 #[derive(Debug)]
 pub struct DurableOffsets {
     pub offsets: Offsets,
+    /// The offsets after the records that `put` had accepted.
+    pub accepted: Offsets,
     /// The IDs of the topics to which the offsets refer.
     pub topic_ids: BTreeMap<String, u128>,
     /// When the call began.
@@ -43,6 +45,7 @@ struct State {
     in_flight: Vec<Confirmation>,
     sent: Option<SentThrough>,
     is_flush_requested: bool,
+    is_publish_requested: bool,
     durable: Option<DurableOffsets>,
 }
 
@@ -86,6 +89,15 @@ impl CopyProgress {
 
     pub fn take_flush_request(&self) -> bool {
         self.0.lock().as_mut().is_some_and(|state| std::mem::take(&mut state.is_flush_requested))
+    }
+
+    /// Makes a sink's next commit call `publish_buffered` first.
+    pub fn request_publish(&self) {
+        self.0.lock().get_or_insert_default().is_publish_requested = true;
+    }
+
+    pub fn take_publish_request(&self) -> bool {
+        self.0.lock().as_mut().is_some_and(|state| std::mem::take(&mut state.is_publish_requested))
     }
 
     pub fn set_durable(&self, durable: DurableOffsets) {

@@ -147,6 +147,9 @@ pub struct CopyAge {
     pub age_ms: Option<u64>,
     /// The target had all that the source committed before this time.
     pub complete_through_ms: Option<i64>,
+    /// Set for a sink that publishes its changes only this often.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit_interval_ms: Option<u64>,
     /// The responding worker's clock.
     pub time_ms: i64,
 }
@@ -156,7 +159,7 @@ pub struct CopyAge {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum CopyState {
-    /// Changes reach the target within five seconds.
+    /// Changes reach the target within five seconds, or at its commit interval.
     CaughtUp,
     /// Changes take longer, or a database does not respond.
     Behind,

@@ -24,6 +24,11 @@ pub fn health() -> Vec<Operation> {
             .details("Returns the latest measurement, and makes the next one come sooner.")
             .returns(200, typed::<CopyAge>(), "Whether the copy has caught up, and how far it is behind its source.")
             .needs_connector(),
+        Operation::new("POST /connectors/{connector}/publish", "publishCopy", "Publish a copy's changes early")
+            .details("For a sink with a commit interval. Poll the age until it is complete through this `time_ms`.")
+            .returns(200, typed::<CopyAge>(), "The age at the time of the request.")
+            .fails(400, "The connector is not the sink of a copy with a commit interval.")
+            .needs_connector(),
         Operation::new("GET /connectors/{connector}/tables", "listTables", "List a connector's tables")
             .returns(200, typed::<TableList>(), "The state, progress, problem and marks of each table.")
             .needs_connector(),

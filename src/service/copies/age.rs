@@ -40,7 +40,18 @@ impl RequestContext {
         let ages = sinks.iter().map(|sink| self.age_of_sink(&progress, sink));
         let worst = ages.max_by_key(|age| (age.state, age.age_ms)).unwrap_or_default();
 
-        Ok(CopyAge { has_positions: worst.has_positions || self.states_positions(name), ..worst })
+        Ok(CopyAge {
+            has_positions: worst.has_positions || self.states_positions(name),
+            commit_interval_ms: worst.commit_interval_ms.or_else(|| self.commit_interval_ms(name)),
+            ..worst
+        })
+    }
+
+    /// Returns `None` unless the connector is the sink of a copy, and keeps records unpublished.
+    pub(in crate::service) fn commit_interval_ms(&self, sink: &str) -> Option<u64> {
+        let interval = self.copy_target(sink)?.commit_interval(&self.stored_settings(sink)?)?;
+
+        interval.as_millis().try_into().ok()
     }
 
     /// Waits until the sink's running sources have confirmed that they have sent everything from before this call.
@@ -75,7 +86,7 @@ impl RequestContext {
             source_names.any(|name| self.has_copy_requests(name)).then_some(CopyState::Copying)
         };
 
-        assess(&sources, &sinks, obstacle, unknown.time_ms)
+        assess(&sources, &sinks, obstacle, self.commit_interval_ms(sink), unknown.time_ms)
     }
 
     pub(in crate::service) fn states_positions(&self, connector: &str) -> bool {

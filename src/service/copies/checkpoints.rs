@@ -6,11 +6,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use connect_api::TopicPartition;
+use connect_api::sink::Offsets;
 use connect_backend::{FoundTopic, TopicAdmin};
 use connect_metrics::DurableOffsets;
 use connect_pipeline::{PartitionSelector, TopicSubscription};
 use tokio::sync::Mutex;
 
+use super::PublishBackoff;
 use super::store::TaskKey;
 use crate::runtime::limits::{TopicLimits, TopicUse};
 use crate::runtime::wall_clock::wall_clock_ms;
@@ -28,14 +30,16 @@ pub(super) struct Checkpoint {
     pub noted_at: Instant,
     topics: BTreeMap<String, FoundTopic>,
     ranges: Vec<OffsetRange>,
+    /// Set if the task should publish as soon as it has these records.
+    publishing: Option<PublishBackoff>,
 }
 
 impl Checkpoint {
-    fn unwritten(&self, durable: &DurableOffsets) -> Vec<OffsetRange> {
+    fn rest_after(&self, offsets: &Offsets, topic_ids: &BTreeMap<String, u128>) -> Vec<OffsetRange> {
         let rest = self.ranges.iter().map(|range| {
             let topic = &*range.partition.topic;
-            let is_same_topic = durable.topic_ids.get(topic) == self.topics.get(topic).map(|found| &found.id);
-            let written = durable.offsets.get(&range.partition).filter(|_| is_same_topic);
+            let is_same_topic = topic_ids.get(topic) == self.topics.get(topic).map(|found| &found.id);
+            let written = offsets.get(&range.partition).filter(|_| is_same_topic);
 
             range.clone().starting_at(written.copied().unwrap_or(0))
         });
@@ -112,8 +116,31 @@ impl Checkpoints {
             noted_at: Instant::now(),
             topics,
             ranges,
+            publishing: None,
         });
         Ok(existing)
+    }
+
+    /// Marks the first checkpoint that covers this time for publishing. Returns whether that has changed anything.
+    pub(super) fn expedite(&mut self, time_ms: i64) -> bool {
+        let index = self.pending.iter().position(|it| it.through_ms >= time_ms);
+        let Some(index) = index.filter(|index| self.pending[*index].publishing.is_none()) else { return false };
+
+        // It takes the place of the oldest checkpoint, which is never dropped.
+        self.pending[index].noted_ms = self.pending[0].noted_ms;
+        self.pending[index].publishing = Some(PublishBackoff::default());
+        self.pending.drain(..index);
+        true
+    }
+
+    /// Returns whether the task has accepted all records of an expedited checkpoint, and should publish them now.
+    pub(super) async fn should_publish(&mut self, durable: &DurableOffsets) -> Result<bool> {
+        let Some(oldest) = self.pending.first_mut().filter(|it| it.publishing.is_some()) else { return Ok(false) };
+
+        let unread = oldest.rest_after(&durable.accepted, &durable.topic_ids);
+        let has_unread = self.finder.get_mut().has_records(&unread).await?;
+
+        Ok(!has_unread && oldest.publishing.as_mut().is_some_and(PublishBackoff::admit))
     }
 
     /// Removes the checkpoints that the task has passed. Returns the time of the last one, and how long that took.
@@ -121,7 +148,7 @@ impl Checkpoints {
         let mut passed = None;
 
         while let Some(oldest) = self.pending.first().filter(|it| it.noted_at <= durable.flushed_at)
-            && !self.finder.get_mut().has_records(&oldest.unwritten(durable)).await?
+            && !self.finder.get_mut().has_records(&oldest.rest_after(&durable.offsets, &durable.topic_ids)).await?
         {
             passed = Some((oldest.through_ms, durable.flushed_at - oldest.noted_at));
             self.pending.remove(0);

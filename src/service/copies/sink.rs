@@ -1,7 +1,7 @@
 //! Stores through which time of its sources a sink task has written all changes.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::Result;
 use connect_api::TableState;
@@ -35,6 +35,9 @@ pub(super) struct SinkFollower {
     stored: Option<TaskProgress>,
     /// The sources' progress that is yet to get a checkpoint, and when it was first seen.
     announced: Option<(i64, Instant)>,
+    /// The sink publishes early until it is complete through this time.
+    awaited_ms: Option<i64>,
+    has_commit_interval: bool,
     next_flush_at: Instant,
     steps_until_review: u32,
     topic_count: usize,
@@ -48,6 +51,8 @@ impl SinkFollower {
             deleted_topics: DeletedTopics::default(),
             stored: None,
             announced: None,
+            awaited_ms: None,
+            has_commit_interval: false,
             next_flush_at: Instant::now(),
             steps_until_review: 0,
             topic_count: 0,
@@ -63,10 +68,7 @@ impl SinkFollower {
             || all.0.get(&self.task.key).map(|it| TaskProgress { obstacle: Some(CopyState::Behind), ..it.clone() });
         let mut progress = self.stored.clone().or_else(earlier).unwrap_or_default();
 
-        let passed = match self.task.metrics.copy.take_durable() {
-            Some(durable) => checkpoints.pass(&durable).await?,
-            None => None,
-        };
+        let passed = self.handle_flush(checkpoints).await?;
 
         self.steps_until_review = self.steps_until_review.saturating_sub(1);
         if passed.is_some() || self.steps_until_review == 0 {
@@ -77,12 +79,14 @@ impl SinkFollower {
         let sent_ms = sent.iter().map(|source| source.through_ms).min().flatten();
         if matches!(progress.obstacle, None | Some(CopyState::Behind)) {
             self.add_checkpoint(context, checkpoints, sent_ms, progress.through_ms).await?;
+            self.expedite(context, checkpoints, &sent, &progress);
             self.request_flush(context, checkpoints);
         } else {
             checkpoints.pending.clear();
         }
 
         let oldest_ms = checkpoints.pending.first().map(|oldest| oldest.noted_ms);
+        let oldest_ms = oldest_ms.into_iter().chain(self.unpublished_since_ms()).min();
         progress.late_since_ms = oldest_ms.filter(|noted_ms| wall_clock_ms() - noted_ms > DELAY_MAX_MS);
 
         if self.stored.as_ref() != Some(&progress) {
@@ -91,6 +95,54 @@ impl SinkFollower {
             self.stored = Some(progress);
         }
         Ok(())
+    }
+
+    /// Returns the last checkpoint that the latest flush has passed.
+    async fn handle_flush(&mut self, checkpoints: &mut Checkpoints) -> Result<Option<(i64, Duration)>> {
+        let Some(durable) = self.task.metrics.copy.take_durable() else { return Ok(None) };
+        let passed = checkpoints.pass(&durable).await?;
+
+        if checkpoints.should_publish(&durable).await? {
+            self.task.metrics.copy.request_publish();
+            self.next_flush_at = Instant::now();
+        }
+        Ok(passed)
+    }
+
+    /// Cuts the commit interval short if a client waits, or if the copy has yet to catch up after an obstacle.
+    fn expedite(
+        &mut self,
+        context: &RequestContext,
+        checkpoints: &mut Checkpoints,
+        sources: &[&TaskProgress],
+        progress: &TaskProgress,
+    ) {
+        if !self.has_commit_interval {
+            return;
+        }
+
+        let next_ms = progress.through_ms.map_or(0, |through_ms| through_ms.saturating_add(1));
+        let was_held_up = progress.obstacle.is_some() || progress.through_ms.is_none();
+
+        let punctual = sources.iter().filter(|source| source.late_since_ms.is_none());
+        let recovered_ms = punctual.filter_map(|source| source.recovered_ms).max();
+        let wanted_ms =
+            store::awaited_ms(context, &self.task.key.0).max(recovered_ms).max(was_held_up.then_some(next_ms));
+
+        // A later request must not postpone an earlier one.
+        self.awaited_ms = self.awaited_ms.into_iter().chain(wanted_ms).find(|time_ms| *time_ms >= next_ms);
+
+        if self.awaited_ms.is_some_and(|time_ms| checkpoints.expedite(time_ms)) {
+            self.next_flush_at = Instant::now();
+        }
+    }
+
+    /// Checkpoints are too sparse to show how long records have been buffered. Rounding saves progress records.
+    fn unpublished_since_ms(&self) -> Option<i64> {
+        let report = self.has_commit_interval.then(|| self.task.metrics.health().report())?;
+        let seconds = report.backlog?.oldest?.duration_since(UNIX_EPOCH).ok()?.as_secs();
+
+        i64::try_from(seconds).ok()?.checked_mul(1000)
     }
 
     /// Looks for obstacles, and accepts a passed checkpoint if there is none.
@@ -174,7 +226,10 @@ impl Follower for SinkFollower {
     async fn step(&mut self, context: &RequestContext) -> Result<()> {
         let mut checkpoints = match self.checkpoints.take() {
             Some(checkpoints) => checkpoints,
-            None => Checkpoints::open(context, &self.task.key).await?,
+            None => {
+                self.has_commit_interval = context.commit_interval_ms(&self.task.key.0).is_some();
+                Checkpoints::open(context, &self.task.key).await?
+            }
         };
 
         self.advance(context, &mut checkpoints).await?;

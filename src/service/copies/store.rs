@@ -105,6 +105,15 @@ pub(super) async fn probe(
     context.stores.offsets.write(PROBES, &[entry(task, Some(progress.time_ms))], WRITE_TIMEOUT).await
 }
 
+/// Returns the latest time through which a client has asked a sink to publish. It is the probe of its first task.
+pub(super) fn awaited_ms(context: &RequestContext, sink: &str) -> Option<i64> {
+    read::<TaskKey, i64>(context, PROBES).remove(&(sink.to_owned(), 0))
+}
+
+pub(super) async fn put_awaited(context: &RequestContext, sink: &str, time_ms: i64) -> Result<(), OffsetError> {
+    context.stores.offsets.write(PROBES, &[entry(&(sink, 0), Some(time_ms))], WRITE_TIMEOUT).await
+}
+
 /// Removes the progress of deleted connectors, and of sources that no longer state positions.
 pub(super) async fn prune(context: &RequestContext) -> Result<(), OffsetError> {
     for (task, progress) in read::<TaskKey, TaskProgress>(context, PROGRESS) {

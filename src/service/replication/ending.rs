@@ -10,7 +10,7 @@ use connect_storage::offset_fences::ChangeScope;
 use connect_storage::offset_store::{OffsetError, OffsetStore};
 use connect_storage::table_notes;
 use futures_util::FutureExt;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::own_topics::{CopyTopics, login_of};
 use super::stored::StoredCopy;
@@ -21,7 +21,7 @@ use crate::service::errors::{broker_error, offset_read_error, offset_write_error
 use crate::service::herder_query::query_herder;
 use crate::service::{HerderError, HerderResult, Precondition, RequestContext};
 
-/// How long to wait for old tasks to stop, and for deleted topics to disappear.
+/// How long to wait for a sink to publish, for old tasks to stop, and for deleted topics to disappear.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -49,7 +49,14 @@ impl RequestContext {
             self.drop_resources(&copy.source).boxed().await?;
         }
 
+        let mut warnings = Vec::new();
         for connector in &connectors {
+            // A copy whose target is gone must still be able to end.
+            if timeout(WAIT_TIMEOUT, self.await_published(connector).boxed()).await.is_err() {
+                warnings
+                    .push(format!("The target may lack the last changes: {connector} did not publish them in time."));
+            }
+
             self.set_target_state(connector.clone(), TargetState::Stopped).boxed().await?;
         }
 
@@ -59,7 +66,10 @@ impl RequestContext {
         for connector in &connectors {
             self.delete(connector.clone(), Precondition::default()).boxed().await?;
         }
-        Ok(response(&copy, connectors, resources, topics))
+
+        let mut ended = response(&copy, connectors, resources, topics);
+        ended.warnings.extend(warnings);
+        Ok(ended)
     }
 
     /// Deletes a copy's topics and stored state. Its other connector must have been stopped or deleted before

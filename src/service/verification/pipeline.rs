@@ -25,6 +25,7 @@ use super::setup::SinkTopics;
 use super::{Round, marks};
 use crate::runtime::sink_groups::consumer_group;
 use crate::runtime::wall_clock::wall_clock_ms;
+use crate::service::copies::PublishBackoff;
 use crate::service::observe::Observation;
 use crate::service::reading;
 use crate::service::unwritten::RecordFinder;
@@ -296,6 +297,8 @@ impl Pipeline for RunningPipeline {
 struct Wait<'a> {
     context: &'a RequestContext,
     query: CommitQuery,
+    /// Set for a sink with a commit interval.
+    publishing: Option<PublishBackoff>,
     started_at: Instant,
     moved_at: Instant,
     /// When all of the connector's workers last responded.
@@ -305,8 +308,10 @@ struct Wait<'a> {
 impl<'a> Wait<'a> {
     fn new(context: &'a RequestContext, connector: &str, table: &str) -> Self {
         let query = CommitQuery { connector: connector.to_owned(), table: table.to_owned() };
+        let publishing = context.commit_interval_ms(connector).map(|_| PublishBackoff::default());
+        let now = Instant::now();
 
-        Wait { context, query, started_at: Instant::now(), moved_at: Instant::now(), reached_at: Instant::now() }
+        Wait { context, query, publishing, started_at: now, moved_at: now, reached_at: now }
     }
 
     /// Asks for a commit and gives it some time. Fails if the connector makes no progress.
@@ -315,6 +320,10 @@ impl<'a> Wait<'a> {
         let stores = &self.context.stores;
         let context = RequestContext { state: stores.config.snapshot(), ..self.context.clone() };
         let tasks: Vec<_> = stores.status.snapshot().tasks(connector).map(|(_, it)| it.reported.clone()).collect();
+
+        if self.publishing.as_mut().is_some_and(PublishBackoff::admit) {
+            context.request_publish(connector).await;
+        }
 
         let query = |worker: &str| tasks.iter().any(|task| task.worker_id == worker).then(|| self.query.clone());
         let gathered = context.gather_from(query).await;

@@ -179,7 +179,7 @@ async fn age_grows_and_alerts_while_a_table_waits() {
     let shop = Shop::copy(Setup::memory().start().await, &[]).await;
 
     let rules = Regex::new(r"(?m)^( +for:) \w+$").unwrap().replace_all(RULES, "$1 1s");
-    let rules = rules.replace("copy_age_seconds) > 300", "copy_age_seconds) > 5");
+    let rules = rules.replace("caught_up == 1) > 300", "caught_up == 1) > 5");
     let targets = json!({"targets": [shop.node.url.trim_start_matches("http://")]});
     let prometheus = Prometheus::start(json!({"job_name": "connect-node", "static_configs": [targets]}), &rules).await;
     let wait_for_series = async |query| shop.node.until(query, async || prometheus.query(query).await.len() == 1).await;

@@ -29,6 +29,7 @@ const EXCEPTIONS: &[(Requirement, &[&str])] = &[
             "POST /connectors/{connector}/tasks/{task}/restart",
             "POST /connectors/{connector}/savepoints",
             "POST /connectors/{connector}/isolate-failure",
+            "POST /connectors/{connector}/publish",
             "POST /connectors/{connector}/verification",
             "DELETE /connectors/{connector}/verification",
         ],

@@ -305,6 +305,10 @@ impl ManagementApi for FakeService {
         Box::pin(async move { Ok(connect_rest_model::CopyAge::default()) })
     }
 
+    fn publish_copy(&self, sink: String) -> Pending<'_, connect_rest_model::CopyAge> {
+        self.copy_age(sink)
+    }
+
     fn dismiss_marks(&self, _: String, request: DismissMarksRequest) -> Pending<'_, DismissMarksResponse> {
         Box::pin(async move {
             self.record_call(format!("dismiss {request:?}"));

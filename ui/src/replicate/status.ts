@@ -21,9 +21,14 @@ const STATES: Record<CopyState, string> = {
   unknown: 'Not known yet',
 };
 
+const CAUGHT_UP_AGE_MS = 5000;
+
 export function describeAge(age: CopyAge | undefined): { figure: string; state: string } {
   const figure = formatDuration(age?.age_ms);
   if (age && !age.has_positions) return { figure, state: 'Not measured for this source' };
+
+  const isBuffering = age?.state === 'caught_up' && (age.age_ms ?? 0) > CAUGHT_UP_AGE_MS;
+  if (isBuffering) return { figure, state: `Commits every ${formatDuration(age.commit_interval_ms)}` };
 
   return { figure, state: STATES[age?.state ?? 'unknown'] ?? STATES.unknown };
 }

@@ -13,7 +13,7 @@ use connect_rest_model::{ActiveTopics, Health, MissingWorker, ReplicationPlan};
 use serde_json::Value;
 
 use super::report::Report;
-use super::watch::{Phase, Status};
+use super::watch::{Phase, Status, publish};
 use crate::cluster::fetch_patiently;
 use crate::{Console, ProblemsFound};
 
@@ -30,6 +30,8 @@ const IDLE_MS: i64 = 3000;
 /// 10 seconds, and the next request and the health cache add to that.
 const SINK_LAG_DELAY_MS: i64 = 15_000;
 
+const PUBLISH_INTERVAL: Duration = Duration::from_secs(10);
+
 /// An offset for each topic and partition.
 type Positions = BTreeMap<(String, i64), u64>;
 
@@ -37,9 +39,15 @@ type Positions = BTreeMap<(String, i64), u64>;
 pub(super) struct TimedWait {
     catch_up: CatchUp,
     unreachable_since: Option<Instant>,
+    /// Set for a sink with a commit interval.
+    next_publish_at: Option<Instant>,
 }
 
 impl TimedWait {
+    pub fn new(has_commit_interval: bool) -> TimedWait {
+        TimedWait { next_publish_at: has_commit_interval.then(Instant::now), ..TimedWait::default() }
+    }
+
     pub fn poll(&mut self, client: &Client, console: &Console, plan: &ReplicationPlan) -> Result<Status> {
         let offsets = |name: &str| fetch_patiently(client, console, &Request::get(&["connectors", name, "offsets"]));
 
@@ -54,7 +62,17 @@ impl TimedWait {
         let sink = Report::read(client, console, &plan.sink.name)?;
         self.require_reachable(console, source.missing.first().or(sink.missing.first()))?;
 
-        let seen = observe(plan, (&source, &source_offsets), (&sink, &sink_offsets), topic_ends, &read_topics);
+        let mut seen = observe(plan, (&source, &source_offsets), (&sink, &sink_offsets), topic_ends, &read_topics);
+        if let Some(next_publish_at) = &mut self.next_publish_at {
+            // The lag omits unpublished records.
+            seen.is_sink_idle &= sink.summary.backlog.is_some_and(|backlog| backlog.records == Some(0));
+
+            if matches!(self.catch_up.stage, Stage::Writing { .. }) && Instant::now() >= *next_publish_at {
+                publish(client, console, &plan.sink.name)?;
+                *next_publish_at = Instant::now() + PUBLISH_INTERVAL;
+            }
+        }
+
         let phase = match self.catch_up.advance(&seen) {
             Stage::Snapshot => Phase::Snapshot,
             Stage::Done => Phase::Done,

@@ -48,14 +48,20 @@ pub(super) fn until_caught_up(
     let progress = console.progress("Starting the connectors");
     let started = Instant::now();
     let at_start = read_age(client, console, &plan.source.name)?;
+    let has_commit_interval = read_age(client, console, &plan.sink.name)?.commit_interval_ms.is_some();
 
-    let mut timers = TimedWait::default();
+    let mut needs_publishing = has_commit_interval;
+    let mut timers = TimedWait::new(has_commit_interval);
     let mut missing = MissingWorkers::default();
     let mut last_unblocked = started;
 
     loop {
         let polled_at = Instant::now();
         let age = if at_start.has_positions { read_age(client, console, &plan.sink.name)? } else { CopyAge::default() };
+
+        if age.has_positions && std::mem::take(&mut needs_publishing) {
+            publish(client, console, &plan.sink.name)?;
+        }
 
         let is_age_expected = at_start.has_positions && started.elapsed() < FIRST_REPORT_WAIT;
         let Status { phase, is_blocked, source, sink } = match age.state {
@@ -97,6 +103,10 @@ fn read_age(client: &Client, console: &Console, connector: &str) -> Result<CopyA
         Err(error) if error.downcast_ref().is_some_and(Error::is_unknown_path) => Ok(CopyAge::default()),
         age => age,
     }
+}
+
+pub(super) fn publish(client: &Client, console: &Console, sink: &str) -> Result<CopyAge> {
+    fetch_patiently(client, console, &Request::post(&["connectors", sink, "publish"]))
 }
 
 /// A busy database is never copied completely, so the wait is for the changes before `start_ms`.

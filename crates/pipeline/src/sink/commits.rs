@@ -213,6 +213,10 @@ impl SinkCommitter {
         let is_conclusive = !self.task_commits_offsets && !self.unconfirmed.is_awaiting_redelivery(progress);
         let count_before = count_unconfirmed(progress);
 
+        if self.metrics.copy.take_publish_request() {
+            task.publish_buffered().await?;
+        }
+
         let observer = Some(&self.metrics.copy).filter(|copy| copy.take_flush_request());
         let flushed = flush_observed(task, progress, control, observer).await;
 
@@ -582,7 +586,8 @@ async fn flush_observed(
 
         if let Some(observer) = observer {
             let topic_ids = progress.topics().iter().map(|(name, topic)| (name.clone(), topic.id)).collect();
-            observer.set_durable(DurableOffsets { offsets: durable.clone(), topic_ids, flushed_at });
+            let accepted = progress.current().clone();
+            observer.set_durable(DurableOffsets { offsets: durable.clone(), accepted, topic_ids, flushed_at });
         }
 
         // Offsets that the task allowed earlier may still be uncommitted, for example after a broker error.
