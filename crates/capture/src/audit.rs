@@ -228,7 +228,7 @@ impl AuditedList<'_> {
         };
         let finding = format!("does not hide {}, because {cause}", names(&columns));
 
-        // A broad pattern may match such columns by the way, and a key may be left out of the value only to save space.
+        // A broad pattern may match such columns by the way, and a key may be omitted from the value only to save space.
         let is_exposing = self.kind.is_for_privacy()
             && matched.iter().all(|column| column.obstacle(self.kind).is_some())
             && (self.is_for_copy || obstacle != Obstacle::Key);

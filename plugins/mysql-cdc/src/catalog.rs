@@ -135,7 +135,7 @@ pub(crate) enum Refined {
     Unsupported(String),
 }
 
-/// Adds what MariaDB's table maps lack. `previous` is the table's last definition, which stands in for the catalog if
+/// Adds what MariaDB's table maps lack. `previous` is the table's last definition, which replaces the catalog if
 /// a column or the table has since been renamed or dropped.
 pub(crate) async fn refine(
     session: &mut Session,

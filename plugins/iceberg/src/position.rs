@@ -1,0 +1,127 @@
+//! Stores the positions of sinks in table properties. This is a stored format, so a new field needs a default.
+
+use connect_positions::{Row, TargetName};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use iceberg::spec::TableMetadata;
+use serde::{Deserialize, Serialize};
+
+use crate::catalog::{Catalog, Table};
+use crate::error::{ErrorKind, Result};
+use crate::snapshot::Edit;
+
+/// Precedes the ID of a position in the name of its property.
+const PROPERTY_PREFIX: &str = "connect.position.";
+const VERSION: u32 = 1;
+const CONCURRENT_LOADS: usize = 8;
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct Property {
+    v: u32,
+    /// The sequence number of the snapshot that has the rows up to this position.
+    sequence: i64,
+    row: Row,
+}
+
+/// Says where a partition's position is.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Memo {
+    Table {
+        id: String,
+        name: TargetName,
+    },
+    /// No table has it yet.
+    Row(Row),
+}
+
+impl Memo {
+    pub fn id(&self) -> &str {
+        match self {
+            Memo::Table { id, .. } | Memo::Row(Row { id, .. }) => id,
+        }
+    }
+}
+
+/// Returns the positions of all sinks. One that no longer describes the table's rows has an empty state.
+pub(crate) fn rows(metadata: &TableMetadata) -> Vec<Row> {
+    let values = metadata.properties().iter().filter(|(name, _)| name.starts_with(PROPERTY_PREFIX));
+    let properties = values.filter_map(|(_, json)| serde_json::from_str::<Property>(json).ok());
+
+    let is_valid = |property: &Property| property.v == VERSION && !is_rolled_back(metadata, property.sequence);
+    properties.map(|property| if is_valid(&property) { property.row } else { invalidated(property.row) }).collect()
+}
+
+/// Makes a position part of a commit.
+pub(crate) fn store(edit: &mut Edit, table: &Table, row: &Row) {
+    let property = Property { v: VERSION, sequence: table.metadata.next_sequence_number(), row: row.clone() };
+    let json = serde_json::to_string(&property).expect("a position has no maps");
+
+    edit.properties.insert(format!("{PROPERTY_PREFIX}{}", row.id), json);
+    edit.summary.insert("connect.offset".to_owned(), row.next_offset.to_string());
+}
+
+/// Makes a stopped sink continue at the offsets that a user is about to set.
+pub(crate) async fn invalidate(catalog: &dyn Catalog, connector: &str, topics: &[&str]) -> Result<()> {
+    let names = catalog.list_tables().await?;
+    let attempts: Vec<_> = names.iter().map(|name| invalidate_table(catalog, name, connector, topics)).collect();
+
+    stream::iter(attempts).buffer_unordered(CONCURRENT_LOADS).try_collect().await
+}
+
+async fn invalidate_table(catalog: &dyn Catalog, name: &TargetName, connector: &str, topics: &[&str]) -> Result<()> {
+    let table = match catalog.load(name).await {
+        Ok(Some(table)) => table,
+        Err(error) if error.kind == ErrorKind::Unreachable => return Err(error),
+        // A catalog also has tables of other users and formats.
+        _ => return Ok(()),
+    };
+
+    let mut own = rows(&table.metadata);
+    own.retain(|row| row.connector == connector && topics.contains(&&*row.topic) && !row.state.is_empty());
+    if own.is_empty() {
+        return Ok(());
+    }
+
+    let mut edit = Edit::load(&table).await?;
+    own.into_iter().for_each(|row| store(&mut edit, &table, &invalidated(row)));
+
+    edit.commit(catalog).await.map(drop)
+}
+
+/// The new token shows a running task that the position has changed.
+fn invalidated(row: Row) -> Row {
+    Row { token: !row.token, state: String::new(), ..row }
+}
+
+/// Returns whether the current snapshot is known not to descend from the one with this sequence number.
+fn is_rolled_back(metadata: &TableMetadata, sequence: i64) -> bool {
+    let Some(current) = metadata.current_snapshot() else { return true };
+
+    let ancestors = std::iter::successors(Some(current), |child| metadata.snapshot_by_id(child.parent_snapshot_id()?));
+    let mut sequences = ancestors.take(metadata.snapshots().len()).map(|snapshot| snapshot.sequence_number());
+
+    match sequences.find(|found| *found <= sequence) {
+        Some(found) => found < sequence,
+        // Unless it has expired, the table was replaced.
+        None => metadata.snapshots().any(|snapshot| snapshot.sequence_number() == sequence),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json, to_value};
+
+    use super::*;
+
+    #[test]
+    fn version_1_is_read_and_written_unchanged() {
+        let row = json!({"id": "ab", "connector": "c", "topic": "t", "token": 7, "next_offset": 9, "state": "{}"});
+
+        let property = json!({"v": 1, "sequence": 3, "row": row});
+        assert_eq!(to_value(from_value::<Property>(property.clone()).unwrap()).unwrap(), property);
+
+        for memo in [json!({"row": row}), json!({"table": {"id": "ab", "name": {"schema": "public", "name": "t"}}})] {
+            assert_eq!(to_value(from_value::<Memo>(memo.clone()).unwrap()).unwrap(), memo);
+        }
+    }
+}

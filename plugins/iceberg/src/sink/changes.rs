@@ -1,0 +1,215 @@
+//! Converts change events with the same schemas to Arrow.
+
+use std::sync::Arc;
+
+use arrow_array::{ArrayRef, RecordBatch};
+use connect_api::{ConnectError, SchemaRef, SinkRecord, Struct, Value};
+use connect_change_events::{ChangeEvent, KeyChange, Operation, Placeholder};
+use connect_positions::{Failure, FailureKind};
+use iceberg::spec::Schema;
+
+use super::keys::{Key, KeyRange, hash_rows};
+use crate::columns::Encoder;
+use crate::error::Error;
+
+pub(super) struct Event<'a> {
+    pub record: &'a SinkRecord,
+    pub change: ChangeEvent<'a>,
+    pub row_schema: Option<&'a SchemaRef>,
+    key: Option<&'a Struct>,
+}
+
+impl<'a> Event<'a> {
+    /// Reads the records at these indexes. Asks for a split where their schemas change.
+    pub fn read_all(records: &'a [SinkRecord], indexes: &[usize]) -> Result<Vec<Event<'a>>, Failure> {
+        let mut events: Vec<Event<'a>> = Vec::with_capacity(indexes.len());
+
+        for &index in indexes {
+            let Some(event) = Event::read(&records[index])? else { continue };
+
+            if events.last().is_some_and(|last| !last.has_same_schemas(&event)) {
+                return Err(Failure::new(FailureKind::Split(index), ConnectError::retriable("the columns change")));
+            }
+            events.push(event);
+        }
+        Ok(events)
+    }
+
+    fn read(record: &'a SinkRecord) -> Result<Option<Event<'a>>, Failure> {
+        let change = ChangeEvent::read(record).map_err(|error| {
+            let message = format!("{}; this sink needs change events with schemas, not unwrapped", error.message());
+            Failure::new(FailureKind::BadRecord, ConnectError::data(message))
+        })?;
+        let Some(change) = change else { return Ok(None) };
+
+        let key = match &record.key.value {
+            Value::Null => None,
+            Value::Struct(key) => Some(&**key),
+            _ => return Err(blocked("the record key is not a struct; use a key converter that provides schemas")),
+        };
+
+        let row_schema = change.after.or(change.before).map(Struct::schema).or_else(|| change.row_schema());
+        Ok(Some(Event { record, change, row_schema, key }))
+    }
+
+    pub fn is_definition(&self) -> bool {
+        self.change.operation == Operation::Define
+    }
+
+    fn has_same_schemas(&self, other: &Event<'_>) -> bool {
+        self.is_definition() == other.is_definition()
+            && is_same(self.row_schema, other.row_schema)
+            && is_same(self.key.map(Struct::schema), other.key.map(Struct::schema))
+    }
+
+    /// A row with a key always replaces any earlier one.
+    fn removes_row(&self) -> bool {
+        self.key.is_some() || matches!(self.change.operation, Operation::Update | Operation::Delete)
+    }
+}
+
+pub(super) fn is_same(one: Option<&SchemaRef>, other: Option<&SchemaRef>) -> bool {
+    one.map(Arc::as_ptr) == other.map(Arc::as_ptr) || one == other
+}
+
+pub(super) fn blocked(message: impl Into<String>) -> Failure {
+    Failure::new(FailureKind::Blocked, ConnectError::retriable(message.into()))
+}
+
+fn unstorable(error: Error) -> Failure {
+    let mut failure = Failure::new(FailureKind::BadRecord, ConnectError::data(error.message));
+    failure.is_unstorable = true;
+    failure
+}
+
+/// The columns that identify a row: its key, or else all that the source sends.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(super) struct Identity {
+    /// The indexes in a batch with all columns.
+    pub columns: Vec<usize>,
+    pub field_ids: Vec<i32>,
+    pub is_unique: bool,
+}
+
+impl Identity {
+    pub fn project(&self, batch: &RecordBatch) -> Vec<ArrayRef> {
+        self.columns.iter().map(|column| batch.column(*column).clone()).collect()
+    }
+}
+
+/// What one event does.
+#[derive(Clone)]
+pub(super) struct Change {
+    pub removed: Option<Key>,
+    pub adds_row: bool,
+    /// Whether its row had the key that the change before it has removed.
+    pub is_moved: bool,
+    /// The columns whose values the new row lacks.
+    pub omitted: Vec<usize>,
+}
+
+#[derive(Clone)]
+pub(super) struct Changes {
+    pub identity: Identity,
+    pub list: Vec<Change>,
+    /// The added rows, in order.
+    pub rows: RecordBatch,
+    /// Covers the removed keys.
+    pub range: KeyRange,
+}
+
+impl Changes {
+    /// Takes at least one event. Each changes a row that has `row_schema`.
+    pub fn new(
+        events: &[Event<'_>],
+        row_schema: &SchemaRef,
+        schema: &Schema,
+        encoder: &Encoder,
+        placeholder: &Placeholder,
+    ) -> Result<Changes, Failure> {
+        let fields = identifying_fields(row_schema, events[0].key)?;
+        let key_columns = removed_keys(events, &fields, encoder)?;
+        let mut keys = hash_rows(&key_columns)?.into_iter();
+
+        let mut list = Vec::with_capacity(events.len());
+        let mut rows = Vec::with_capacity(events.len());
+        let mut omitted_cells = Vec::new();
+
+        for event in events {
+            let ChangeEvent { operation, table, after, .. } = event.change;
+            let is_moved = operation == Operation::Create && KeyChange::of(event.record).is_some();
+
+            let has_whole_rows = matches!(table.connector, "mysql" | "mariadb");
+            let partial_row = after.filter(|_| (is_moved || operation == Operation::Update) && !has_whole_rows);
+            let omitted = partial_row.map(|row| placeholder.omitted(event.record, row)).unwrap_or_default();
+
+            omitted_cells.extend(omitted.iter().map(|field| (rows.len(), *field)));
+            rows.extend(after);
+
+            list.push(Change {
+                removed: if event.removes_row() { keys.next() } else { None },
+                adds_row: after.is_some(),
+                is_moved,
+                omitted: omitted.into_iter().map(|field| encoder.column_of(field)).collect(),
+            });
+        }
+
+        let columns: Vec<usize> = fields.iter().map(|field| encoder.column_of(*field)).collect();
+        let field_ids = columns.iter().map(|column| schema.as_struct().fields()[*column].id).collect();
+
+        Ok(Changes {
+            identity: Identity { columns, field_ids, is_unique: events[0].key.is_some() },
+            list,
+            rows: encoder.encode(&rows, &omitted_cells).map_err(unstorable)?,
+            range: KeyRange::of(&key_columns[0]),
+        })
+    }
+
+    pub fn has_omitted_values(&self) -> bool {
+        self.list.iter().any(|change| !change.omitted.is_empty())
+    }
+}
+
+/// Returns positions in the row.
+fn identifying_fields(row_schema: &SchemaRef, key: Option<&Struct>) -> Result<Vec<usize>, Failure> {
+    let fields = key.map_or(row_schema, Struct::schema).fields();
+    if fields.is_empty() {
+        return Err(blocked("its events have no columns; exclude the table from the copy"));
+    }
+
+    let missing = |name: &str| blocked(format!("its rows lack the key column {name}; do not exclude or rename it"));
+    fields.iter().map(|field| Ok(row_schema.field(&field.name).ok_or_else(|| missing(&field.name))?.0)).collect()
+}
+
+/// Returns a column for each of `fields`, with a row for each event that removes one.
+fn removed_keys(events: &[Event<'_>], fields: &[usize], encoder: &Encoder) -> Result<Vec<ArrayRef>, Failure> {
+    let mut keys = Vec::with_capacity(events.len());
+
+    for event in events.iter().filter(|event| event.removes_row()) {
+        if let Some((key, row)) = event.key.zip(event.change.after) {
+            check_key(key, row, fields)?;
+        }
+
+        let unidentified = || blocked("a change has neither a key nor its old row; give the source's table a key");
+        keys.push(event.key.or(event.change.before).ok_or_else(unidentified)?);
+    }
+
+    let encode = |(index, field): (usize, &usize)| {
+        let values: Vec<&Value> = keys.iter().map(|key| &key.values()[index]).collect();
+        encoder.encode_field(*field, &values).map_err(unstorable)
+    };
+    fields.iter().enumerate().map(encode).collect()
+}
+
+/// A later change would not find a row whose values differ from its key.
+fn check_key(key: &Struct, row: &Struct, fields: &[usize]) -> Result<(), Failure> {
+    for (in_key, field) in key.values().iter().zip(fields) {
+        let in_row = &row.values()[*field];
+
+        if in_key != in_row && in_key.to_string() != in_row.to_string() {
+            let name = &row.schema().fields()[*field].name;
+            return Err(blocked(format!("column {name} differs between key and row; do not mask or transform it")));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,164 @@
+//! Collects the changes of a table until they are published. A method that fails leaves the draft as it was.
+
+use arrow_array::{BooleanArray, RecordBatch};
+use arrow_select::filter::filter_record_batch;
+use futures_util::TryStreamExt;
+
+use super::changes::{Changes, Identity};
+use super::keys::{Key, KeyMap, KeyRange, Matcher, Removals, hash_rows};
+use crate::error::Result;
+use crate::files::Files;
+use crate::snapshot::LiveFile;
+
+#[derive(Default)]
+pub(super) struct Draft {
+    /// Whether it removes all published rows.
+    pub replaces_rows: bool,
+    identity: Identity,
+    removals: Removals,
+    range: KeyRange,
+    /// The number of the last row. See [`Removals`].
+    last_row: u64,
+    /// The latest rows, which have no file yet.
+    pub batches: Vec<RecordBatch>,
+    pub batch_bytes: usize,
+    pub files: Vec<DraftFile>,
+    /// The keys whose rows lack an omitted value.
+    pub incomplete: KeyMap<()>,
+    /// The key that the last change has removed.
+    pub last_removed: Option<Key>,
+}
+
+#[derive(Clone)]
+pub(super) struct DraftFile {
+    pub file: LiveFile,
+    /// Stands for the numbers of all its rows, because earlier removals were applied before it was written.
+    last_row: u64,
+    /// Covers the keys that have been removed since.
+    range: KeyRange,
+}
+
+impl Draft {
+    pub fn replacing() -> Draft {
+        Draft { replaces_rows: true, ..Draft::default() }
+    }
+
+    pub fn has_rows(&self) -> bool {
+        self.last_row > 0
+    }
+
+    pub fn key_bytes(&self) -> usize {
+        self.removals.bytes()
+    }
+
+    /// Returns false if it has changes that identify rows by other columns.
+    pub fn accepts(&self, changes: &Changes) -> bool {
+        !self.removals.may_remove(0) || self.identity == changes.identity
+    }
+
+    pub fn add(&mut self, changes: Changes) {
+        self.identity = changes.identity;
+
+        self.files.iter_mut().for_each(|file| file.range.extend(changes.range.clone()));
+        self.range.extend(changes.range);
+
+        for change in changes.list {
+            if let Some(key) = change.removed {
+                self.removals.add(key, self.identity.is_unique, self.last_row);
+
+                if change.omitted.is_empty() {
+                    self.incomplete.remove(&key);
+                } else {
+                    self.incomplete.insert(key, ());
+                }
+            }
+
+            self.last_removed = change.removed;
+            self.last_row += u64::from(change.adds_row);
+        }
+
+        if changes.rows.num_rows() > 0 {
+            self.batch_bytes += changes.rows.get_array_memory_size();
+            self.batches.push(changes.rows);
+        }
+    }
+
+    /// Moves the rows from memory to data files, except those that later changes have removed.
+    pub async fn spill(&mut self, files: &Files) -> Result<()> {
+        let mut matcher = self.removals.matcher();
+        let mut first_row = self.last_row + 1 - self.batches.iter().map(|batch| batch.num_rows() as u64).sum::<u64>();
+        let mut kept = Vec::new();
+
+        for batch in &self.batches {
+            let keys = hash_rows(&self.identity.project(batch))?;
+            let stays: Vec<bool> = (first_row..).zip(keys).map(|(row, key)| !matcher.removes(key, row)).collect();
+
+            kept.push(filter_record_batch(batch, &BooleanArray::from(stays))?);
+            first_row += batch.num_rows() as u64;
+
+            tokio::task::consume_budget().await;
+        }
+
+        for data in files.write(&kept).await? {
+            self.files.push(DraftFile { file: LiveFile::new(data), last_row: self.last_row, range: KeyRange::Empty });
+        }
+
+        let remaining = matcher.remaining;
+        self.removals.keep(remaining);
+
+        self.batches = Vec::new();
+        self.batch_bytes = 0;
+        Ok(())
+    }
+
+    /// Turns the table's published files into those that it has with this spilled draft.
+    pub async fn apply_to(&self, published: &mut Vec<LiveFile>, files: &Files) -> Result<()> {
+        let mut matcher = self.removals.matcher();
+
+        if self.replaces_rows {
+            published.clear();
+        }
+
+        for file in published.iter_mut() {
+            self.remove_rows(file, 0, &self.range, files, &mut matcher).await?;
+        }
+
+        for DraftFile { mut file, last_row, range } in self.files.iter().cloned() {
+            self.remove_rows(&mut file, last_row, &range, files, &mut matcher).await?;
+            published.push(file);
+        }
+        Ok(())
+    }
+
+    /// Frees the memory of a spilled draft that replaces all rows, and so has no published files to scan.
+    pub async fn release_keys(&mut self, files: &Files) -> Result<()> {
+        let mut resolved = Vec::new();
+        self.apply_to(&mut resolved, files).await?;
+
+        self.files = resolved.into_iter().map(|file| DraftFile { file, last_row: 0, range: KeyRange::Empty }).collect();
+        self.removals = Removals::default();
+        Ok(())
+    }
+
+    async fn remove_rows(
+        &self,
+        file: &mut LiveFile,
+        row: u64,
+        range: &KeyRange,
+        files: &Files,
+        matcher: &mut Matcher<'_>,
+    ) -> Result<()> {
+        if !self.removals.may_remove(row) || !range.overlaps(&file.data, self.identity.field_ids[0]) {
+            return Ok(());
+        }
+
+        let mut stream = files.read(file, &self.identity.field_ids).await?;
+        while let Some(rows) = stream.try_next().await? {
+            let keys = hash_rows(rows.batch.columns())?;
+            let removed = rows.positions.into_iter().zip(keys).filter(|(_, key)| matcher.removes(*key, row));
+
+            file.removed.extend(removed.map(|(position, _)| position));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,352 @@
+//! Does a writer's I/O. Every job is safe to repeat after an error.
+//!
+//! A job that finds its table changed drops the draft, takes the table's position, and succeeds. That also recognizes a
+//! commit whose response was lost.
+
+use std::time::Duration;
+
+use connect_positions::{Recopy, Row, TargetName};
+use tokio::time::Instant;
+
+use super::{Base, TableSummary, Target, Writer, has_rows};
+use crate::catalog::Table;
+use crate::columns::{Evolution, Fit, SourceColumns, evolve};
+use crate::error::{Error, ErrorKind, Result};
+use crate::files::Files;
+use crate::position::{self, Memo};
+use crate::sink::changes::Changes;
+use crate::sink::draft::Draft;
+use crate::sink::omitted;
+use crate::snapshot::Edit;
+use crate::upkeep::default_properties;
+
+/// The files of an older draft may have been removed as orphans.
+const TRUSTED_AGE: Duration = Duration::from_secs(600);
+const UPKEEP_RETRY: Duration = Duration::from_secs(30);
+
+const INCOMPLETE: &str = "a row lacks a large value that an update did not change";
+
+/// A job with a [`Row`] moves the writer to that position.
+pub(in crate::sink) enum Job {
+    /// Read the position from a table.
+    Open(TargetName),
+    /// Start writing to a table, and create it if necessary.
+    Attach(TargetName, SourceColumns),
+    /// Check that the table is as expected.
+    Check,
+    Spill,
+    /// Commit the draft. During a repeated copy, only free its memory.
+    Publish,
+    /// Add changes that omit values.
+    Fill(Changes, Row),
+    Alter(Evolution, Option<Row>),
+    Begin(Recopy, SourceColumns, Row),
+    /// Return to the start of a repeated copy.
+    Abandon,
+    Drop(TargetName, Row),
+    Upkeep,
+}
+
+impl Job {
+    /// Returns its table, unless that is the one to which the writer is attached.
+    pub fn table(&self) -> Option<&TargetName> {
+        match self {
+            Job::Open(name) | Job::Attach(name, _) | Job::Drop(name, _) => Some(name),
+            _ => None,
+        }
+    }
+}
+
+impl Writer {
+    pub async fn run(&mut self, job: &Job) -> Result<()> {
+        match job {
+            Job::Open(name) => self.reopen(name).await,
+            Job::Attach(name, columns) => self.attach(name, columns).await,
+            Job::Check => self.load_unchanged().await.map(drop),
+            Job::Spill => self.spill().await,
+            Job::Publish if self.recopy.is_some() => self.release_keys().await,
+            Job::Publish => self.publish().await.map(drop),
+            Job::Fill(changes, next) => self.fill(changes, next).await,
+            Job::Alter(evolution, next) => self.alter(evolution, next.as_ref()).await,
+            Job::Begin(recopy, columns, next) => self.begin_recopy(recopy, columns, next).await,
+            Job::Abandon => self.abandon_recopy().await,
+            Job::Drop(name, next) => self.drop_table(name, next).await,
+            Job::Upkeep => self.maintain().await,
+        }
+    }
+
+    /// Drops the draft, and continues at the table's position.
+    pub fn restart(&mut self, table: Option<&Table>) -> Result<()> {
+        let target = table.map(|table| self.target_for(table)).transpose()?;
+        self.set_target(target.filter(|target| target.base.position.is_some()));
+        self.position = self.durable_position().cloned();
+
+        if let Some(table) = table.filter(|_| self.target.is_some()) {
+            self.set_memo(Memo::Table { id: self.id.clone(), name: table.name.clone() });
+            self.plan_upkeep(table);
+        }
+        Ok(())
+    }
+
+    fn set_target(&mut self, target: Option<Target>) {
+        self.target = target;
+        self.draft = Draft::default();
+        self.recopy = None;
+        self.schedule.on_draft_ended(Instant::now());
+    }
+
+    fn target_for(&self, table: &Table) -> Result<Target> {
+        Ok(Target {
+            name: table.name.clone(),
+            base: self.base_of(table),
+            has_rows: has_rows(&table.metadata),
+            files: Files::new(table, table.metadata.current_schema().clone())?,
+            encoding: None,
+        })
+    }
+
+    fn base_of(&self, table: &Table) -> Base {
+        Base {
+            uuid: table.metadata.uuid(),
+            schema_id: table.metadata.current_schema_id(),
+            last_column_id: table.metadata.last_column_id(),
+            position: position::rows(&table.metadata).into_iter().find(|row| row.id == self.id),
+        }
+    }
+
+    fn remember(&mut self, name: &TargetName, table: Option<&Table>) {
+        self.shared.tables.lock().insert(name.clone(), table.map(TableSummary::of));
+        self.schedule.loaded_at = Instant::now();
+    }
+
+    async fn load(&mut self, name: &TargetName) -> Result<Option<Table>> {
+        let table = self.shared.catalog.load(name).await?;
+
+        if let Some(table) = &table {
+            table.check_writable()?;
+            self.check_claim(table)?;
+        }
+
+        self.remember(name, table.as_ref());
+        Ok(table)
+    }
+
+    /// Fails if another topic of this sink has taken the table first.
+    fn check_claim(&self, table: &Table) -> Result<()> {
+        let settings = &self.shared.settings.replica;
+        let mut rows = position::rows(&table.metadata);
+        rows.retain(|row| settings.deletes_stale_rows && row.connector == settings.connector);
+
+        match rows.first().filter(|_| rows.iter().all(|row| row.topic != *self.partition.topic)) {
+            Some(other) => {
+                let topic = &other.topic;
+                let message = format!("it has the rows of the topic {topic}. Drop it, or choose another name");
+                Err(Error::other(message).with_setting("table.name.format"))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Returns `None` if the table has changed, and the writer has restarted.
+    async fn load_unchanged(&mut self) -> Result<Option<Table>> {
+        let name = self.target().name.clone();
+
+        match self.load(&name).await? {
+            Some(table) if self.base_of(&table) == self.target().base => {
+                self.plan_upkeep(&table);
+                Ok(Some(table))
+            }
+            changed => self.restart(changed.as_ref()).map(|()| None),
+        }
+    }
+
+    async fn reopen(&mut self, name: &TargetName) -> Result<()> {
+        let table = self.load(name).await?;
+
+        self.restart(table.as_ref())
+    }
+
+    async fn attach(&mut self, name: &TargetName, columns: &SourceColumns) -> Result<()> {
+        let table = match self.load(name).await? {
+            Some(table) => table,
+            None => self.create(name, columns).await?,
+        };
+
+        let target = self.target_for(&table)?;
+        if target.base.position.is_some() {
+            return self.restart(Some(&table));
+        }
+
+        self.set_target(Some(target));
+        if let Some(position) = self.position.clone() {
+            self.set_memo(Memo::Row(position));
+        }
+        Ok(())
+    }
+
+    async fn create(&mut self, name: &TargetName, columns: &SourceColumns) -> Result<Table> {
+        let mut properties = default_properties();
+        properties.extend(self.shared.settings.table_properties.clone());
+
+        let table = self.shared.catalog.create(name, columns.initial_schema()?, properties).await?;
+        table.check_writable()?;
+
+        self.remember(name, Some(&table));
+        Ok(table)
+    }
+
+    async fn spill(&mut self) -> Result<()> {
+        let files = self.target().files.clone();
+
+        self.draft.spill(&files).await
+    }
+
+    async fn release_keys(&mut self) -> Result<()> {
+        self.spill().await?;
+
+        let files = self.target().files.clone();
+        self.draft.release_keys(&files).await
+    }
+
+    /// Returns the table with the draft in it, or `None` after a restart.
+    async fn publish(&mut self) -> Result<Option<Table>> {
+        let Some(table) = self.load_unchanged().await? else { return Ok(None) };
+        let Some(unpublished) = self.schedule.unpublished else { return Ok(Some(table)) };
+
+        if unpublished.first.elapsed() > TRUSTED_AGE && !self.has_all_files(&table).await? {
+            return self.restart(Some(&table)).map(|()| None);
+        }
+
+        let files = self.target().files.clone();
+        self.draft.spill(&files).await?;
+
+        let mut edit = Edit::load(&table).await?;
+        edit.schema = Some(files.schema().clone()).filter(|schema| schema != table.metadata.current_schema());
+
+        let started = Instant::now();
+        self.draft.apply_to(&mut edit.files, &files).await?;
+        self.schedule.scan_time = started.elapsed();
+
+        if !std::mem::take(&mut self.draft.incomplete).is_empty() {
+            self.shared.reports.doubt(&table.name, &self.partition.topic, INCOMPLETE);
+        }
+
+        // Rebuilding the encoding would bring back the marks that a user has dismissed.
+        let encoding = self.target().encoding.take();
+        let table = self.commit(edit, &table, None).await?;
+        self.target().encoding = encoding;
+
+        Ok(Some(table))
+    }
+
+    async fn has_all_files(&self, table: &Table) -> Result<bool> {
+        for draft_file in &self.draft.files {
+            if !table.storage.io().exists(draft_file.file.data.file_path()).await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Stores `next` with the edit, or else the writer's position.
+    async fn commit(&mut self, mut edit: Edit, table: &Table, next: Option<&Row>) -> Result<Table> {
+        let position = next.or(self.position.as_ref()).expect("an attached writer has a position").clone();
+        position::store(&mut edit, table, &position);
+
+        // Marks are stored before the position passes their evidence.
+        self.shared.reports.tables.flush().await.map_err(|error| Error::other(error.message()))?;
+
+        let table = edit.commit(&*self.shared.catalog).await?;
+        if self.base_of(&table).position != Some(position) {
+            return Err(Error::new(ErrorKind::Conflict, "the catalog has not kept the sink's table property"));
+        }
+
+        self.remember(&table.name, Some(&table));
+        self.restart(Some(&table))?;
+        Ok(table)
+    }
+
+    async fn fill(&mut self, changes: &Changes, next: &Row) -> Result<()> {
+        let Some(table) = self.load_unchanged().await? else { return Ok(()) };
+        let published = if self.draft.replaces_rows { Vec::new() } else { Edit::load(&table).await?.files };
+
+        let files = self.target().files.clone();
+        let filled = omitted::fill(changes, &self.draft, &published, &files).await?;
+
+        self.draft.add(filled);
+        self.advance(next);
+        Ok(())
+    }
+
+    async fn alter(&mut self, evolution: &Evolution, next: Option<&Row>) -> Result<()> {
+        let Some(table) = self.publish().await? else { return Ok(()) };
+        let mut edit = Edit::load(&table).await?;
+
+        if evolution.needs_rewrite {
+            edit.rewrite_all(evolution).await?;
+        }
+
+        edit.schema = Some(evolution.schema.clone());
+        self.commit(edit, &table, next).await.map(drop)
+    }
+
+    async fn begin_recopy(&mut self, recopy: &Recopy, columns: &SourceColumns, next: &Row) -> Result<()> {
+        let table = if self.recopy.is_some() { self.load_unchanged().await? } else { self.publish().await? };
+        let Some(table) = table else { return Ok(()) };
+
+        let current = table.metadata.current_schema();
+        let evolution = evolve(current, table.metadata.last_column_id(), columns, Fit::Replace)?;
+
+        let target = self.target();
+        target.files = Files::new(&table, evolution.map_or_else(|| current.clone(), |evolution| evolution.schema))?;
+        target.encoding = None;
+
+        self.draft = Draft::replacing();
+        self.recopy = Some(recopy.clone());
+        self.advance(next);
+        Ok(())
+    }
+
+    async fn abandon_recopy(&mut self) -> Result<()> {
+        self.abandoned_before = self.position.as_ref().map_or(0, |position| position.next_offset);
+
+        let name = self.target().name.clone();
+        self.reopen(&name).await
+    }
+
+    async fn drop_table(&mut self, name: &TargetName, next: &Row) -> Result<()> {
+        if let Some(table) = self.shared.catalog.load(name).await? {
+            let stored = self.base_of(&table).position;
+            if stored.as_ref() != self.target.as_ref().and_then(|target| target.base.position.as_ref()) {
+                return self.restart(Some(&table));
+            }
+
+            self.shared.catalog.drop_table(&table).await?;
+        }
+
+        self.remember(name, None);
+        self.shared.reports.dropped(name);
+
+        self.set_target(None);
+        self.advance(next);
+        Ok(())
+    }
+
+    fn plan_upkeep(&mut self, table: &Table) {
+        if self.shared.settings.does_upkeep && self.schedule.upkeep_at.is_none() && self.upkeep.is_due(table) {
+            self.schedule.upkeep_at = Some(Instant::now());
+        }
+    }
+
+    /// A failure of the upkeep itself does not hold up the table's changes.
+    async fn maintain(&mut self) -> Result<()> {
+        let Some(table) = self.load_unchanged().await? else { return Ok(()) };
+        let name = table.name.clone();
+
+        let result = self.upkeep.run(&*self.shared.catalog, table).await;
+        self.schedule.upkeep_at = result.is_err().then(|| Instant::now() + UPKEEP_RETRY);
+
+        self.shared.reports.maintained(&name, result.err().filter(|error| error.kind != ErrorKind::Conflict));
+        Ok(())
+    }
+}
