@@ -1,8 +1,12 @@
-//! Formats dates and times, which arrive as numbers, ISO 8601 strings or structs, depending on `time.precision.mode`.
+//! Reads dates and times, which arrive as numbers, ISO 8601 strings or structs, depending on `time.precision.mode`.
+
+use std::ops::Range;
 
 use connect_api::java_text::calendar::gregorian_date;
 use connect_api::{Struct, Value};
 use connect_java_compat::calendar::epoch_day;
+
+use crate::FieldType;
 
 const NANOS_PER_SECOND: i128 = 1_000_000_000;
 const NANOS_PER_DAY: i128 = 86_400 * NANOS_PER_SECOND;
@@ -10,6 +14,8 @@ const NANOS_PER_DAY: i128 = 86_400 * NANOS_PER_SECOND;
 /// PostgreSQL's first and last day. Debezium's numbers for the infinities lie beyond them.
 const FIRST_DAY: i128 = -2_440_588;
 const LAST_DAY: i128 = 2_145_042_905;
+
+const FINITE_NANOS: Range<i128> = FIRST_DAY * NANOS_PER_DAY..(LAST_DAY + 1) * NANOS_PER_DAY;
 
 const TIMESTAMP_BYTES: usize = "2024-02-29 12:34:56.123456789+00:00".len();
 
@@ -28,6 +34,41 @@ impl TimeUnit {
             TimeUnit::Micros => 1000,
             TimeUnit::Nanos => 1,
         }
+    }
+}
+
+impl FieldType {
+    /// Returns the day of a date or timestamp, counted from 1970. As in DuckDB, the infinities are `±i32::MAX`.
+    pub fn to_epoch_day(&self, value: &Value) -> Option<i32> {
+        let nanos = self.to_epoch_nanos(value)?;
+        if !FINITE_NANOS.contains(&nanos) {
+            return Some(nanos.signum() as i32 * i32::MAX);
+        }
+
+        i32::try_from(nanos.div_euclid(NANOS_PER_DAY)).ok()
+    }
+
+    /// Returns a date or timestamp as microseconds since 1970, if that is exact. The infinities are `±i64::MAX`.
+    pub fn to_epoch_micros(&self, value: &Value) -> Option<i64> {
+        let nanos = self.to_epoch_nanos(value)?;
+        if !FINITE_NANOS.contains(&nanos) {
+            return Some(nanos.signum() as i64 * i64::MAX);
+        }
+
+        // A division of 128 bits is slow, and only distant years need it.
+        let micros = i64::try_from(nanos).map(|nanos| nanos / 1000).or_else(|_| i64::try_from(nanos / 1000)).ok()?;
+        (i128::from(micros) * 1000 == nanos).then_some(micros)
+    }
+
+    fn to_epoch_nanos(&self, value: &Value) -> Option<i128> {
+        let unit_nanos = match self {
+            FieldType::Date => NANOS_PER_DAY,
+            FieldType::Timestamp(unit) => unit.nanos(),
+            FieldType::ZonedTimestamp => TimeUnit::Micros.nanos(),
+            _ => return None,
+        };
+
+        nanos_since_1970(value, unit_nanos)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Decides how a table has to change so that it stores the rows of change events exactly.
 
 use connect_api::Value;
-use connect_change_events::{FieldType, SourceColumn, server_text};
+use connect_change_events::{FieldType, SourceColumn, has_computed_default, server_text};
 
 use super::capacity::Capacity;
 use super::cells::Binding;
@@ -69,7 +69,7 @@ impl Evolution<'_> {
     pub fn default_expression(&self, field: &ColumnField, type_name: &str) -> Result<Option<String>> {
         let product = self.dialect.product;
         let default = field.schema.default_value().filter(|default| !default.is_null());
-        let Some(default) = default.filter(|_| !field.has_computed_default()) else { return Ok(None) };
+        let Some(default) = default.filter(|_| !has_computed_default(&field.schema)) else { return Ok(None) };
 
         let base_type = type_name.to_ascii_lowercase();
         let planned = Column { name: field.name.clone(), type_name: type_name.into(), base_type, ..Column::default() };

@@ -1,7 +1,7 @@
 //! Derives the columns of a record from its schemas and the settings, and extracts the record's values in column order.
 
 use connect_api::{SchemaAndValue, SchemaRef, SchemaType, SinkRecord, Value, schema};
-use connect_change_events::{FieldType, SourceColumn};
+use connect_change_events::{FieldType, SourceColumn, encoding_loss};
 
 use crate::dialect::NewColumn;
 use crate::error::{Result, SqlError};
@@ -167,19 +167,8 @@ impl ColumnField {
         self.schema.is_optional() && self.schema.default_value().is_some_and(|default| !default.is_null())
     }
 
-    /// Returns true if the default is recognizably Debezium's substitute for a function, such as `now()`.
-    pub fn has_computed_default(&self) -> bool {
-        let Some(default) = self.schema.default_value().and_then(|value| self.field_type.to_plain(value)) else {
-            return false;
-        };
-
-        match self.field_type {
-            FieldType::Uuid => default.as_str() == Some("00000000-0000-0000-0000-000000000000"),
-            FieldType::Date | FieldType::Timestamp(_) | FieldType::ZonedTimestamp => {
-                default.as_str().is_some_and(|text| "1970-01-01 00:00:00+00:00".starts_with(text))
-            }
-            _ => SourceColumn::of(&self.schema).type_name.ends_with("SERIAL"),
-        }
+    pub fn encoding_loss(&self) -> Option<String> {
+        encoding_loss(&self.name, &self.schema, &self.field_type)
     }
 
     /// Returns true if the column can be added to a table that already has rows.

@@ -7,7 +7,7 @@ use std::time::SystemTime;
 
 use connect_api::tables::{Difference, TableReporter, TableState, TableStatus};
 use connect_api::{Condition, HealthReporter, SchemaType, SinkRecord};
-use connect_change_events::{ChangeEvent, FieldType, ShapeEvent, SourceColumn, TimeUnit};
+use connect_change_events::{ChangeEvent, FieldType, ShapeEvent, new_column_loss};
 
 use super::batch::Batch;
 use super::capacity::{Capacity, is_numeric_code};
@@ -317,7 +317,7 @@ impl Reports {
         if self.may_repeat && target.layout.key_count() == 0 && self.keyless.insert(table.clone()) {
             self.mark(table, Difference::ExtraRows, NO_KEY.to_owned());
         }
-        if let Some(loss) = target.layout.fields.iter().find_map(encoding_loss) {
+        if let Some(loss) = target.layout.fields.iter().find_map(ColumnField::encoding_loss) {
             self.mark(table, Difference::WrongValues, loss);
         }
     }
@@ -347,15 +347,15 @@ impl Reports {
         // PostgreSQL needs updates to fill a required column, but MySQL has implicit defaults.
         let is_never_filled = target.is_delete || target.change.origin == Some(Origin::Other);
         let cause = |(position, field): (usize, &ColumnField)| {
+            if columns.iter().all(|column| column.name != field.name) {
+                return None;
+            }
+
             let is_gone = |old: &ColumnField| fields.iter().all(|field| field.name != old.name);
-            let cause = match old_fields.get(position) {
-                _ if columns.iter().all(|column| column.name != field.name) => return None,
-                Some(old) if old.field_type == field.field_type && is_gone(old) => "it may have been renamed",
-                _ if field.has_computed_default() => "the source computes its default",
-                _ if is_never_filled && !field.can_be_added() => "it has no default",
-                _ => return None,
-            };
-            Some(format!("older rows lack the values of the new column {}, because {cause}", field.name))
+            let old = old_fields.get(position);
+            let may_be_renamed = old.is_some_and(|old| old.field_type == field.field_type && is_gone(old));
+
+            new_column_loss(&field.name, &field.schema, may_be_renamed, is_never_filled && !field.can_be_added())
         };
 
         if let Some(message) = fields.iter().enumerate().find_map(cause).filter(|_| target.change.is_captured) {
@@ -392,22 +392,4 @@ pub(super) fn raw_time(field: &ColumnField) -> String {
     let form = if *field.schema.schema_type() == SchemaType::String { "text" } else { "a number" };
 
     format!("column {} is a date or time in the source, but is stored as {form}", field.name)
-}
-
-/// Describes what a field has lost before it reached the sink.
-pub(super) fn encoding_loss(field: &ColumnField) -> Option<String> {
-    let source = SourceColumn::of(&field.schema);
-
-    let loss = match field.field_type.element() {
-        FieldType::Interval(TimeUnit::Micros) => "its months. Set interval.handling.mode=string on the source",
-        FieldType::Time(TimeUnit::Millis) | FieldType::Timestamp(TimeUnit::Millis) if source.scale > Some(3) => {
-            "its microseconds. Remove time.precision.mode from the source"
-        }
-        FieldType::Float64 if matches!(source.type_name, "NUMERIC" | "DECIMAL") => {
-            "its exact digits. Remove decimal.handling.mode from the source"
-        }
-        FieldType::Bits(None) => "its leading zeros, because the bit string has no fixed length",
-        _ => return None,
-    };
-    Some(format!("column {} arrives without {loss}", field.name))
 }

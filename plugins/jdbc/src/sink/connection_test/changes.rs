@@ -12,7 +12,7 @@ use crate::login::JDBC_LOGIN;
 use crate::sink::cells::Binding;
 use crate::sink::evolution::Evolution;
 use crate::sink::layout::ColumnField;
-use crate::sink::reports::{NULL_REMEDY, encoding_loss, null_risk, raw_time};
+use crate::sink::reports::{NULL_REMEDY, null_risk, raw_time};
 use crate::sink::settings::{AUTO_EVOLVE, INSERT_MODE};
 use crate::sink::statement::StatementRows;
 use crate::sink::targets::{SinkTarget, TargetCache, read_event};
@@ -83,7 +83,7 @@ impl SinkTest<'_> {
         }
 
         if self.settings.replicates() {
-            for loss in fields.iter().filter_map(encoding_loss) {
+            for loss in fields.iter().filter_map(ColumnField::encoding_loss) {
                 self.test.warning(&subject, INSERT_MODE, loss, "Change the source before it takes its snapshot.");
             }
             return;

@@ -30,10 +30,6 @@ impl<'a> PlannedColumn<'a> {
     pub fn generation(&self) -> Option<&'a Generation> {
         self.stated?.generation.as_ref().filter(|_| !self.is_key())
     }
-
-    fn number(&self) -> Option<i32> {
-        self.stated?.number
-    }
 }
 
 pub(super) struct ColumnMatch<'a> {
@@ -76,21 +72,11 @@ impl<'a> ShapeChange<'a> {
         let mut owned: Vec<&str> = previous.iter().filter_map(|(_, name)| find(name)).collect();
 
         let mut columns = self.columns();
-        let numbers: Vec<i32> = columns.iter().filter_map(PlannedColumn::number).collect();
+        let names = columns.iter().map(|column| column.name);
+        let indexes = self.previous.map(|previous| previous.find_columns(self.shape, names)).unwrap_or_default();
 
-        let is_same_table = self.previous.is_some_and(|previous| previous.id == self.shape.id);
-        let mut last_index = None;
-
-        for column in &mut columns {
-            column.previous = previous.iter().position(|(number, name)| match (*number, column.number()) {
-                (Some(old), Some(new)) => old == new,
-                (old, _) => name == column.name && old.is_none_or(|old| !numbers.contains(&old)),
-            });
-
-            // Columns keep their order, so one that has moved was dropped and added again.
-            let is_unnumbered = is_same_table && column.stated.is_some_and(|stated| stated.number.is_none());
-            column.previous.take_if(|index| is_unnumbered && Some(*index) < last_index);
-            last_index = last_index.max(column.previous);
+        for (position, column) in columns.iter_mut().enumerate() {
+            column.previous = indexes.get(position).copied().flatten();
 
             let adopted = find(column.name).filter(|name| !owned.contains(name));
             column.existing = adopted.or_else(|| find(&previous[column.previous?].1));
