@@ -135,3 +135,13 @@ async fn every_type_in_sqlite() {
 
     check(&pipeline, &format!("sqlite:{}/copy.db", directory.path().display()), &[]).await;
 }
+
+#[cfg(feature = "iceberg")]
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn every_type_in_iceberg() {
+    let directory = tempfile::tempdir().unwrap();
+    let pipeline = Pipeline::new(&[]).await;
+
+    check(&pipeline, &format!("iceberg:{}", directory.path().display()), &["--managed"]).await;
+}

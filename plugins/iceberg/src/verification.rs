@@ -1,0 +1,179 @@
+//! Lets a verification read the published rows of the sink's tables.
+
+mod scan;
+mod text;
+
+use std::sync::Arc;
+
+use arrow_schema::DataType;
+use connect_api::{ConnectError, Props, Result, SinkRecord, Struct, Value, async_trait};
+use connect_change_events::{ChangeEvent, FieldType, SourceTable};
+use connect_copy::sink_settings::DELETE_STALE_ROWS;
+use connect_copy::{
+    ColumnRule, ColumnType, ComparedField, Key, RowStream, SourceColumn, Target, TargetLayout, TargetTable,
+};
+use connect_positions::TargetName;
+use iceberg::arrow::type_to_arrow_type;
+use iceberg::spec::Schema;
+
+use self::scan::Scan;
+use crate::catalog::{self, Catalog};
+use crate::columns::{Encoder, SourceColumns};
+use crate::settings::Settings;
+
+/// Returns the catalog of a sink with these resolved settings. It connects on demand.
+pub(crate) fn open(props: &Props) -> Result<Box<dyn Target>> {
+    let settings = Settings::parse(props)?;
+    if !settings.replica.deletes_stale_rows {
+        let message = format!("with {DELETE_STALE_ROWS}=false, the tables also have rows from elsewhere");
+        return Err(ConnectError::config(message).with_setting(DELETE_STALE_ROWS));
+    }
+
+    Ok(Box::new(SinkCatalog { catalog: catalog::open(&settings)?, settings }))
+}
+
+struct SinkCatalog {
+    catalog: Arc<dyn Catalog>,
+    settings: Settings,
+}
+
+/// The row of a change event.
+struct EventRow<'a> {
+    table: SourceTable<'a>,
+    row: &'a Struct,
+    /// The positions of its fields, starting with those of the key.
+    order: Vec<usize>,
+    key_count: usize,
+}
+
+impl<'a> EventRow<'a> {
+    fn read(record: &'a SinkRecord) -> Result<EventRow<'a>> {
+        let Some(ChangeEvent { table, after: Some(row), .. }) = ChangeEvent::read(record)? else {
+            return Err(ConnectError::data("the sink ignores its records"));
+        };
+
+        let mut key = Vec::new();
+        if let Value::Struct(fields) = &record.key.value {
+            for field in fields.schema().fields() {
+                let missing = || ConnectError::config(format!("its rows lack the key column {}", field.name));
+                key.push(row.schema().field(&field.name).ok_or_else(missing)?.0);
+            }
+        }
+
+        let others = (0..row.values().len()).filter(|position| !key.contains(position));
+        let order = key.iter().copied().chain(others).collect();
+
+        Ok(EventRow { table, row, order, key_count: key.len() })
+    }
+}
+
+#[async_trait]
+impl Target for SinkCatalog {
+    fn applies_copy_markers(&self) -> bool {
+        true
+    }
+
+    fn layout(&mut self, record: &SinkRecord) -> Result<TargetLayout> {
+        let EventRow { table, row, order, key_count } = EventRow::read(record)?;
+        let table = self.settings.names.table(&record.topic, table)?.to_string();
+
+        let fields = order.into_iter().map(|position| &row.schema().fields()[position]);
+        let fields = fields.map(|field| (field.name.to_string(), field.schema.clone())).collect();
+
+        Ok(TargetLayout { table, fields, key_count })
+    }
+
+    fn values(&mut self, record: &SinkRecord) -> Result<Vec<Value>> {
+        let EventRow { row, order, .. } = EventRow::read(record)?;
+
+        Ok(order.into_iter().map(|position| row.values()[position].clone()).collect())
+    }
+
+    async fn open(&mut self, record: &SinkRecord, fields: &[ComparedField]) -> Result<Box<dyn TargetTable>> {
+        let EventRow { table, row, order, .. } = EventRow::read(record)?;
+        let name = self.settings.names.table(&record.topic, table)?;
+
+        let source = SourceColumns::new(row.schema())?;
+        let expected = source.initial_schema()?;
+        let stored = self.catalog.load(&name).await?.map(|table| table.metadata.current_schema().clone());
+
+        let mut columns = Vec::new();
+        for field in fields {
+            let position = order[field.position];
+            let name = expected.as_struct().fields()[position].name.clone();
+
+            let stored_type = stored.as_ref().and_then(|schema| data_type(schema, &name));
+            let has_own_type = stored_type.zip(data_type(&expected, &name)).is_some_and(|(a, b)| a.equals_datatype(&b));
+            let is_stated = field.source_type.as_ref().is_some_and(|source| source.stated.is_some());
+            let is_mismatched = self.settings.replica.follows_shapes && is_stated && !has_own_type;
+
+            let field_type = FieldType::of(&row.schema().fields()[position].schema);
+            let mut rule = ColumnRule::new(&field_type, field.source_type.as_ref(), &ColumnType::default());
+
+            // A column that was widened to text has another notation for bytes.
+            rule.uses_source_value &= has_own_type || *field_type.element() != FieldType::Bytes;
+
+            columns.push(ComparedColumn { name, position, rule, is_mismatched });
+        }
+
+        let encoder = stored.and_then(|schema| Encoder::new(&schema, &source).ok());
+        let is_complete = encoder.is_some();
+        let encoder = encoder.map_or_else(|| Encoder::new(&expected, &source), Ok)?;
+
+        Ok(Box::new(SinkTable { catalog: self.catalog.clone(), name, columns, encoder, is_complete }))
+    }
+}
+
+fn data_type(schema: &Schema, column: &str) -> Option<DataType> {
+    type_to_arrow_type(&schema.as_struct().field_by_name(column)?.field_type).ok()
+}
+
+struct SinkTable {
+    catalog: Arc<dyn Catalog>,
+    name: TargetName,
+    columns: Vec<ComparedColumn>,
+    encoder: Encoder,
+    is_complete: bool,
+}
+
+struct ComparedColumn {
+    name: String,
+    /// The position of its field in the rows of events.
+    position: usize,
+    rule: ColumnRule,
+    is_mismatched: bool,
+}
+
+#[async_trait]
+impl TargetTable for SinkTable {
+    fn is_complete(&self) -> bool {
+        self.is_complete
+    }
+
+    /// Iceberg has no generated columns, so no repair could add them. The table list names them instead.
+    fn mismatched_columns(&self, _fields: &[ComparedField], _generated: &[SourceColumn]) -> Vec<String> {
+        self.columns.iter().filter(|column| column.is_mismatched).map(|column| column.name.clone()).collect()
+    }
+
+    fn rule(&self, column: usize) -> &ColumnRule {
+        &self.columns[column].rule
+    }
+
+    fn can_look_up(&self) -> bool {
+        false
+    }
+
+    fn format(&self, column: usize, value: &Value) -> Result<String> {
+        let ComparedColumn { name, position, .. } = &self.columns[column];
+        let stored = self.encoder.encode_field(*position, &[value])?;
+
+        Ok(text::cells(name, &stored)?.pop().flatten().unwrap_or_default())
+    }
+
+    async fn read(&self, _keys: Option<&[Key]>) -> Result<Box<dyn RowStream>> {
+        let names = self.columns.iter().map(|column| column.name.clone()).collect();
+        let table = self.catalog.load(&self.name).await?;
+
+        Ok(Box::new(Scan::start(table, names).await?))
+    }
+}
