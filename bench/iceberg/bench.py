@@ -13,7 +13,13 @@ from common import ROOT
 from sides import Bench
 
 PARTS = {"speed": speed.run, "uuid": memory.run_uuid_keys, "tables": memory.run_small_tables, "scan": scan.run}
-TITLES = {"iceberg": "Iceberg copy", "jdbc": "PostgreSQL copy", "aged": "changed table", "fresh": "fresh table"}
+TITLES = {
+    "iceberg": "Iceberg copy",
+    "jdbc": "PostgreSQL copy",
+    "aged": "busy table",
+    "idle": "idle table",
+    "fresh": "fresh table",
+}
 
 
 def main() -> None:

@@ -41,17 +41,19 @@ def run(bench: Bench, options: argparse.Namespace) -> str:
 
         aged.replicate(f"--sink-setting={COMMIT_INTERVAL}={COMMIT_INTERVAL_MS}")
         rows = make_commits(aged, options.commits)
+        versions = {"aged": aged.wait_for_rows("orders", rows)}
+
+        # The sink may compact the idle table during this copy.
         fresh.replicate()
+        versions |= {"idle": aged.wait_for_rows("orders", rows), "fresh": fresh.wait_for_rows("orders", rows)}
 
-        versions = {lake.name: lake.wait_for_rows("orders", rows) for lake in (aged, fresh)}
-
-    for lake in (aged, fresh):
-        lake.check_equal("orders", versions[lake.name])
+    for version in versions.values():
+        aged.check_equal("orders", version)
 
     medians = report.medians([{name: measure(version) for name, version in versions.items()} for _ in range(SCANS)])
-    ratios = {reader: medians["aged"][reader] / medians["fresh"][reader] for reader in READERS}
+    ratios = {name: {key: medians[name][key] / medians["fresh"][key] for key in READERS} for name in ("aged", "idle")}
 
-    return str(report.table(FIGURES, medians, {"aged": ratios}))
+    return str(report.table(FIGURES, medians, ratios))
 
 
 def make_commits(lake: Lake, commits: int) -> int:
