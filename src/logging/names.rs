@@ -9,7 +9,7 @@ const PROGRAM: &str = "connect_node";
 
 /// The components that are separate crates. Each logs under the target `connect_<name>`, for which
 /// `connect_node::<name>` is an alias.
-const CRATES: [&str; 50] = [
+const CRATES: [&str; 51] = [
     "access",
     "backend",
     "backoff",
@@ -32,6 +32,7 @@ const CRATES: [&str; 50] = [
     "health",
     "history",
     "http",
+    "iceberg",
     "install",
     "java_compat",
     "java_host",

@@ -17,6 +17,8 @@ pub(super) const SOURCES: &[&dyn CopySource] = &[
 pub(super) const TARGETS: &[&dyn CopyTarget] = &[
     #[cfg(feature = "sql")]
     &connect_jdbc::JdbcTarget,
+    #[cfg(feature = "iceberg")]
+    &connect_iceberg::IcebergTarget,
 ];
 
 impl Registry {

@@ -45,6 +45,10 @@ const CDC_PLUGINS: &[Plugin] = &[];
 const MYSQL_CDC_PLUGINS: &[Plugin] = &[connect_mysql_cdc::PLUGIN];
 #[cfg(not(feature = "mysql-changes"))]
 const MYSQL_CDC_PLUGINS: &[Plugin] = &[];
+#[cfg(feature = "iceberg")]
+const ICEBERG_PLUGINS: &[Plugin] = &[connect_iceberg::PLUGIN];
+#[cfg(not(feature = "iceberg"))]
+const ICEBERG_PLUGINS: &[Plugin] = &[];
 /// The MirrorMaker connectors, if the feature is enabled.
 #[cfg(feature = "mirror")]
 const MIRROR_PLUGINS: &[Plugin] = connect_mirror::PLUGINS;
@@ -109,8 +113,15 @@ struct AdvertisedNames {
     chain: OnceLock<Arc<BTreeSet<String>>>,
 }
 
-const BUILT_IN_CONNECTORS: [&[Plugin]; 6] =
-    [connect_basic::PLUGINS, JDBC_PLUGINS, CDC_PLUGINS, MYSQL_CDC_PLUGINS, OBJECT_STORE_PLUGINS, MIRROR_PLUGINS];
+const BUILT_IN_CONNECTORS: [&[Plugin]; 7] = [
+    connect_basic::PLUGINS,
+    JDBC_PLUGINS,
+    CDC_PLUGINS,
+    MYSQL_CDC_PLUGINS,
+    OBJECT_STORE_PLUGINS,
+    ICEBERG_PLUGINS,
+    MIRROR_PLUGINS,
+];
 
 impl InstalledPlugin {
     /// Returns whether a custom worker has added this connector.

@@ -93,6 +93,18 @@ fn aliases_resolve_to_primary_class_name() {
     }
 }
 
+#[cfg(feature = "iceberg")]
+#[test]
+fn iceberg_copy_sink_takes_no_name_of_apaches_sink() {
+    let apache = "org.apache.iceberg.connect.IcebergSinkConnector";
+    let registry = Registry::new(vec![connect_iceberg::PLUGIN, connector(apache)]);
+
+    for name in [apache, "IcebergSinkConnector", "IcebergSink"] {
+        assert_eq!(class(registry.find(name)), Ok(apache));
+    }
+    assert_eq!(class(Registry::built_in().find("IcebergCopySink")), Ok(connect_iceberg::PLUGIN.class));
+}
+
 #[test]
 fn nested_classes_have_no_aliases() {
     let registry = Registry::new(vec![connector("a.Outer$Inner")]);

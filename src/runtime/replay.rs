@@ -20,6 +20,8 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tracing::Instrument;
 
+use crate::plugins::Registry;
+use crate::runtime::connector_plugin;
 use crate::runtime::deps::Deps;
 use crate::runtime::exactly_once::TaskSetRef;
 use crate::runtime::lease::Lease;
@@ -37,6 +39,17 @@ pub const DLQ_TOPIC_SETTING: &str = "errors.deadletterqueue.topic.name";
 /// returns to the queue with its original position in the headers.
 pub const REPLAY_OVERRIDES: [(&str, &str); 3] =
     [("tasks.max", "1"), ("errors.tolerance", "all"), ("errors.deadletterqueue.context.headers.enable", "true")];
+
+/// Rejects a sink that would take the replayed records for repetitions, and skip them.
+pub(crate) fn check_accepts_old_records(registry: &Registry, config: &Props) -> Result<(), String> {
+    let target = connector_plugin::find(registry, config).ok().and_then(|plugin| registry.copy_target(plugin));
+    let Some(target) = target.filter(|target| target.requires_positions()) else { return Ok(()) };
+
+    Err(format!(
+        "{} applies changes only in order, so its dead letters cannot be replayed; copy their tables again",
+        target.title()
+    ))
+}
 
 /// The replay hosts of this worker, by connector. It lets a change to one connector wake only that connector's host.
 #[derive(Default)]

@@ -126,6 +126,7 @@ const PLUGIN_LABELS = new Map([
   ['MongoDb', 'MongoDB'],
   ['SqlServer', 'SQL Server'],
   ['Http', 'HTTP'],
+  ['IcebergCopy', 'Iceberg'],
   ['ObjectStore', 'Object store'],
   ['AivenKafkaConnectS3', 'S3'],
   ['Gcs', 'GCS'],

@@ -3,6 +3,7 @@
 //! A name pattern is not a sandbox. Without these limits, an editor could read the worker's password file with a file
 //! source, or add a line to the access file with a file sink.
 
+mod catalogs;
 mod key_files;
 mod paths;
 mod sockets;
@@ -202,6 +203,7 @@ impl Submission<'_> {
             || setting.ends_with("url")
             || setting.starts_with("query")
             || selects_mirrored_names
+            || self.locates_catalog(setting)
             || (self.team_paths_setting.is_some() && key_files::names_key_file(setting))
     }
 

@@ -36,7 +36,9 @@ pub struct Arguments {
     /// reference.
     #[arg(value_name = "SOURCE_URL", required = true)]
     source: Option<String>,
-    /// Like the source, with CONNECT_NODE_TARGET_PASSWORD, or sqlite:PATH for a file on the worker.
+    /// Like the source, with CONNECT_NODE_TARGET_PASSWORD, or sqlite:PATH or iceberg:DIRECTORY on the worker, or
+    /// iceberg:URL?warehouse=NAME for a REST catalog. Its password is a token, or the OAuth secret if the URL has
+    /// CLIENT_ID@ before its host.
     #[arg(value_name = "TARGET_URL", required = true)]
     target: Option<String>,
     /// Let the copy keep itself equal: it sets replica identities, alters and drops its tables in the target, bounds
@@ -63,7 +65,7 @@ pub struct Arguments {
     /// Replace the values of these text columns with asterisks, written as for --exclude-columns.
     #[arg(long, value_name = "LIST")]
     mask_columns: Option<String>,
-    /// Put all tables into this schema of a PostgreSQL target.
+    /// Put all tables into this schema of a PostgreSQL target, or this Iceberg namespace.
     #[arg(long, value_name = "SCHEMA")]
     target_schema: Option<String>,
     /// First create the source's schema in a PostgreSQL target, with pg_dump, so that the application can move there.

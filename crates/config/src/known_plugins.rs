@@ -80,6 +80,7 @@ pub(crate) fn install_hint(name: &str) -> String {
 
     match KNOWN_PLUGINS.iter().find(|plugin| plugin.classes.iter().any(matches)) {
         Some(plugin) => format!("; to install it, run `connect-node plugins install {}` on each worker", plugin.name),
+        None if name.contains("IcebergCopySink") => "; IcebergCopySink needs the cargo feature \"iceberg\"".to_owned(),
         None => String::new(),
     }
 }

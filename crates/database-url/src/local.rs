@@ -1,7 +1,7 @@
 //! Reads what `psql` or `mysql` would take from this user's variables, files and working directory.
 
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 use std::{env, fs};
 
 use connect_files::FILE_BYTES_MAX;
@@ -22,6 +22,10 @@ pub fn resolve(text: &str, password: Option<String>, user: &dyn User) -> (String
         // The worker has another working directory.
         let path = std::path::absolute(path.strip_prefix("//").unwrap_or(path)).unwrap_or_default();
         return (format!("sqlite:{}", path.display()), None);
+    }
+
+    if let Some(directory) = text.strip_prefix("iceberg:").and_then(absolute_directory) {
+        return (format!("iceberg:{directory}"), None);
     }
 
     let Some(completed) = complete(text, |name| user.variable(name), locate) else {
@@ -48,6 +52,28 @@ pub fn resolve(text: &str, password: Option<String>, user: &dyn User) -> (String
     });
 
     (completed.text, password)
+}
+
+/// Returns `None` unless the address is a relative path. The result has no `..`, because tables store their location.
+fn absolute_directory(address: &str) -> Option<String> {
+    let (path, query) = address.split_at(address.find('?').unwrap_or(address.len()));
+
+    // A shell does not expand a tilde in this place.
+    let first = path.split('/').next()?;
+    if first.is_empty() || first.contains(':') || first.starts_with('~') {
+        return None;
+    }
+
+    let mut directory = env::current_dir().ok()?;
+    for part in Path::new(path).components() {
+        directory.push(part);
+
+        if part == Component::ParentDir {
+            directory = directory.canonicalize().ok()?;
+        }
+    }
+
+    Some(format!("{}{query}", directory.to_str()?))
 }
 
 /// Makes the path of a local file absolute, because the worker has another working directory.

@@ -81,7 +81,8 @@ pub struct CopyOptions {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ReplicationDatabase {
-    /// `postgres://USER@HOST:PORT/DATABASE`, the same with `mysql` or `mariadb`, or `sqlite:/PATH`.
+    /// `postgres://USER@HOST:PORT/DATABASE`, the same with `mysql` or `mariadb`, `sqlite:/PATH`, `iceberg:/DIRECTORY`,
+    /// or `iceberg:https://HOST/PATH?warehouse=NAME`.
     pub url: String,
     /// The password or a config provider reference, unless the URL has one.
     pub password: Option<String>,

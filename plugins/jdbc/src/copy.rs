@@ -2,9 +2,10 @@
 
 use connect_api::{CapturedTables, Props};
 use connect_copy::settings::{ManagedSettings, Recommended, Settings, is_enabled};
+use connect_copy::sink_settings::{self, FOLLOW_SCHEMA};
 use connect_copy::{
     CheckOutcome, CopyConnector, CopySource, CopyTarget, Endpoint, OpenTarget, PlannedConnector, ReplicationDatabase,
-    URL_CHECK, Unapplied, UrlForm, check, server,
+    URL_CHECK, Unapplied, UrlForm, check, name_format, server,
 };
 use connect_database_url::{Client, DatabaseUrl, DriverOptions, Parameters, Product, TlsMode};
 
@@ -14,12 +15,8 @@ const DEFAULT_SCHEMA: &str = "public";
 
 const URL: &str = "connection.url";
 const SOCKET: &str = "connection.unix.socket";
-const TABLE_NAME_FORMAT: &str = "table.name.format";
+const TABLE_NAME_FORMAT: &str = name_format::SETTING;
 const NORMALIZE: &str = "table.name.normalize";
-const FOLLOW_SCHEMA: &str = "schema.follow";
-const VERIFY_INTERVAL: &str = "verify.interval.ms";
-
-const DAY_MS: &str = "86400000";
 
 /// PostgreSQL shortens longer names.
 const SCHEMA_BYTES_MAX: usize = 63;
@@ -35,7 +32,7 @@ const REPLICATION: Settings = &[
 ];
 
 pub(crate) fn keeps_other_rows(config: &Props) -> bool {
-    config.get("delete.stale.rows").is_some_and(|value| value.trim().eq_ignore_ascii_case("false"))
+    sink_settings::merging_setting(config).is_some()
 }
 
 /// A SQL database as the target of a copy.
@@ -65,9 +62,7 @@ impl CopyConnector for JdbcTarget {
     }
 
     fn managed_settings(&self, _is_same_product: bool) -> Option<ManagedSettings> {
-        let required = ManagedSettings::new(&[("positions.enable", "true"), (FOLLOW_SCHEMA, "true")]);
-
-        Some(required.with_defaults(&[(VERIFY_INTERVAL, DAY_MS)]))
+        Some(sink_settings::managed(&[("positions.enable", "true"), (FOLLOW_SCHEMA, "true")]))
     }
 
     fn is_managed(&self, config: &Props) -> bool {
@@ -75,19 +70,7 @@ impl CopyConnector for JdbcTarget {
     }
 
     fn permits(&self, config: &Props) -> Vec<String> {
-        let following = "Alter, rename and drop its own tables and columns to follow the source. What is dropped in \
-                         the source by mistake is lost here too.";
-
-        let interval = config.get(VERIFY_INTERVAL).map(|it| it.trim()).filter(|it| *it != "0");
-        let verifying = interval.map(|interval| {
-            let when = if interval == DAY_MS { "once a day".to_owned() } else { format!("every {interval} ms") };
-            format!(
-                "Read each table in both databases {when}, and repair it. That undoes changes made in the target, and \
-                 deletes rows that only the target has."
-            )
-        });
-
-        [following.to_owned()].into_iter().chain(verifying).collect()
+        sink_settings::permits(config)
     }
 
     fn identity_settings(&self) -> &'static [&'static str] {
@@ -122,10 +105,7 @@ impl CopyTarget for JdbcTarget {
     }
 
     fn schema(&self, config: &Props) -> Option<String> {
-        let Some(format) = config.get(TABLE_NAME_FORMAT) else { return Some(String::new()) };
-        let schema = format.strip_prefix('"')?.rsplit_once('"')?.0.replace("\"\"", "\"");
-
-        (name_format(&schema) == *format && !schema.contains("${")).then_some(schema)
+        name_format::schema(config)
     }
 
     fn set_schema(&self, config: &mut Props, schema: &str) -> Result<(), String> {
@@ -144,16 +124,14 @@ impl CopyTarget for JdbcTarget {
             return Err("only a PostgreSQL target has schemas; omit the target schema".to_owned());
         }
 
-        // `${` would start a placeholder or a config provider reference.
-        let is_plain = !schema.contains("${") && !schema.contains(char::is_control);
-        if !is_plain || schema.len() > SCHEMA_BYTES_MAX || schema.starts_with("pg_") {
+        if !name_format::is_literal(schema) || schema.len() > SCHEMA_BYTES_MAX || schema.starts_with("pg_") {
             return Err(format!(
                 "the target schema must have at most {SCHEMA_BYTES_MAX} bytes, no control character or '${{', and not \
                  start with pg_"
             ));
         }
 
-        config.insert(TABLE_NAME_FORMAT.to_owned(), name_format(schema));
+        config.insert(TABLE_NAME_FORMAT.to_owned(), name_format::for_schema(schema));
         Ok(())
     }
 
@@ -185,7 +163,7 @@ impl CopyTarget for JdbcTarget {
     }
 
     fn merging_setting(&self, config: &Props) -> Option<&'static str> {
-        keeps_other_rows(config).then_some("delete.stale.rows=false")
+        sink_settings::merging_setting(config)
     }
 
     fn reader(&self) -> Option<OpenTarget> {
@@ -207,12 +185,8 @@ fn configure(url: &DatabaseUrl, source: &dyn CopySource, endpoint: &mut Endpoint
     // Tables without a schema follow the search path by themselves.
     let schema = options.schema.or(options.current_schema.filter(|_| source.default_schema().is_some()));
     if let Some(schema) = schema.filter(|schema| schema != DEFAULT_SCHEMA) {
-        endpoint.settings.insert(TABLE_NAME_FORMAT.to_owned(), name_format(&schema));
+        endpoint.settings.insert(TABLE_NAME_FORMAT.to_owned(), name_format::for_schema(&schema));
     }
-}
-
-fn name_format(schema: &str) -> String {
-    format!("\"{}\".${{source.table}}", schema.replace('"', "\"\""))
 }
 
 fn missing_parameters(planned_url: &str, stored_url: &str) -> Vec<String> {

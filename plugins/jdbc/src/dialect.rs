@@ -107,18 +107,8 @@ impl Dialect {
     /// Splits a qualified name into its unquoted parts.
     pub(crate) fn split_name(&self, text: &str) -> Vec<String> {
         let quote = if self.product == Product::MySql { '`' } else { '"' };
-        let mut parts = vec![String::new()];
-        let (mut is_quoted, mut chars) = (false, text.trim().chars().peekable());
-        while let Some(c) = chars.next() {
-            let part = parts.last_mut().expect("`parts` is never empty");
-            match c {
-                _ if c == quote && is_quoted && chars.next_if_eq(&quote).is_some() => part.push(quote),
-                _ if c == quote => is_quoted = !is_quoted,
-                '.' if !is_quoted => parts.push(String::new()),
-                _ => part.push(c),
-            }
-        }
-        parts
+
+        connect_copy::name_format::split(text, quote)
     }
 
     /// Returns the placeholder for a query parameter. Numbers start at 1.

@@ -17,7 +17,7 @@ use super::{block_on, print_line};
 use crate::cli::standalone;
 use crate::node::Node;
 use crate::plugins::Registry;
-use crate::runtime::replay::REPLAY_OVERRIDES;
+use crate::runtime::replay::{REPLAY_OVERRIDES, check_accepts_old_records};
 use crate::service::reading::OffsetRange;
 use crate::service::{ConnectService, ManagementApi};
 use connect_backend::{ConsumerRecord, TopicPartition};
@@ -135,6 +135,8 @@ pub fn run(runtime: &Runtime, cluster: &ClusterReader, registry: Registry, argum
     let DeadLetterQueue { connector, topic, config, settings } = &queue;
     let topics = TopicSubscription::from_props(settings)
         .with_context(|| format!("cannot replay to connector {connector} because it is not a sink"))?;
+    check_accepts_old_records(&registry, settings).map_err(anyhow::Error::msg)?;
+
     let PendingRecords { records, ends, first_without_origin } =
         block_on(runtime, PendingRecords::in_queue(cluster, &queue))?;
     if records == 0 {

@@ -6,7 +6,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep_until};
 
 use super::parent::ParentTask;
-use super::{REPLAY_OVERRIDES, ReplayHost};
+use super::{REPLAY_OVERRIDES, ReplayHost, check_accepts_old_records};
 use crate::runtime::commit_target::CommitTarget;
 use crate::runtime::executor::{self, RunnerHandle, RunnerResult};
 use crate::runtime::prepared::{PreparedRunner, UnitChannels};
@@ -35,6 +35,9 @@ pub(super) struct ReplayInstance {
 
 impl ReplayInstance {
     pub(super) fn start(host: &ReplayHost, replay: Arc<Replay>, initial: Directive) -> Result<Self, Failure> {
+        check_accepts_old_records(&host.deps.registry(), &host.connector_props)
+            .map_err(|message| Failure::from_message(Phase::Configure, message))?;
+
         let mut connector_props = host.connector_props.clone();
         connector_props.extend(REPLAY_OVERRIDES.map(|(name, value)| (name.to_owned(), value.to_owned())));
 

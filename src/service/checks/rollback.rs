@@ -38,7 +38,7 @@ pub fn unknown_to_java<'a>(registry: &'a Registry, connector: &Props) -> BTreeSe
     let plugins = referenced(connector).filter_map(|wanted| usable(registry, &wanted));
     let classes = plugins.filter(|plugin| is_expression_or_program(registry, plugin)).map(|plugin| &*plugin.class);
 
-    let copy = is_database_copy(connector).then_some(DATABASE_COPY);
+    let copy = is_database_copy(registry, connector).then_some(DATABASE_COPY);
     let source = is_own_cdc_source(registry, connector).then_some(OWN_CDC_SOURCE);
 
     classes.chain(copy).chain(source).collect()
@@ -49,8 +49,11 @@ fn is_own_cdc_source(registry: &Registry, connector: &Props) -> bool {
         .is_ok_and(|plugin| plugin.class.starts_with(NATIVE_ONLY_PACKAGE) && registry.copy_source(plugin).is_some())
 }
 
-fn is_database_copy(connector: &Props) -> bool {
-    connector.get("insert.mode").is_some_and(|mode| mode.trim().eq_ignore_ascii_case("replicate"))
+fn is_database_copy(registry: &Registry, connector: &Props) -> bool {
+    let is_own_target = connector_plugin::find(registry, connector)
+        .is_ok_and(|plugin| plugin.class.starts_with(NATIVE_ONLY_PACKAGE) && registry.copy_target(plugin).is_some());
+
+    is_own_target || connector.get("insert.mode").is_some_and(|mode| mode.trim().eq_ignore_ascii_case("replicate"))
 }
 
 fn is_expression_or_program(registry: &Registry, plugin: &InstalledPlugin) -> bool {

@@ -10,7 +10,7 @@ use super::OpenQueue;
 use super::sample::{self, Counter, SAMPLE_OFFSETS_MAX};
 use crate::runtime::connector_plugin;
 use crate::runtime::plugin_runtime::{default_converters, select};
-use crate::runtime::replay::DLQ_TOPIC_SETTING;
+use crate::runtime::replay::{DLQ_TOPIC_SETTING, check_accepts_old_records};
 use crate::runtime::sink_groups::may_be_sink;
 use crate::runtime::task_runner::REPLAY_UNSUPPORTED;
 use crate::runtime::wall_clock::wall_clock_ms;
@@ -76,6 +76,8 @@ impl RequestContext {
         let config = non_null_settings(&state.connector(name).ok_or_else(|| connector_not_found(name))?.config);
         let config = self.resolve_references(name, config).await?;
         let registry = &self.deps.registry();
+        check_accepts_old_records(registry, &config).map_err(HerderError::BadRequest)?;
+
         let uses_java = connector_plugin::find(registry, &config).is_ok_and(|plugin| {
             let selected = select(registry, plugin, &config, default_converters(&self.deps.config));
             selected.plugin.java.is_some() || selected.java_chain.is_some()

@@ -72,7 +72,10 @@ fn first_source(registry: &Registry, url: &str) -> Result<&'static dyn CopySourc
 }
 
 pub(super) fn target_for(registry: &Registry, url: &str) -> Result<&'static dyn CopyTarget, String> {
-    for_url(&registry.copy_targets, url).map_err(|error| format!("the target URL {error}"))
+    for_url(&registry.copy_targets, url).map_err(|error| match url.trim().starts_with("iceberg:") {
+        true => "this worker was built without Iceberg; rebuild it with the cargo feature \"iceberg\"".to_owned(),
+        false => format!("the target URL {error}"),
+    })
 }
 
 fn for_url<'a, C: CopyConnector + ?Sized>(connectors: &[&'a C], url: &str) -> Result<&'a C, String> {

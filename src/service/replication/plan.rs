@@ -164,7 +164,7 @@ impl<'a> Planner<'a> {
         sink.config.extend(self.chosen.sink.clone());
 
         let when = if self.source.states_definitions(source_config) { "" } else { ", when its first row arrives" };
-        sink.creates.push(format!("each missing table and its primary key{when}"));
+        sink.creates.push(format!("{}{when}", self.target.new_tables()));
         sink
     }
 

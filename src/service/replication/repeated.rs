@@ -1,5 +1,6 @@
 //! Names the parts of a repeated request that an existing connector does not follow.
 
+use connect_access::secrets::{HIDDEN, SecretRules};
 use connect_api::Props;
 use connect_copy::{CopyConnector, Endpoint, URL_CHECK, Unapplied, check};
 use connect_rest_model::{CheckOutcome, ConnectionCheck, PlannedConnector};
@@ -43,8 +44,8 @@ fn describe(name: &str, setting: &str, part: Unapplied) -> ConnectionCheck {
     };
 
     let message = format!("the requested {subject} was not applied, because {name} exists already");
-    let argument =
-        if setting.ends_with("password") { format!("--secret {setting}") } else { format!("{setting}=VALUE") };
+    let is_secret = SecretRules::default().mask_value(setting, "VALUE") == HIDDEN;
+    let argument = if is_secret { format!("--secret {setting}") } else { format!("{setting}=VALUE") };
 
     warning(&message, &format!("Run `connect-node set {name} {argument}`."))
 }

@@ -62,6 +62,12 @@ const KNOWN_JOBS: KnownJob[] = [
     classes: JDBC_SINKS,
   },
   {
+    title: 'Iceberg copy sink',
+    description: 'Keeps Iceberg tables equal to the tables of a CDC source, in a directory or a REST catalog.',
+    keywords: 'apache data lake lakehouse warehouse parquet upsert analytics duckdb spark',
+    classes: ['connect.node.IcebergCopySinkConnector'],
+  },
+  {
     title: 'Object store source',
     description: 'Loads JSON, CSV, Avro or Parquet files from S3, GCS, Azure Blob Storage, HDFS or a directory.',
     keywords: `${STORE_KEYWORDS} restore`,

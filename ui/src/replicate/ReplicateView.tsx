@@ -9,7 +9,7 @@ import { loadCopyPlugins } from '../form/requests';
 import { href, navigateLater, useTitle } from '../router';
 import { useSession } from '../session/session';
 import { Checkbox, Input, ManagedField, RuleFields } from './fields';
-import { canBeManaged, changedOptions, toValues } from './options';
+import { canBeManaged, changedOptions, passwordHelp, toValues } from './options';
 import { Plan } from './Plan';
 import { hasFailure, usePlan } from './use-plan';
 import './replicate.css';
@@ -160,7 +160,7 @@ function Database({ end, plugins, login, onChange }: DatabaseProps) {
         />
         <Input
           label={`${end} password`}
-          help="A password, or a config provider reference."
+          help={passwordHelp(login.url)}
           kind="password"
           wide
           value={login.password}

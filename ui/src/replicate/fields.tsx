@@ -10,7 +10,7 @@ export const RULE_FIELDS: Record<Rule, { label: string; help: string }> = {
   exclude_tables: { label: 'Excluded tables', help: 'For example: sessions, audit.*' },
   exclude_columns: { label: 'Excluded columns', help: 'For example: users.password, *.secret' },
   mask_columns: { label: 'Masked columns', help: 'Text that becomes asterisks. For example: users.email' },
-  target_schema: { label: 'Target schema', help: 'Optional schema for all tables in the target.' },
+  target_schema: { label: 'Target schema', help: 'Optional schema or namespace for all tables in the target.' },
 };
 
 const CUSTOM_HELP = 'The connector has a custom setting for this. A value here replaces it.';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { CopyPlugin } from '../api/types';
-import { canBeManaged, changedOptions, toValues } from './options';
+import { canBeManaged, changedOptions, passwordHelp, toValues } from './options';
 
 function plugin(can_be_managed: boolean, ...url_forms: string[]): CopyPlugin {
   const empty = { classes: [], products: [], settings: {}, copy_settings: {}, copy_effects: [], namespace_field: null };
@@ -32,4 +32,11 @@ test('an update omits unchanged options and custom settings, and sends an emptie
 
   assert.deepEqual(changedOptions(original, original), {});
   assert.deepEqual(changedOptions(original, edited), { managed: true, exclude_columns: '', mask_columns: 'a.c' });
+});
+
+test('the help says what the password means for the URL', () => {
+  assert.match(passwordHelp('postgres://app@db/shop'), /^A password/);
+  assert.match(passwordHelp('iceberg:/data/a@b'), /need none/);
+  assert.match(passwordHelp('iceberg:https://catalog/api?warehouse=a@b'), /^A token/);
+  assert.match(passwordHelp(' iceberg:https://app@catalog/api'), /^The OAuth secret/);
 });

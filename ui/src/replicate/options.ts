@@ -41,3 +41,14 @@ export function canBeManaged({ sources, targets }: CopyPlugins, sourceUrl: strin
 
   return ends.every((plugins) => plugins.some((plugin) => plugin.can_be_managed));
 }
+
+export function passwordHelp(url: string): string {
+  const address = url.trim();
+
+  if (/^iceberg:https?:\/\/[^?]+@/i.test(address)) return 'The OAuth secret, or a config provider reference.';
+  if (/^iceberg:https?:/i.test(address)) {
+    return 'A token, or a config provider reference. For OAuth, put CLIENT_ID@ before the host.';
+  }
+
+  return /^(iceberg|sqlite):/i.test(address) ? 'Local files need none.' : 'A password, or a config provider reference.';
+}

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { existsSync } from 'node:fs';
 import type { Page } from 'playwright-core';
 import type { TableList, Verification } from '../../src/api/types';
 import { button, confirm, region, shows, showsHealth } from '../support/connector-view';
@@ -141,6 +142,32 @@ copyTest('a new user creates a copy, adds a table, excludes a column, verifies i
   assert.equal(await postgres.sql('shop', 'SELECT count(*) FROM pg_replication_slots', LOG_IDENTITY), '0\nd');
   assert.equal(await postgres.sql('reports', 'TABLE orders'), '7');
   assert.ok(!(await traffic()).includes(PASSWORD));
+});
+
+copyTest('an editor copies a database to Iceberg, but only into an allowed directory', async (fixture) => {
+  const { tab, page, cluster } = fixture;
+  tab.allowStatus(403);
+
+  await openForm(fixture);
+  await page.getByLabel('Target URL').fill(`iceberg:${cluster.file('../lake')}`);
+  await button(page, 'Test both databases').click();
+  await shows(page.getByRole('main'), /iceberg\.catalog\.warehouse.* needs the role admin/);
+
+  await page.getByLabel('Target URL').fill(`iceberg:${cluster.file('lake')}`);
+  await input(page, 'Target schema').fill('raw');
+  await button(page, 'Test both databases').click();
+  await shows(region(page, 'Plan'), 'each missing namespace and table');
+  await inspect(tab, 'iceberg form');
+
+  await button(page, 'Start the copy').click();
+  await verify(page, '4 tables are equal');
+  await shows(page.getByRole('main'), `iceberg:${cluster.file('lake')}`);
+  await inspect(tab, 'iceberg page');
+
+  await button(page, 'End…').click();
+  await confirm(page, 'End the copy');
+  await shows(page.getByRole('main'), 'No connectors yet');
+  assert.ok(existsSync(cluster.file('lake/raw/users/metadata/version-hint.text')));
 });
 
 async function checkRoles({ newTab }: CopyFixture): Promise<void> {

@@ -10,7 +10,7 @@ fn names_decide_which_values_are_secret() {
     let secret = "connection.password database.sslpassword producer.override.sasl.jaas.config aws.secret.access.key \
          value.converter.basic.auth.user.info snowflake.private.key azblob.account.key splunk.hec.token api.key apiKey \
          gcs.credentials.json camel.kamelet.s3.secretKey DB_PASS ssl.keystore.key transforms.a.api_token keyfile \
-         vault.secret.id secret_id http.cookie";
+         vault.secret.id secret_id http.cookie iceberg.catalog.credential iceberg.catalog.header.X-Gateway";
     for name in secret.split(' ') {
         assert!(is_secret(name), "{name}");
     }

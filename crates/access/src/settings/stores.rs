@@ -1,5 +1,6 @@
 //! Limits the settings of the object store connectors, which can name the worker's files and use its cloud identity.
 
+use super::catalogs::{ICEBERG_SINK, chooses_signature};
 use super::{Config, Submission, needs_admin, strip_prefix_ignoring_case};
 use crate::Forbidden;
 
@@ -36,6 +37,8 @@ enum Family {
     Hdfs,
     /// `store.url` is the endpoint, and these settings are the credentials.
     Cloud(&'static [&'static str]),
+    /// A catalog names the stores. The sink itself keeps the worker's tokens from other endpoints.
+    Catalog,
 }
 
 /// Splits a URL after its scheme. A path has the scheme `file`.
@@ -57,7 +60,7 @@ fn has_foreign_host(url: &str) -> bool {
 }
 
 /// Returns a value as the connectors see it: trimmed, and absent if it is empty.
-fn value<'a>(config: &'a Config, name: &str) -> Option<&'a str> {
+pub(super) fn value<'a>(config: &'a Config, name: &str) -> Option<&'a str> {
     Some(config.get(name)?.trim_matches(|c| c <= ' ')).filter(|value| !value.is_empty())
 }
 
@@ -70,14 +73,18 @@ impl Submission<'_> {
             }
             "io.confluent.connect.gcs.GcsSinkConnector" => Some(Family::Cloud(GCS_CREDENTIALS)),
             "io.confluent.connect.azure.blob.AzureBlobStorageSinkConnector" => Some(Family::Cloud(AZURE_CREDENTIALS)),
+            ICEBERG_SINK => Some(Family::Catalog),
             _ => None,
         }
     }
 
     /// Returns whether a setting decides if the worker's token is sent, or where to.
     pub(super) fn chooses_store_login(&self, name: &str) -> bool {
-        self.store_family().is_some()
-            && (name == ENDPOINT || GCS_CREDENTIALS.contains(&name) || AZURE_CREDENTIALS.contains(&name))
+        match self.store_family() {
+            None => false,
+            Some(Family::Catalog) => chooses_signature(name),
+            Some(_) => name == ENDPOINT || GCS_CREDENTIALS.contains(&name) || AZURE_CREDENTIALS.contains(&name),
+        }
     }
 
     pub(super) fn check_store(&self, resolved: &Config) -> Result<(), Forbidden> {
@@ -86,6 +93,10 @@ impl Submission<'_> {
             LOGIN_FILES.iter().find(|name| value(self.config, name).is_some() && !self.is_unchanged(name))
         {
             return Err(needs_admin(name, "it selects a login from the worker's files"));
+        }
+        if family == Family::Catalog {
+            self.check_warehouse(resolved)?;
+            return self.check_signature(resolved);
         }
         if matches!(family, Family::Own | Family::Hdfs) {
             self.check_local_store(resolved)?;

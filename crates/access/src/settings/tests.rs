@@ -1,6 +1,7 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
+use super::catalogs::ICEBERG_SINK;
 use super::*;
 
 const SOURCE: &str = "org.apache.kafka.connect.file.FileStreamSourceConnector";
@@ -302,5 +303,64 @@ fn only_an_administrator_chooses_the_login_through_a_socket() {
         assert!(fixture.check("x", &socket, Some(&stored)).is_err());
         assert!(fixture.check("x", &format!("{login}|driver.USER=root"), Some(&stored)).is_err());
         assert_eq!(fixture.check("x", &format!("{login}|tasks.max=2"), Some(&stored)), Ok(()));
+    }
+}
+
+/// Returns settings for [`Fixture::config`], in which `@` stands for the prefix of an Iceberg catalog.
+fn catalog(settings: &str) -> String {
+    settings.replace('@', "iceberg.catalog.")
+}
+
+#[test]
+fn iceberg_sink_needs_an_allowed_warehouse_and_its_own_login() {
+    let fixture = Fixture::new();
+
+    for (settings, is_allowed) in [
+        ("@warehouse=~/open/lake", true),
+        ("@warehouse=file://~/open/lake", true),
+        ("@warehouse= ~/shut", false),
+        ("@warehouse=~/open/out/lake", false),
+        ("@uri=https://a|@warehouse=file:~/shut", false),
+        ("@uri=https://a|@warehouse=lake|@token=t", true),
+        ("@uri=https://a|gcs.credentials.path=~/open/key", false),
+        ("@uri=https://a|@rest.auth.type=SigV4", false),
+        ("@uri=https://a|@rest.sigv4-enabled=true|aws.access.key.id= ", false),
+        ("@uri=https://a|@rest.sigv4-enabled=true|@s3.access-key-id=k", true),
+    ] {
+        assert_eq!(fixture.check(ICEBERG_SINK, &catalog(settings), None).is_ok(), is_allowed, "{settings}");
+    }
+}
+
+#[test]
+fn editor_keeps_but_cannot_redirect_an_administrators_catalog() {
+    let fixture = Fixture::new();
+
+    for settings in ["@warehouse=~/shut", "@uri=https://a|@rest.auth.type=sigv4"] {
+        let stored = fixture.config(ICEBERG_SINK, &catalog(settings));
+        let check =
+            |change: &str| fixture.check(ICEBERG_SINK, &catalog(&format!("{settings}|{change}")), Some(&stored));
+
+        assert!(check("schema.follow=true").is_ok(), "{settings}");
+        assert!(check("@uri=https://b").is_err(), "{settings}");
+    }
+
+    let in_team = fixture.check_to_run(ICEBERG_SINK, &catalog("@warehouse=~/shut"), Some("teams.a.paths"), true);
+    assert!(in_team.is_err_and(|error| error.0.contains("teams.a.paths")));
+}
+
+#[test]
+fn catalog_cannot_come_from_a_file_that_an_editor_can_rewrite() {
+    let fixture = Fixture::new();
+    let path = fixture.root.path().join("open/values");
+
+    for (name, is_allowed) in [("@warehouse", false), ("@rest.auth.type", false), ("@token", true)] {
+        let setting = &catalog(name);
+        let config = &fixture.config(ICEBERG_SINK, &format!("{setting}=${{file:~/open/values:a}}"));
+        let allowed_paths = &fixture.allowed_paths;
+
+        let submission =
+            Submission { config, stored: None, class: ICEBERG_SINK, allowed_paths, team_paths_setting: None };
+        let reference = FileReference { setting, path: path.to_str().unwrap(), is_restricted: false };
+        assert_eq!(submission.check_unresolved(&[reference]).is_ok(), is_allowed, "{setting}");
     }
 }

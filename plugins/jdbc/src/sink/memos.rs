@@ -9,9 +9,11 @@ use crate::error::{ErrorReason, SqlError};
 pub(super) const COPY_PREFIX: &str = "__copy:";
 /// The generated columns that a table lacks.
 pub(super) const GENERATED_PREFIX: &str = "__generated_columns:";
+/// Left by an Iceberg sink that had the same name.
+const ICEBERG_PREFIX: &str = "__iceberg:";
 
 pub(super) fn is_claim(key: &str) -> bool {
-    let prefixes = [COPY_PREFIX, GENERATED_PREFIX, WANTED_COPY_PREFIX, connect_positions::MEMO_PREFIX];
+    let prefixes = [COPY_PREFIX, GENERATED_PREFIX, ICEBERG_PREFIX, WANTED_COPY_PREFIX, connect_positions::MEMO_PREFIX];
 
     prefixes.iter().all(|prefix| !key.starts_with(prefix))
 }

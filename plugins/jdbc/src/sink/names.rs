@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 
 use connect_change_events::SourceTable;
+use connect_copy::name_format;
+pub(super) use connect_copy::name_format::TOPIC_PLACEHOLDER;
 
 use crate::dialect::{Dialect, Product};
 use crate::error::{Result, SqlError};
 use crate::table::TableName;
-
-/// The placeholder for the topic name in `table.name.format`.
-pub(super) const TOPIC_PLACEHOLDER: &str = "${topic}";
 
 /// The settings that map topics to tables.
 #[derive(Clone)]
@@ -54,17 +53,9 @@ impl TableNameMapper {
             return Ok(TableName::new(schema, self.normalized(name)));
         }
 
-        // The names are filled in after the format is split, so that their dots and quotes stay a part of them. Until
-        // then, they are control characters.
-        let parts = [
-            ("${source.db}", "\u{1}", source.database),
-            ("${source.schema}", "\u{2}", source.schema.unwrap_or(source.database)),
-            ("${source.table}", "\u{3}", source.name),
-        ];
-        let fill = |text: String| parts.iter().fold(text, |text, (_, marker, name)| text.replace(marker, name));
+        let format = name_format::prepare(&self.format, topic);
+        let fill = |text: String| name_format::fill(text, source);
 
-        let format = self.format.replace(TOPIC_PLACEHOLDER, topic);
-        let format = parts.iter().fold(format, |text, (placeholder, marker, _)| text.replace(placeholder, marker));
         if self.normalize {
             return Ok(TableName::new(None, self.normalized(fill(format))));
         }

@@ -6,6 +6,7 @@ use connect_api::{
     ConfigDef, ConfigKey, ConfigValue, ConnectError, Importance, ParsedConfig, ParsedValue, Props, Type, Validator,
 };
 use connect_change_events::Placeholder;
+use connect_copy::sink_settings;
 
 use super::layout::{KeyMode, RecordMapping};
 use super::names::TableNameMapper;
@@ -146,16 +147,11 @@ impl SinkSettings {
             string_column: config.string(STRING_COLUMN).to_owned(),
         };
 
-        let tolerates =
-            |setting: &str| props.get(setting).is_some_and(|value| value.trim().eq_ignore_ascii_case("all"));
-        let skips_rows = tolerates("errors.tolerance");
-        let has_transforms = props.get("transforms").is_some_and(|names| !names.trim().is_empty());
-
         // A connector that skips rows may rely on the table to reject them.
         let accepts_rounding = !config.bool(EVOLVE_EXISTING);
         let columns_fixed_by = match accepts_rounding {
             true => Some("auto.evolve.existing.columns=false"),
-            false => skips_rows.then_some("errors.tolerance=all"),
+            false => sink_settings::skips_bad_records(props).then_some("errors.tolerance=all"),
         };
 
         let unmet_for_shapes = unmet_for_shapes(&config, &database).filter(|_| config.bool(SCHEMA_FOLLOW));
@@ -181,7 +177,7 @@ impl SinkSettings {
             unmet_for_shapes,
             columns_fixed_by,
             accepts_rounding,
-            may_miss_records: skips_rows || has_transforms || tolerates("errors.put.tolerance"),
+            may_miss_records: sink_settings::may_miss_records(props),
         })
     }
 }

@@ -1,0 +1,244 @@
+//! Tries the catalog, and checks the tables that the sink would write. It leaves nothing behind.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use connect_api::{CapturedTables, ConnectionTest, Props, SinkRecord};
+use connect_change_events::{ChangeEvent, Operation, SourceTable, generated_columns};
+use connect_copy::name_format::{self, TOPIC_PLACEHOLDER};
+use connect_positions::TargetName;
+use tokio::time::{Instant, timeout_at};
+
+use crate::catalog::{self, Catalog, Table};
+use crate::error::{Error, Result};
+use crate::position;
+use crate::settings::{CatalogSettings, Settings, URI, WAREHOUSE, value};
+
+const CATALOG: &str = "catalog";
+const TABLES: &str = "tables";
+const RECORDS: &str = "records";
+
+/// How long to inspect tables, so that a large database does not make the test time out.
+const TIME_MAX: Duration = Duration::from_secs(8);
+
+/// The number of tables that a finding names.
+const NAMES_MAX: usize = 20;
+
+/// Tables by namespace and name.
+type TableNames = BTreeSet<(Option<String>, String)>;
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum TableState {
+    Missing,
+    Empty,
+    /// It has rows, and the positions of these sinks.
+    Filled(BTreeSet<String>),
+    Unchecked,
+}
+
+struct SinkTest<'a> {
+    settings: Settings,
+    test: &'a ConnectionTest,
+    /// The setting that locates the catalog.
+    address: &'static str,
+}
+
+pub(crate) async fn run(props: &Props, test: &ConnectionTest) {
+    let settings = match Settings::parse(props) {
+        Ok(settings) => settings,
+        Err(error) => return test.skipped(CATALOG, error.message()),
+    };
+
+    let address = if matches!(settings.catalog, CatalogSettings::Rest(_)) { URI } else { WAREHOUSE };
+    let sink_test = SinkTest { settings, test, address };
+
+    match sink_test.open_catalog().await {
+        Ok(catalog) => sink_test.check_tables(&*catalog).await.unwrap_or_else(|error| sink_test.fail(TABLES, error)),
+        Err(error) => sink_test.fail(CATALOG, error),
+    }
+}
+
+impl SinkTest<'_> {
+    async fn open_catalog(&self) -> Result<Arc<dyn Catalog>> {
+        self.test.begin("opening the catalog", self.address);
+
+        let catalog = catalog::open(&self.settings)?;
+        catalog.check().await?;
+
+        let message = match &self.settings.catalog {
+            CatalogSettings::Directory(path) => format!("the worker can write to {}", path.display()),
+            CatalogSettings::Rest(rest) => format!("connected to {}; writing was not tried", rest.uri),
+        };
+
+        self.test.passed(CATALOG, message);
+        Ok(catalog)
+    }
+
+    /// Most messages end with their remedy, after a semicolon.
+    fn fail(&self, subject: &str, error: Error) {
+        let setting = error.setting.unwrap_or(self.address);
+        let remedy = if error.message.contains("; ") { String::new() } else { format!("Check {setting}.") };
+
+        self.test.failed(subject, setting, error.message, remedy);
+    }
+
+    async fn check_tables(&self, catalog: &dyn Catalog) -> Result<()> {
+        let planned = self.test.captured_tables();
+        let sampled = self.check_samples()?;
+        let names = planned.as_ref().map_or(Ok(sampled), |source| self.planned_names(source))?;
+
+        let deadline = Instant::now() + TIME_MAX;
+        let mut groups: BTreeMap<TableState, Vec<String>> = BTreeMap::new();
+
+        for (schema, name) in names {
+            let name = TargetName { schema, name };
+            let state = inspect(catalog, &name, deadline).await?;
+
+            groups.entry(state).or_default().push(name.to_string());
+        }
+
+        for (state, tables) in groups {
+            self.report(&state, &list(&tables), planned.is_some());
+        }
+        Ok(())
+    }
+
+    /// Returns the tables of the sampled records.
+    fn check_samples(&self) -> Result<TableNames> {
+        let mut names = TableNames::new();
+        let mut other_topics = BTreeSet::new();
+        let mut definitions = Vec::new();
+
+        for record in self.test.samples() {
+            let event = match ChangeEvent::read(record) {
+                Ok(Some(event)) => event,
+                Ok(None) => continue,
+                Err(_) => {
+                    other_topics.insert(record.original.topic.to_string());
+                    continue;
+                }
+            };
+
+            let table = self.settings.names.table(&record.topic, event.table)?;
+            names.insert((table.schema, table.name));
+            definitions.extend((event.operation == Operation::Define).then_some((event.table, record)));
+        }
+
+        if !other_topics.is_empty() {
+            let message = format!("these topics have no change events: {}", list(&Vec::from_iter(other_topics)));
+            let remedy =
+                "Keep the schemas and the envelope of a CDC source. Apache's IcebergSink appends other records.";
+            self.test.failed(RECORDS, "value.converter", message, remedy);
+        }
+
+        self.check_generated_columns(definitions);
+        Ok(names)
+    }
+
+    /// Only a table's latest definition counts, because the user may have excluded its columns since.
+    fn check_generated_columns(&self, mut definitions: Vec<(SourceTable<'_>, &SinkRecord)>) {
+        definitions.sort_by_key(|(_, record)| record.original_offset);
+        let latest = BTreeMap::from_iter(definitions.into_iter().map(|(table, record)| (table.to_string(), record)));
+
+        let mut columns = Vec::new();
+        for (table, record) in latest {
+            columns.extend(generated_columns(record).iter().flatten().map(|column| format!("{table}.{column}")));
+        }
+
+        if !columns.is_empty() {
+            let message = format!("PostgreSQL does not publish these generated columns: {}", list(&columns));
+            let remedy = "Compute them in your queries, and exclude them in the source.";
+            self.test.warning(RECORDS, self.address, message, remedy);
+        }
+    }
+
+    /// Returns no names if they depend on the topics, which do not exist yet.
+    fn planned_names(&self, source: &CapturedTables) -> Result<TableNames> {
+        let mut names = TableNames::new();
+        if value(&self.settings.props, name_format::SETTING).is_some_and(|format| format.contains(TOPIC_PLACEHOLDER)) {
+            return Ok(names);
+        }
+
+        let CapturedTables { connector, database, tables, skipped_tables, .. } = source;
+        let target = |(schema, name): &(Option<String>, String)| {
+            self.settings.names.table("", SourceTable { connector, database, schema: schema.as_deref(), name })
+        };
+
+        for table in tables {
+            let table = target(table)?;
+
+            if !names.insert((table.schema.clone(), table.name.clone())) {
+                let message = format!("several source tables would be written to {table}");
+                self.test.failed(TABLES, name_format::SETTING, message, "Change the format, or copy only one of them.");
+            }
+        }
+
+        for table in skipped_tables {
+            let table = target(table)?;
+            names.remove(&(table.schema, table.name));
+        }
+        Ok(names)
+    }
+
+    /// The rows of a planned table are not this sink's, even if an ended copy had its name.
+    fn report(&self, state: &TableState, tables: &str, is_planned: bool) {
+        let replica = &self.settings.replica;
+
+        let problem = match state {
+            TableState::Missing => return self.test.passed(TABLES, format!("these will be created: {tables}")),
+            TableState::Empty => return self.test.passed(TABLES, format!("these exist and are empty: {tables}")),
+            TableState::Filled(sinks) if !is_planned && sinks.contains(&replica.connector) => {
+                return self.test.passed(TABLES, format!("these have this sink's rows: {tables}"));
+            }
+            TableState::Filled(sinks) if sinks.is_empty() => "already have rows".to_owned(),
+            TableState::Filled(sinks) => {
+                format!("already have rows from the sink {}", list(&Vec::from_iter(sinks.iter().cloned())))
+            }
+            TableState::Unchecked => "were not checked for rows in time".to_owned(),
+        };
+
+        let deletion = match (replica.deletes_stale_rows, replica.follows_shapes) {
+            (false, _) => "",
+            (true, false) => " Copying a table again deletes them.",
+            (true, true) => {
+                " Copying a table again deletes them, which happens at once if an ended copy of this name wrote it."
+            }
+        };
+
+        let remedy = format!(
+            "Drop them first, or choose another target schema. Otherwise rows with the same key are overwritten, and \
+             the others stay.{deletion}"
+        );
+        self.test.warning(TABLES, self.address, format!("these {problem}: {tables}"), remedy);
+    }
+}
+
+async fn inspect(catalog: &dyn Catalog, name: &TargetName, deadline: Instant) -> Result<TableState> {
+    if Instant::now() >= deadline {
+        return Ok(TableState::Unchecked);
+    }
+
+    let Ok(loaded) = timeout_at(deadline, catalog.load(name)).await else { return Ok(TableState::Unchecked) };
+    let Some(table) = loaded? else { return Ok(TableState::Missing) };
+    table.check_writable()?;
+
+    if !has_rows(&table) {
+        return Ok(TableState::Empty);
+    }
+
+    Ok(TableState::Filled(position::rows(&table.metadata).into_iter().map(|row| row.connector).collect()))
+}
+
+fn has_rows(table: &Table) -> bool {
+    let summary = table.metadata.current_snapshot().map(|snapshot| &snapshot.summary().additional_properties);
+
+    summary.is_some_and(|summary| summary.get("total-records").is_none_or(|count| count != "0"))
+}
+
+fn list(names: &[String]) -> String {
+    match names.split_at(names.len().min(NAMES_MAX)) {
+        (all, []) => all.join(", "),
+        (first, others) => format!("{} and {} others", first.join(", "), others.len()),
+    }
+}

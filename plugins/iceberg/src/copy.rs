@@ -1,0 +1,134 @@
+//! Makes the sink the target of a database copy.
+
+mod target_url;
+
+use std::time::Duration;
+
+use connect_api::Props;
+use connect_copy::settings::{ManagedSettings, Recommended, is_enabled};
+use connect_copy::sink_settings::{self, FOLLOW_SCHEMA};
+use connect_copy::{
+    CopyConnector, CopySource, CopyTarget, Endpoint, OpenTarget, ReplicationDatabase, UrlForm, name_format,
+};
+
+use crate::connector::PLUGIN;
+use crate::settings::{COMMIT_INTERVAL, DEFAULT_COMMIT_INTERVAL_MS, PREFIX, TOKEN, URI, WAREHOUSE, value};
+use crate::verification;
+
+/// The limit of file systems and of Glue.
+const NAMESPACE_BYTES_MAX: usize = 255;
+
+/// An Iceberg catalog as the target of a copy.
+pub struct IcebergTarget;
+
+impl CopyConnector for IcebergTarget {
+    fn title(&self) -> &'static str {
+        "a built-in Iceberg sink"
+    }
+
+    fn classes(&self) -> &[&'static str] {
+        &[PLUGIN.class]
+    }
+
+    fn url_forms(&self) -> Vec<UrlForm> {
+        target_url::FORMS.map(|url| UrlForm { product: "Iceberg", url }).into()
+    }
+
+    fn recommended(&self) -> Recommended {
+        Recommended::sink().with_copy_only(&[("consumer.override.max.poll.records", "2000")])
+    }
+
+    fn managed_settings(&self, _is_same_product: bool) -> Option<ManagedSettings> {
+        Some(sink_settings::managed(&[(FOLLOW_SCHEMA, "true")]))
+    }
+
+    fn is_managed(&self, config: &Props) -> bool {
+        is_enabled(config, FOLLOW_SCHEMA)
+    }
+
+    fn permits(&self, config: &Props) -> Vec<String> {
+        sink_settings::permits(config)
+    }
+
+    fn identity_settings(&self) -> &'static [&'static str] {
+        &[URI, WAREHOUSE, PREFIX]
+    }
+
+    fn location(&self, config: &Props) -> String {
+        target_url::location(config).unwrap_or_default()
+    }
+
+    fn password_setting(&self) -> Option<&'static str> {
+        Some(TOKEN)
+    }
+}
+
+impl CopyTarget for IcebergTarget {
+    fn endpoint(&self, database: &ReplicationDatabase, _source: &dyn CopySource) -> Result<Endpoint, String> {
+        let settings = target_url::parse(database)?;
+
+        // A catalog's warehouse may be in either place.
+        let mut effective = settings.clone();
+        effective.extend(database.settings.clone());
+
+        let location = self.location(&effective);
+        Ok(Endpoint { location, is_local_file: !effective.contains_key(URI), settings, ..Endpoint::default() })
+    }
+
+    fn new_tables(&self) -> &'static str {
+        "each missing namespace and table"
+    }
+
+    fn schema(&self, config: &Props) -> Option<String> {
+        name_format::schema(config)
+    }
+
+    fn set_schema(&self, config: &mut Props, schema: &str) -> Result<(), String> {
+        if self.schema(config).is_none() {
+            return Err(format!(
+                "the target's table names were set by hand; remove the sink's {}",
+                name_format::SETTING
+            ));
+        }
+
+        if !name_format::is_literal(schema) || schema.len() > NAMESPACE_BYTES_MAX {
+            return Err(format!(
+                "the target schema must have at most {NAMESPACE_BYTES_MAX} bytes, and no control character or '${{'"
+            ));
+        }
+
+        if schema.is_empty() {
+            config.remove(name_format::SETTING);
+        } else {
+            config.insert(name_format::SETTING.to_owned(), name_format::for_schema(schema));
+        }
+        Ok(())
+    }
+
+    fn merging_setting(&self, config: &Props) -> Option<&'static str> {
+        sink_settings::merging_setting(config)
+    }
+
+    fn commit_interval(&self, config: &Props) -> Option<Duration> {
+        let millis = value(config, COMMIT_INTERVAL).and_then(|millis| millis.parse().ok());
+
+        Some(Duration::from_millis(millis.unwrap_or(DEFAULT_COMMIT_INTERVAL_MS).into()))
+    }
+
+    fn requires_positions(&self) -> bool {
+        true
+    }
+
+    fn shares_database(&self, config: &Props, other: &Props) -> bool {
+        let address = |config: &Props| {
+            let as_written = || Some(value(config, URI).or(value(config, WAREHOUSE))?.to_owned());
+            Some(target_url::location(config).or_else(as_written)?.replace("//localhost", "//127.0.0.1"))
+        };
+
+        address(config) == address(other)
+    }
+
+    fn reader(&self) -> Option<OpenTarget> {
+        Some(verification::open)
+    }
+}
