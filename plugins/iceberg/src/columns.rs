@@ -1,0 +1,98 @@
+//! Maps the fields of change events to the columns of a table. Nothing here does I/O.
+
+mod cast;
+mod encoder;
+mod evolution;
+#[cfg(test)]
+mod tests;
+mod types;
+mod values;
+
+use std::sync::Arc;
+
+use connect_change_events::{FieldType, SourceColumn, encoding_loss};
+use iceberg::metadata_columns::is_metadata_column_name;
+use iceberg::spec::{NestedField, Schema};
+
+pub(crate) use self::cast::to_values;
+pub(crate) use self::encoder::Encoder;
+pub(crate) use self::evolution::{Evolution, Fit, evolve};
+use self::types::ColumnType;
+pub(crate) use self::values::hex;
+use crate::error::{Error, Result};
+
+/// The columns that the rows of change events have, in the order of their fields.
+#[derive(Debug, Clone)]
+pub(crate) struct SourceColumns {
+    columns: Arc<[Column]>,
+    /// Whether the source itself marks a table whose values have changed without events.
+    is_built_in: bool,
+}
+
+#[derive(Debug)]
+struct Column {
+    /// The name in the Iceberg table.
+    name: String,
+    source_name: String,
+    schema: connect_api::SchemaRef,
+    field_type: FieldType,
+    column_type: ColumnType,
+}
+
+impl SourceColumns {
+    pub fn new(row_schema: &connect_api::SchemaRef) -> Result<SourceColumns> {
+        if row_schema.fields().is_empty() {
+            return Err(Error::other("Iceberg cannot store rows without columns. Remove the table from the copy"));
+        }
+
+        let columns = row_schema.fields().iter().map(Column::new).collect();
+        Ok(SourceColumns { columns, is_built_in: true })
+    }
+
+    /// Sets whether the events have stamps. Without them, [`evolve`] does not rely on the source to notice anything.
+    pub fn with_stamps(self, has_stamps: bool) -> SourceColumns {
+        SourceColumns { is_built_in: has_stamps, ..self }
+    }
+
+    /// Returns the schema of a new table. It numbers list elements last, as catalogs do.
+    pub fn initial_schema(&self) -> Result<Schema> {
+        let mut last_id = self.columns.len() as i32;
+        let fields = (1..).zip(self.columns.iter()).map(|(id, column)| {
+            Arc::new(NestedField::optional(id, &column.name, column.column_type.to_iceberg(&mut last_id)))
+        });
+
+        Ok(Schema::builder().with_fields(fields).build()?)
+    }
+
+    /// Describes what a column has lost before it reached the sink.
+    pub fn encoding_loss(&self) -> Option<String> {
+        self.columns.iter().find_map(|column| encoding_loss(&column.source_name, &column.schema, &column.field_type))
+    }
+}
+
+impl Column {
+    fn new(field: &connect_api::schema::Field) -> Column {
+        let source_name = SourceColumn::of(&field.schema).name.unwrap_or(&field.name);
+        let field_type = FieldType::of(&field.schema);
+
+        Column {
+            name: column_name(source_name),
+            source_name: source_name.to_owned(),
+            schema: field.schema.clone(),
+            column_type: ColumnType::for_field(&field_type, &field.schema),
+            field_type,
+        }
+    }
+}
+
+/// Returns a column's name in the table. Iceberg reserves names such as `_pos`, so that becomes `_pos_`, and `_pos_`
+/// becomes `_pos__`.
+pub(crate) fn column_name(source_name: &str) -> String {
+    let suffix = if is_metadata_column_name(source_name.trim_end_matches('_')) { "_" } else { "" };
+
+    [source_name, suffix].concat()
+}
+
+fn position_of(schema: &Schema, name: &str) -> Option<usize> {
+    schema.as_struct().fields().iter().position(|field| field.name == name)
+}
