@@ -15,6 +15,8 @@ RESULTS = Path("target/full/results.json")
 
 # A test in tests/it belongs to the first group whose pattern matches the start of its name.
 GROUPS = {
+    "iceberg": "iceberg::|mysql_cdc::random_changes::iceberg::",
+    "iceberg-seeds": "postgres_cdc::random_changes::iceberg::",
     "managed-seeds": "postgres_cdc::random_changes::managed::",
     "mariadb": "mysql_cdc::",
     "copy": "postgres_cdc::random_changes::|commands::verify::|commands::replicate::|commands::replicate_age::|commands::copies::",
@@ -72,7 +74,7 @@ def define_parts() -> dict[str, Part]:
         taken += f"|{pattern}"
 
     repeats = {name: Part(pattern) for name, pattern in REPEATS.items()}
-    return parts | repeats | {"ui": Part(), "packages": Part()}
+    return parts | repeats | {"iceberg-rest": Part(), "ui": Part(), "packages": Part()}
 
 
 PARTS = define_parts()

@@ -62,6 +62,7 @@ install_test_prerequisites() {
     install_packages "${packages[@]}"
 
     fetch_jars tests/kafka/pom.xml kafka
+    bash tests/object-stores/fetch pyiceberg >/dev/null
 }
 
 # Puts programs from conda-forge on the PATH. The first argument names their directory in the cache.

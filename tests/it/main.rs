@@ -34,6 +34,8 @@ mod guards;
 mod health;
 mod history;
 mod https;
+#[cfg(feature = "iceberg")]
+mod iceberg;
 mod installed_plugins;
 mod internal_topics;
 mod java;

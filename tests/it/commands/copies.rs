@@ -35,6 +35,9 @@ pair!(slow mysql_to_memory: sql::mysql() => memory_target::create());
 pair!(slow mysql_to_postgres: sql::mysql() => sql::postgres());
 pair!(slow mysql_to_mysql: sql::mysql() => sql::mysql());
 pair!(slow mysql_to_sqlite: sql::mysql() => sql::sqlite());
+pair!(slow #[cfg(feature = "iceberg")] memory_to_iceberg: memory_source::create() => sql::iceberg());
+pair!(slow #[cfg(feature = "iceberg")] postgres_to_iceberg: sql::postgres() => sql::iceberg());
+pair!(slow #[cfg(feature = "iceberg")] mysql_to_iceberg: sql::mysql() => sql::iceberg());
 
 /// The only table. It has the key `id` and the column `note`.
 const TABLE: &str = "orders";
@@ -56,6 +59,11 @@ trait TargetDatabase: Database {
     /// Returns each row as `ID=NOTE`, in the order of the keys. A missing table has none.
     fn rows(&self) -> Vec<String>;
     fn drop_table(&self);
+
+    /// Returns additional options for `replicate`.
+    fn options(&self) -> &[&str] {
+        &[]
+    }
 }
 
 async fn check_pair(source: &dyn SourceDatabase, target: &dyn TargetDatabase) {
@@ -155,7 +163,9 @@ impl Pair<'_> {
     }
 
     async fn replicate(&self, option: &str) -> Finished {
-        self.run(&["replicate", &self.source.url(), &self.target.url(), "--name=shop", "--wait=1m", option]).await
+        let command = ["replicate", &self.source.url(), &self.target.url(), "--name=shop", "--wait=1m", option];
+
+        self.run(&[&command, self.target.options()].concat()).await
     }
 
     async fn run(&self, arguments: &[&str]) -> Finished {

@@ -1,6 +1,7 @@
 //! Provides a source database, and a managed copy of it.
 
 use crate::support::copy_worker::CopyWorker;
+use crate::support::lake::{FREQUENT_COMMITS, Lake};
 use crate::support::mariadb::{MariaDb, is_mysql, logging_server};
 use crate::support::postgres::postgres;
 use crate::support::unique;
@@ -43,20 +44,40 @@ impl Shop {
     }
 }
 
-/// A worker, a source database, and an empty target on the shared PostgreSQL server.
+pub enum Target {
+    /// A database on the shared server.
+    Postgres(String),
+    Iceberg(Lake),
+}
+
+impl Target {
+    pub fn postgres() -> Target {
+        let name = unique("copy").replace('-', "_");
+        postgres().run(&format!("CREATE DATABASE {name}"));
+
+        Target::Postgres(name)
+    }
+
+    pub fn iceberg() -> Target {
+        Target::Iceberg(Lake::create())
+    }
+}
+
+/// A worker, a source database, and an empty target.
 pub struct Pipeline {
     pub copy: CopyWorker,
     pub shop: Shop,
-    target: String,
+    pub target: Target,
 }
 
 impl Pipeline {
     pub async fn new(server_options: &[&str]) -> Pipeline {
+        Pipeline::with_target(server_options, Target::postgres()).await
+    }
+
+    pub async fn with_target(server_options: &[&str], target: Target) -> Pipeline {
         let copy = CopyWorker::launch("shop", "");
         let shop = Shop::start(server_options);
-
-        let target = unique("copy").replace('-', "_");
-        postgres().run(&format!("CREATE DATABASE {target}"));
 
         copy.worker.ready().await;
         Pipeline { copy, shop, target }
@@ -82,18 +103,25 @@ impl Pipeline {
 
     /// Creates a managed copy, without waiting for its rows.
     pub async fn replicate(&self, options: &[&str]) {
-        let options = [&["--managed"], options].concat();
+        let mut options = [&["--managed"], options].concat();
+        options.extend(matches!(self.target, Target::Iceberg(_)).then_some(FREQUENT_COMMITS));
 
         self.copy.create_copy(&self.shop.url("copier"), &self.target_url(), &options).await;
     }
 
     pub fn target_url(&self) -> String {
-        format!("postgres://postgres@127.0.0.1:{}/{}", postgres().port, self.target)
+        match &self.target {
+            Target::Postgres(name) => format!("postgres://postgres@127.0.0.1:{}/{name}", postgres().port),
+            Target::Iceberg(lake) => lake.url(),
+        }
     }
 
     /// Runs statements on the target, and returns a line of `|`-separated values for each row.
     pub fn on_target(&self, sql: &str) -> Result<String, String> {
-        postgres().psql(&self.target, sql)
+        match &self.target {
+            Target::Postgres(name) => postgres().psql(name, sql),
+            Target::Iceberg(lake) => lake.execute(sql),
+        }
     }
 
     /// Waits until a query of the target returns `expected`.

@@ -5,6 +5,8 @@
 //! because the next copy would hide a fault.
 
 mod checks;
+#[cfg(feature = "iceberg")]
+mod iceberg;
 mod table;
 mod traffic;
 mod workload;
@@ -18,7 +20,7 @@ use serde_json::json;
 
 use self::traffic::{KEYED, KEYLESS, Traffic};
 use self::workload::Workload;
-use super::fixture::Pipeline;
+use super::fixture::{Pipeline, Target};
 use crate::support::copy_worker::{CopyWorker, SOURCE};
 use crate::support::mariadb::is_mysql;
 use crate::support::random_changes::{RATE_LIMIT, RandomRun, change_in_rounds, seed_batches};
@@ -65,9 +67,9 @@ impl RandomRun for Run {
 }
 
 impl Run {
-    async fn new(seeds: Range<u64>, server_options: &[&str]) -> Run {
+    async fn new(seeds: Range<u64>, server_options: &[&str], target: Target) -> Run {
         Run {
-            pipeline: Pipeline::new(server_options).await,
+            pipeline: Pipeline::with_target(server_options, target).await,
             generator: Workload::step,
             rng: Rng::with_seed(seeds.start),
             workloads: seeds.map(Workload::new).collect(),
@@ -245,14 +247,18 @@ impl Run {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: runs in .ci/full"]
 async fn copy_ends_equal_and_healthy() {
+    check_seeds(100, Target::postgres).await;
+}
+
+async fn check_seeds(full_count: usize, target: fn() -> Target) {
     let other_log = match is_mysql() {
         true => ["--gtid-mode=OFF", "--binlog-transaction-compression=ON"],
         false => ["--log-bin-compress=ON", "--binlog-checksum=NONE"],
     };
 
-    for seeds in seed_batches(rounds((8, 100)) as u64) {
+    for seeds in seed_batches(rounds((8, full_count)) as u64) {
         let options = if seeds.start == 0 { &[][..] } else { &other_log };
 
-        Run::new(seeds, options).await.check().await;
+        Run::new(seeds, options, target()).await.check().await;
     }
 }

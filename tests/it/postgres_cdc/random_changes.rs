@@ -5,8 +5,11 @@
 //! because the next copy would hide a fault.
 
 mod checks;
+#[cfg(all(feature = "iceberg", feature = "slow-tests"))]
+mod iceberg;
 mod managed;
 mod pipeline;
+mod target;
 mod traffic;
 mod workload;
 
@@ -74,7 +77,7 @@ impl Run {
         let mut run = Run::new(seeds.clone(), None).await;
 
         run.pipeline.source.run(&[ROW_LINES]).await;
-        run.pipeline.target.run(&[ROW_LINES]).await;
+        run.pipeline.target.write(ROW_LINES).await;
 
         run.pipeline.is_managed = true;
         run.workloads = seeds.map(|seed| Workload::new(seed, true)).collect();
@@ -132,7 +135,7 @@ impl Run {
     async fn repeat_copy(&mut self) -> Verdict {
         // An update moves its row only if the page is full.
         self.pipeline.write(&format!("VACUUM FULL {LARGE}; VACUUM FULL {HOT}"));
-        self.pipeline.target.run(&[&for_each_table(DAMAGE)]).await;
+        self.pipeline.target.write(&for_each_table(DAMAGE)).await;
         let first_event = self.pipeline.copy.topic_end(HOT).await;
 
         self.pipeline.copy.request_copy(&TABLES).await;
@@ -191,7 +194,7 @@ impl Run {
         self.pipeline.copy.worker.kill().await;
         self.pipeline.source.drop_slot().await;
 
-        self.pipeline.target.run(&[&for_each_table(DAMAGE)]).await;
+        self.pipeline.target.write(&for_each_table(DAMAGE)).await;
         self.pipeline.write(&for_each_table("DELETE FROM @ WHERE id % 20 = 0;"));
         for _ in 0..STEPS_PER_ROUND {
             self.apply(Workload::step);

@@ -14,6 +14,7 @@ pub mod java_plugins;
 pub mod java_worker;
 pub mod kafka_lib;
 pub mod kdc;
+pub mod lake;
 pub mod log;
 pub mod mariadb;
 pub mod node;

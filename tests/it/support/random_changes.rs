@@ -1,6 +1,6 @@
 //! Drives the seeded tests of copies, for any source.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -78,4 +78,30 @@ pub fn compare_table(table: &str, source: &BTreeSet<String>, target: &BTreeSet<S
         return Ok(());
     }
     Err(format!("the copy of {table} lacks {missing:?} and has the extra rows {extra:?}"))
+}
+
+pub fn lines(output: &str) -> BTreeSet<String> {
+    output.lines().map(str::to_owned).collect()
+}
+
+/// Returns queries for a line with each distinct row and its count. `types` has the source's type of each
+/// `TABLE|COLUMN`, and `text` returns the expression that prints the column `@` of a type.
+pub fn row_query(types: &BTreeMap<&str, &str>, text: fn(&str) -> &'static str) -> String {
+    let mut tables = BTreeMap::<&str, Vec<String>>::new();
+
+    for (name, data_type) in types {
+        let (table, column) = name.split_once('|').unwrap();
+        let value = text(data_type).replace('@', column);
+
+        tables.entry(table).or_default().push(format!("coalesce({value}, 'NULL')"));
+    }
+
+    let select = |(table, values): (&str, Vec<String>)| {
+        let escaped = table.replace('"', "\"\"");
+        let rows = format!("SELECT concat_ws('|', {}) AS r FROM \"{escaped}\"", values.join(", "));
+
+        // The hash separates the rows that only the collation considers equal.
+        format!("SELECT concat('{table}|', min(r), ' x', count(*)) FROM ({rows}) t GROUP BY md5(r);")
+    };
+    tables.into_iter().map(select).collect()
 }

@@ -1,7 +1,8 @@
-//! The SQL databases of the suite.
+//! The databases that the suite accesses through SQL.
 
 use super::{Database, SourceDatabase, TABLE, TargetDatabase};
 use crate::mysql_cdc::fixture::Shop;
+use crate::support::lake::{FREQUENT_COMMITS, Lake};
 use crate::support::{self, unique};
 
 /// Runs a statement, and returns a line for each row.
@@ -51,6 +52,12 @@ pub(super) fn sqlite() -> SqlDatabase {
     SqlDatabase { url, execute: Box::new(execute) }
 }
 
+pub(super) fn iceberg() -> SqlDatabase {
+    let lake = Lake::create();
+
+    SqlDatabase { url: lake.url(), execute: Box::new(move |sql| lake.execute(sql)) }
+}
+
 impl SqlDatabase {
     fn run(&self, sql: &str) {
         (self.execute)(sql).unwrap_or_else(|error| panic!("{sql}: {error}"));
@@ -93,5 +100,9 @@ impl TargetDatabase for SqlDatabase {
 
     fn drop_table(&self) {
         self.run(&format!("DROP TABLE {TABLE}"));
+    }
+
+    fn options(&self) -> &[&str] {
+        if self.url.starts_with("iceberg:") { &[FREQUENT_COMMITS] } else { &[] }
     }
 }

@@ -1,12 +1,12 @@
 //! Compares the target with the source, using only the clients of the two databases.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::workload::Workload;
-use crate::mysql_cdc::fixture::Pipeline;
+use crate::mysql_cdc::fixture::{Pipeline, Target};
 use crate::support::process::sleep_for;
-use crate::support::random_changes::{Verdict, compare_seeds};
+use crate::support::random_changes::{Verdict, compare_seeds, lines, row_query};
 
 /// A comparison reads every table, and would otherwise starve the worker.
 const COMPARISON_INTERVAL: Duration = Duration::from_millis(700);
@@ -37,42 +37,26 @@ pub(super) async fn await_equal(pipeline: &Pipeline, workloads: &[Workload]) {
 pub(super) fn comparison(pipeline: &Pipeline, workloads: &[Workload]) -> impl Fn() -> Verdict {
     let catalog = pipeline.shop.run(SOURCE_COLUMNS);
     let types: BTreeMap<&str, &str> = catalog.lines().filter_map(|line| line.split_once('\t')).collect();
-    let [source_query, target_query] = [source_text, target_text].map(|text| row_query(&types, text));
+
+    let source_query = row_query(&types, source_text);
+    let target_query = match pipeline.target {
+        Target::Postgres(_) => row_query(&types, postgres_text),
+        Target::Iceberg(_) => row_query(&types, iceberg_text),
+    };
 
     let columns = types.keys().map(|column| column.to_string()).collect();
     let rows = lines(&pipeline.shop.run(&format!("SET sql_mode = ANSI_QUOTES; {source_query}")));
 
     move || {
-        [(&columns, TARGET_COLUMNS), (&rows, &target_query)].into_iter().try_for_each(|(expected, query)| {
-            let seeds = workloads.iter().map(|workload| (&workload.prefix, &workload.history));
+        let seeds = workloads.iter().map(|workload| (&workload.prefix, &workload.history));
+        let target_columns = match &pipeline.target {
+            Target::Postgres(_) => pipeline.on_target(TARGET_COLUMNS)?,
+            Target::Iceberg(lake) => lake.columns()?,
+        };
 
-            compare_seeds(seeds, expected, &lines(&pipeline.on_target(query)?))
-        })
+        compare_seeds(seeds.clone(), &columns, &lines(&target_columns))?;
+        compare_seeds(seeds, &rows, &lines(&pipeline.on_target(&target_query)?))
     }
-}
-
-fn lines(output: &str) -> BTreeSet<String> {
-    output.lines().map(str::to_owned).collect()
-}
-
-/// Returns queries for a line with each distinct row and its count. `types` has the source's type of each column.
-fn row_query(types: &BTreeMap<&str, &str>, text: fn(&str) -> &'static str) -> String {
-    let mut tables = BTreeMap::<&str, Vec<String>>::new();
-
-    for (name, data_type) in types {
-        let (table, column) = name.split_once('|').unwrap();
-        let value = text(data_type).replace('@', column);
-
-        tables.entry(table).or_default().push(format!("coalesce({value}, 'NULL')"));
-    }
-
-    let select = |(table, values): (&str, Vec<String>)| {
-        let rows = format!("SELECT concat_ws('|', {}) AS r FROM \"{table}\"", values.join(", "));
-
-        // The hash separates the rows that only the collation considers equal.
-        format!("SELECT concat('{table}|', min(r), ' x', count(*)) FROM ({rows}) t GROUP BY md5(r);")
-    };
-    tables.into_iter().map(select).collect()
 }
 
 fn source_text(data_type: &str) -> &'static str {
@@ -82,7 +66,16 @@ fn source_text(data_type: &str) -> &'static str {
     }
 }
 
-fn target_text(data_type: &str) -> &'static str {
+fn iceberg_text(data_type: &str) -> &'static str {
+    match data_type {
+        "text" | "blob" => "md5(@)",
+        // MySQL prints JSON with these spaces.
+        "json" => "replace(replace(json(@), ':', ': '), ',', ', ')",
+        _ => "@",
+    }
+}
+
+fn postgres_text(data_type: &str) -> &'static str {
     match data_type {
         "text" | "blob" => "md5(@)",
         "datetime" => "to_char(@, 'YYYY-MM-DD HH24:MI:SS.US')",

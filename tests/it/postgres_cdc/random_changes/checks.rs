@@ -3,10 +3,11 @@
 use std::collections::{BTreeSet, HashMap};
 
 use super::pipeline::Pipeline;
+use super::target::Target;
 use super::traffic::{NEW_VERSION, TABLES, for_each_table};
 use super::workload::Workload;
 use crate::support::postgres::Postgres;
-use crate::support::random_changes::{Verdict, compare_seeds, compare_table};
+use crate::support::random_changes::{Verdict, compare_seeds, compare_table, lines};
 
 /// Defines the function for [`exact_lines`]. It tolerates errors, because the sink may rename or drop a table meanwhile.
 pub(super) const ROW_LINES: &str = "
@@ -26,9 +27,13 @@ pub(super) async fn compare_traffic(pipeline: &Pipeline) -> Verdict {
         pipeline.await_rows(1, &format!("{table} WHERE version = {version}")).await;
     }
 
-    let query = for_each_table("SELECT '@', id, version, length(padding), length(body), left(md5(body), 8) FROM @;");
-    let [source, target] = [&pipeline.source, &pipeline.target]
-        .map(|database| pipeline.postgres.run_in(&database.name, &query).lines().map(str::to_owned).collect());
+    let query =
+        for_each_table("SELECT '@', id, version, length(padding), length(body), substr(md5(body), 1, 8) FROM @;");
+    let source = lines(&pipeline.postgres.run_in(&pipeline.source.name, &query));
+    let target = match &pipeline.target {
+        Target::Postgres(database) => lines(&pipeline.postgres.run_in(&database.name, &query)),
+        Target::Iceberg(lake) => lines(&lake.execute(&query)?),
+    };
 
     TABLES.iter().try_for_each(|table| compare_table(table, &source, &target))
 }
@@ -43,13 +48,9 @@ pub(super) async fn compare_workloads(pipeline: &Pipeline, workloads: &[Workload
             return false;
         }
 
-        let lines = |database: &str| match pipeline.is_managed {
-            true => exact_lines(&pipeline.postgres, database),
-            false => rows(&pipeline.postgres, database, workloads),
-        };
-        let [source, target] = [&pipeline.source, &pipeline.target].map(|database| lines(&database.name));
-
-        verdict = compare_seeds(workloads.iter().map(|it| (&it.table, &it.history)), &source, &target);
+        let seeds = workloads.iter().map(|it| (&it.table, &it.history));
+        verdict =
+            workload_lines(pipeline, workloads).and_then(|[source, target]| compare_seeds(seeds, &source, &target));
 
         let is_sink_named = pipeline.is_managed && pipeline.copy.sink_problem().await.is_some();
         verdict.is_ok() && pipeline.copy.problem().await.is_none() && !is_sink_named
@@ -59,6 +60,21 @@ pub(super) async fn compare_workloads(pipeline: &Pipeline, workloads: &[Workload
     verdict?;
     assert!(has_settled, "the connectors did not settle");
     Ok(())
+}
+
+/// Returns the lines of the source and of the target.
+fn workload_lines(pipeline: &Pipeline, workloads: &[Workload]) -> Result<[BTreeSet<String>; 2], String> {
+    let Pipeline { postgres, source, target, is_managed, .. } = pipeline;
+
+    let read = |database: &str| match is_managed {
+        true => exact_lines(postgres, database),
+        false => rows(postgres, database, workloads),
+    };
+
+    match target {
+        Target::Postgres(target) => Ok([read(&source.name), read(&target.name)]),
+        Target::Iceberg(lake) => lake.lines_of_copy(postgres, &source.name, *is_managed),
+    }
 }
 
 /// Checks that no event from `offset` on returns its row to an older version. Only a restart may cause that.

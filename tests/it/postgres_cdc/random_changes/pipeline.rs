@@ -1,7 +1,8 @@
-//! Sets up a copy between two PostgreSQL databases.
+//! Sets up a copy of a PostgreSQL database, by default into another one.
 
 use tokio::process::Command;
 
+use super::target::Target;
 use crate::postgres_cdc::CdcDatabase;
 use crate::support::copy_worker::CopyWorker;
 use crate::support::postgres::{Postgres, dedicated_postgres};
@@ -18,7 +19,7 @@ const SERVER_SETTINGS: &str = "\
 pub(super) struct Pipeline {
     pub(super) copy: CopyWorker,
     pub(super) source: CdcDatabase,
-    pub(super) target: CdcDatabase,
+    pub(super) target: Target,
     pub(super) postgres: Postgres,
     pub(super) is_managed: bool,
 }
@@ -31,7 +32,7 @@ impl Pipeline {
 
         let postgres = dedicated_postgres();
         let source = CdcDatabase::create_on(&postgres, &[]).await;
-        let target = CdcDatabase::create_on(&postgres, &[]).await;
+        let target = Target::Postgres(Box::new(CdcDatabase::create_on(&postgres, &[]).await));
         postgres.run(SERVER_SETTINGS);
 
         copy.worker.ready().await;
@@ -41,12 +42,16 @@ impl Pipeline {
     /// Creates the connectors, without waiting for the copy.
     pub(super) async fn replicate(&self, options: &[String]) {
         let url = |it: &CdcDatabase| format!("postgres://postgres@127.0.0.1:{}/{}", it.port, it.name);
+        let target_url = match &self.target {
+            Target::Postgres(database) => url(database),
+            Target::Iceberg(lake) => lake.url(),
+        };
 
         let slot = format!("--source-setting=slot.name={}", self.source.name);
         let mut options: Vec<&str> = options.iter().chain([&slot]).map(String::as_str).collect();
         options.extend(self.is_managed.then_some("--managed"));
 
-        self.copy.create_copy(&url(&self.source), &url(&self.target), &options).await;
+        self.copy.create_copy(&url(&self.source), &target_url, &options).await;
     }
 
     /// Runs each statement in its own transaction on the source.
@@ -62,8 +67,7 @@ impl Pipeline {
 
     /// Waits until the target has at least `count` of `rows`, which is a table with an optional `WHERE` clause.
     pub(super) async fn await_rows(&self, count: u32, rows: &str) {
-        let query = format!("SELECT 'found' FROM {rows} HAVING count(*) >= {count}");
-        let has_rows = async || self.target.try_query_string(&query).await.is_ok_and(|it| it == "found");
+        let has_rows = async || self.target.count(rows).await >= count;
 
         assert!(self.copy.reaches(has_rows).await, "the target lacks {count} rows of {rows}");
     }

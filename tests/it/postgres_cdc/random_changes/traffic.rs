@@ -7,6 +7,7 @@ use std::time::Duration;
 use fastrand::Rng;
 use tokio::task::{JoinHandle, JoinSet};
 
+use super::target::Target;
 use crate::postgres_cdc::CdcDatabase;
 use crate::support::process::sleep_for;
 
@@ -61,7 +62,7 @@ pub(super) struct Traffic {
 }
 
 impl Traffic {
-    pub(super) fn start(source: &CdcDatabase, target: &CdcDatabase, rng: &mut Rng) -> Traffic {
+    pub(super) fn start(source: &CdcDatabase, target: &Target, rng: &mut Rng) -> Traffic {
         let is_running = Arc::new(AtomicBool::new(true));
         let mut writers = JoinSet::new();
 
@@ -122,14 +123,13 @@ async fn write_slowly(source: CdcDatabase, mut rng: Rng, is_running: Arc<AtomicB
 }
 
 /// Checks that a reader of the target never loses sight of a row that the source keeps.
-async fn watch_permanent_rows(target: CdcDatabase, is_running: Arc<AtomicBool>) -> Result<(), String> {
+async fn watch_permanent_rows(target: Target, is_running: Arc<AtomicBool>) -> Result<(), String> {
     let mut counts = [0; TABLES.len()];
 
     while is_running.load(Ordering::Relaxed) {
         for (table, previous) in TABLES.iter().zip(&mut counts) {
             // The table is missing at the start of the first snapshot.
-            let count = target.try_query_string(&format!("SELECT count(*) FROM {table} WHERE {PERMANENT}")).await;
-            let count: u32 = count.map_or(0, |count| count.parse().unwrap());
+            let count = target.count(&format!("{table} WHERE {PERMANENT}")).await;
 
             if count < *previous {
                 return Err(format!("a reader of {table} saw {count} of {previous} permanent rows"));
