@@ -17,13 +17,17 @@ use iceberg_parquet::file::properties::WriterProperties;
 use roaring::RoaringTreemap;
 
 pub(crate) use self::deletes::{Deletes, sole_target};
-pub(crate) use self::layout::{Layout, file_name};
+pub(crate) use self::layout::{FILE_PREFIX, Layout, file_name};
 use self::writer::Writer;
+pub(crate) use self::writer::properties as writer_properties;
 use crate::catalog::Table;
 use crate::columns::Evolution;
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::snapshot::LiveFile;
 use crate::storage::TableStorage;
+
+/// The remedy for files that the sink cannot read.
+pub(crate) const REBUILD: &str = "drop the Iceberg table, which the sink then rebuilds";
 
 /// Access to a table's files under one schema, which may be unpublished.
 #[derive(Clone)]
@@ -135,9 +139,13 @@ fn live_rows(batch: &RecordBatch, first_position: u64, deleted: &RoaringTreemap)
     Ok((!positions.is_empty()).then_some(Rows { batch, positions }))
 }
 
-/// Adds a file's path to an error, and keeps the error's kind.
+/// Adds a file's path and a remedy to an error, and keeps the error's kind.
 pub(crate) fn read_error(path: &str, error: impl Into<Error>) -> Error {
-    let error = error.into();
+    let mut error = error.into();
+    if error.kind == ErrorKind::Other && !error.message.contains(REBUILD) {
+        error.message = format!("{error}; if it is lost or damaged, {REBUILD}");
+    }
+
     if error.message.contains(file_name(path)) {
         return error;
     }

@@ -22,7 +22,7 @@ use self::manifests::Manifests;
 use self::request::Request;
 use crate::catalog::{Catalog, Table};
 use crate::columns::Evolution;
-use crate::error::Result;
+use crate::error::{Error, ErrorKind, Result};
 use crate::files::{Deletes, Files};
 
 /// A data file up to this size is rewritten instead of getting a delete file, which would slow down each scan.
@@ -57,7 +57,6 @@ pub(crate) struct Edit {
     pub files: Vec<LiveFile>,
     pub schema: Option<SchemaRef>,
     pub properties: HashMap<String, String>,
-    pub removed_properties: Vec<String>,
     pub summary: HashMap<String, String>,
     table: Table,
     manifests: Manifests,
@@ -74,9 +73,8 @@ impl Edit {
             files: manifests.live_files(),
             schema: None,
             properties: HashMap::new(),
-            removed_properties: Vec::new(),
             summary: HashMap::new(),
-            table: table.clone(),
+            table: Table { storage: table.storage.tracking_writes(), ..table.clone() },
             manifests,
             superseded: Vec::new(),
             is_compaction: false,
@@ -101,16 +99,17 @@ impl Edit {
 
     /// Adds one snapshot, on the condition that the table's snapshot and schema have not changed.
     pub async fn commit(mut self, catalog: &dyn Catalog) -> Result<Table> {
-        self.table.check_writable()?;
-        self.store_deletes().await?;
-
-        let mut request = Request::new(&self.table.metadata);
-        let schema = request.set_schema(self.current_schema())?;
-        request.add_snapshot(self.write_snapshot(&schema).await?)?;
-        request.change_properties(self.properties, self.removed_properties);
+        let metadata = self.table.metadata.clone();
+        let request = match self.prepare(&metadata).await {
+            Ok(request) => request,
+            Err(error) => return Err(self.abort(error).await),
+        };
 
         Failpoint::IcebergCommit.hit();
-        let table = catalog.commit(&self.table, request.requirements, request.updates).await?;
+        let table = match catalog.commit(&self.table, request.requirements, request.updates).await {
+            Err(error) if self.is_rejected(&error, catalog).await => return Err(self.abort(error).await),
+            result => result?,
+        };
         Failpoint::IcebergCommitted.hit();
 
         if let Err(error) = table.storage.delete(&self.superseded).await {
@@ -120,7 +119,33 @@ impl Edit {
         Ok(table)
     }
 
-    fn current_schema(&self) -> &SchemaRef {
+    /// Writes the snapshot's remaining files.
+    async fn prepare<'a>(&mut self, metadata: &'a TableMetadata) -> Result<Request<'a>> {
+        self.table.check_writable()?;
+        self.store_deletes().await?;
+
+        let mut request = Request::new(metadata);
+        let schema = request.set_schema(self.current_schema())?;
+        request.add_snapshot(self.write_snapshot(&schema).await?)?;
+        request.set_properties(take(&mut self.properties));
+
+        Ok(request)
+    }
+
+    /// Returns whether a commit has certainly failed. After other errors, it may still be on its way.
+    async fn is_rejected(&self, error: &Error, catalog: &dyn Catalog) -> bool {
+        let is_unchanged = |table: Table| table.metadata == self.table.metadata;
+
+        error.kind == ErrorKind::Denied && catalog.load(&self.table.name).await.ok().flatten().is_some_and(is_unchanged)
+    }
+
+    /// Deletes the files that this edit has written. It cannot be used afterwards.
+    async fn abort(&self, error: Error) -> Error {
+        self.table.storage.delete_written().await;
+        error
+    }
+
+    pub fn current_schema(&self) -> &SchemaRef {
         self.schema.as_ref().unwrap_or(self.table.metadata.current_schema())
     }
 
@@ -157,7 +182,7 @@ impl Edit {
     }
 
     /// Replaces some files with ones that lack their deleted rows. It merges neighbours, which keeps the ranges of
-    /// sequential keys narrow. After an error, the list of files is unchanged.
+    /// sequential keys narrow.
     async fn rewrite(&mut self, indexes: &HashSet<usize>, evolution: Option<&Evolution>) -> Result<()> {
         let files = Files::new(&self.table, self.current_schema().clone())?;
         let target_bytes = target_file_bytes(&self.table.metadata)?;
@@ -167,7 +192,10 @@ impl Edit {
 
         let mut outputs = Vec::new();
         for inputs in groups {
-            outputs.extend(files.rewrite(&inputs, evolution).await?.map(LiveFile::new));
+            match files.rewrite(&inputs, evolution).await {
+                Ok(output) => outputs.extend(output.map(LiveFile::new)),
+                Err(error) => return Err(self.abort(error).await),
+            }
         }
 
         for (index, file) in take(&mut self.files).into_iter().enumerate() {

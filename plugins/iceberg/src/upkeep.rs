@@ -59,7 +59,7 @@ impl Upkeep {
         self.is_due_at(&table.metadata, jiff::Timestamp::now().as_millisecond())
     }
 
-    /// Does a bounded amount of work. The table must have no unpublished files, which would look unused.
+    /// Does a bounded amount of work. Unpublished files count as unused once they are three days old.
     pub async fn run(&mut self, catalog: &dyn Catalog, table: Table) -> Result<()> {
         self.run_at(catalog, &table, jiff::Timestamp::now().as_millisecond()).await
     }

@@ -15,7 +15,7 @@ use iceberg_parquet::file::properties::WriterProperties;
 use roaring::RoaringTreemap;
 use tokio::sync::OnceCell;
 
-use super::{Files, reader, writer};
+use super::{Files, REBUILD, reader, writer};
 use crate::error::{Error, Result};
 use crate::snapshot::LiveFile;
 
@@ -74,7 +74,7 @@ impl Files {
             if delete_file.content_type() != DataContentType::PositionDeletes {
                 return Err(Error::other(format!(
                     "{} has equality deletes, which are not supported; compact the table with the engine that wrote \
-                     them, or copy it again",
+                     them, or {REBUILD}",
                     delete_file.file_path()
                 )));
             }

@@ -5,6 +5,9 @@ use uuid::Uuid;
 
 use crate::error::Result;
 
+/// Starts the name of each file that the sink writes.
+pub(crate) const FILE_PREFIX: &str = "cn-";
+
 #[derive(Clone)]
 pub(crate) struct Layout {
     pub data_directory: String,
@@ -20,7 +23,7 @@ impl Layout {
         Ok(Layout {
             data_directory: data_directory.unwrap_or_else(|| format!("{}/data", metadata.location())),
             metadata_directory: metadata.metadata_location()?,
-            prefix: format!("cn-{}-", metadata.uuid().simple()),
+            prefix: format!("{FILE_PREFIX}{}-", metadata.uuid().simple()),
         })
     }
 

@@ -19,7 +19,7 @@ use iceberg_parquet::file::metadata::{PageIndexPolicy, ParquetMetaDataReader};
 use iceberg_parquet::file::page_index::offset_index::OffsetIndexMetaData;
 use iceberg_parquet::schema::types::Type;
 
-use super::{Files, read_error};
+use super::{Files, REBUILD, read_error};
 use crate::error::{Error, Result};
 
 const FOOTER_BYTES_HINT: usize = 64 << 10;
@@ -65,7 +65,7 @@ pub(super) async fn read(files: &Files, file: &DataFile, fields: &[NestedFieldRe
 impl Reader {
     async fn open(files: &Files, file: &DataFile, fields: &[NestedFieldRef]) -> Result<Reader> {
         if file.file_format() != DataFileFormat::Parquet {
-            return Err(Error::other("only Parquet files are supported; copy the table again"));
+            return Err(Error::other(format!("only Parquet files are supported; {REBUILD}")));
         }
 
         let input = files.storage.io().new_input(file.file_path())?;
@@ -163,8 +163,7 @@ impl Reader {
             };
 
             // Arrow's message may quote a value.
-            let mismatch =
-                |_| format!("column `{}` does not have the table's type; copy the table again", field.name());
+            let mismatch = |_| format!("column `{}` does not have the table's type; {REBUILD}", field.name());
             columns.push(column.map_err(mismatch).map_err(Error::other)?);
         }
 
@@ -179,7 +178,7 @@ fn field_id(column: &Type, name_mapping: Option<&NameMapping>) -> Result<Option<
     }
 
     let Some(name_mapping) = name_mapping else {
-        return Err(Error::other("it has no field IDs, and the table has no name mapping; copy the table again"));
+        return Err(Error::other(format!("it has no field IDs, and the table has no name mapping; {REBUILD}")));
     };
     let field = name_mapping.fields().iter().find(|field| field.names().iter().any(|name| name == column.name()));
 

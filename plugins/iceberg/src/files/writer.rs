@@ -99,7 +99,7 @@ fn has_long_value(column: &dyn Array) -> bool {
 }
 
 /// Applies the table's `write.parquet.*` properties. They can lower the sizes, but not raise them.
-pub(super) fn properties(metadata: &TableMetadata) -> Result<WriterProperties> {
+pub(crate) fn properties(metadata: &TableMetadata) -> Result<WriterProperties> {
     let table = metadata.table_properties();
     let has_level = metadata.properties().contains_key(TableProperties::PROPERTY_PARQUET_COMPRESSION_LEVEL);
     let compression = compression(table.parquet_compression_codec()?, has_level)

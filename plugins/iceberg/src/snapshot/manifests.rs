@@ -12,7 +12,7 @@ use iceberg::spec::{
 use super::LiveFile;
 use crate::catalog::Table;
 use crate::error::{Error, Result};
-use crate::files::{Deletes, Layout, read_error, sole_target};
+use crate::files::{Deletes, Layout, REBUILD, read_error, sole_target};
 
 /// The size of a full manifest. Smaller ones are merged whenever a manifest of their kind is written.
 const MANIFEST_ENTRIES: usize = 100;
@@ -81,7 +81,7 @@ impl Manifests {
         // A delete file applies only to data files of its own partition spec.
         if list.iter().any(|manifest| manifest.partition_spec_id != metadata.default_partition_spec_id()) {
             return Err(Error::other(format!(
-                "table {} has partitioned files, which are not supported; drop it and copy it again",
+                "table {} has partitioned files, which are not supported; {REBUILD}",
                 table.name
             )));
         }

@@ -54,13 +54,7 @@ impl<'a> Request<'a> {
         Ok(())
     }
 
-    /// A property that is both set and removed ends up set.
-    pub fn change_properties(&mut self, updates: HashMap<String, String>, mut removals: Vec<String>) {
-        removals.retain(|name| !updates.contains_key(name));
-
-        if !removals.is_empty() {
-            self.updates.push(TableUpdate::RemoveProperties { removals });
-        }
+    pub fn set_properties(&mut self, updates: HashMap<String, String>) {
         if !updates.is_empty() {
             self.updates.push(TableUpdate::SetProperties { updates });
         }

@@ -58,6 +58,18 @@ async fn shared_delete_file_is_applied_and_then_split() {
 }
 
 #[tokio::test]
+async fn large_file_gets_a_delete_file_unless_the_table_is_copy_on_write() {
+    for (mode, delete_files) in [("merge-on-read", 1), ("copy-on-write", 0)] {
+        let mut lake = Lake::new(&[("write.delete.mode", mode)]).await;
+        lake.commit(&rows(0..4), &[3], true).await;
+        lake.commit(&Content::new(), &[2], false).await;
+
+        assert_eq!(lake.scan(lake.head()).await, rows(0..2));
+        assert_eq!(Edit::load(&lake.table).await.unwrap().files[0].deletes.files.len(), delete_files);
+    }
+}
+
+#[tokio::test]
 async fn equality_deletes_block_commits_until_the_rows_are_replaced() {
     let mut lake = Lake::new(&[]).await;
     lake.commit(&rows(0..3), &[], false).await;
@@ -69,6 +81,21 @@ async fn equality_deletes_block_commits_until_the_rows_are_replaced() {
     let mut edit = Edit::load(&lake.table).await.unwrap();
     edit.files.clear();
     edit.commit(&*lake.catalog).await.unwrap();
+}
+
+#[tokio::test]
+async fn failed_rewrite_leaves_no_files_and_names_a_remedy() {
+    let mut lake = Lake::new(&[("write.target-file-size-bytes", "1")]).await;
+    lake.commit(&rows(0..3), &[], false).await;
+    lake.commit(&rows(3..6), &[], false).await;
+
+    let edit = Edit::load(&lake.table).await.unwrap();
+    fs::remove_file(edit.files[1].data.file_path()).unwrap();
+
+    let error = edit.compact(&[0, 1].into(), &*lake.catalog).await.err().unwrap();
+    assert!(error.message.contains("drop the Iceberg table"), "{error}");
+
+    assert_eq!(fs::read_dir(format!("{}/data", lake.table.metadata.location())).unwrap().count(), 1);
 }
 
 #[tokio::test]

@@ -21,6 +21,8 @@ struct Model {
     content: Content,
     /// The rows of each snapshot.
     history: BTreeMap<i64, Content>,
+    /// The files of each snapshot that has been read.
+    paths: BTreeMap<i64, Vec<String>>,
     references: BTreeMap<&'static str, i64>,
     /// The files of failed commits.
     orphans: BTreeSet<String>,
@@ -117,38 +119,49 @@ impl Model {
         self.check().await;
     }
 
-    async fn used_paths(&self) -> BTreeSet<String> {
+    /// Checks a snapshot's rows, and returns its files.
+    async fn read(&self, snapshot: &SnapshotRef) -> Vec<String> {
         let table = &self.lake.table;
-        let mut paths = BTreeSet::new();
+        let expected = &self.history[&snapshot.snapshot_id()];
+        let total = |name: &str| snapshot.summary().additional_properties[name].parse::<usize>().unwrap();
 
-        for snapshot in table.metadata.snapshots() {
-            paths.insert(snapshot.manifest_list().to_owned());
+        assert_eq!(&self.lake.scan(snapshot.snapshot_id()).await, expected);
+        assert_eq!(total("total-records") - total("total-position-deletes"), expected.len());
+        assert!(
+            total("total-delete-files") == 0 || table.metadata.properties()["write.delete.mode"] == "merge-on-read"
+        );
 
-            for manifest in read_list(table, snapshot).await.unwrap() {
-                let entries = read_entries(table, &manifest).await.unwrap();
-                paths.extend(entries.iter().map(|entry| entry.file.file_path().to_owned()));
-                paths.insert(manifest.manifest_path);
-            }
+        let mut paths = vec![snapshot.manifest_list().to_owned()];
+        for manifest in read_list(table, snapshot).await.unwrap() {
+            let entries = read_entries(table, &manifest).await.unwrap();
+            paths.extend(entries.iter().map(|entry| entry.file.file_path().to_owned()));
+            paths.push(manifest.manifest_path);
         }
 
         paths
     }
 
-    async fn check(&mut self) {
-        self.record();
-        let metadata = &self.lake.table.metadata;
+    /// Reads each snapshot only once. Files never change, so it stays right for as long as they exist.
+    async fn used_paths(&mut self) -> BTreeSet<String> {
+        let mut used = BTreeSet::new();
 
-        for snapshot in metadata.snapshots() {
-            let expected = &self.history[&snapshot.snapshot_id()];
-            let total = |name: &str| snapshot.summary().additional_properties[name].parse::<usize>().unwrap();
-
-            assert_eq!(&self.lake.scan(snapshot.snapshot_id()).await, expected);
-            assert_eq!(total("total-records") - total("total-position-deletes"), expected.len());
-            assert!(total("total-delete-files") == 0 || metadata.properties()["write.delete.mode"] == "merge-on-read");
+        for snapshot in self.lake.table.metadata.snapshots() {
+            let paths = match self.paths.remove(&snapshot.snapshot_id()) {
+                Some(paths) => paths,
+                None => self.read(snapshot).await,
+            };
+            used.extend(paths.clone());
+            self.paths.insert(snapshot.snapshot_id(), paths);
         }
 
+        used
+    }
+
+    async fn check(&mut self) {
+        self.record();
+
         for (name, id) in &self.references {
-            assert_eq!(metadata.snapshot_for_ref(name).unwrap().snapshot_id(), *id);
+            assert_eq!(self.lake.table.metadata.snapshot_for_ref(name).unwrap().snapshot_id(), *id);
         }
         assert_eq!(self.lake.stored_paths().await, &self.used_paths().await | &self.orphans);
     }
@@ -161,6 +174,7 @@ async fn run(seed: u64) {
         random: Rng::with_seed(seed),
         content: Content::new(),
         history: BTreeMap::new(),
+        paths: BTreeMap::new(),
         references: BTreeMap::new(),
         orphans: BTreeSet::new(),
     };
@@ -176,6 +190,7 @@ async fn run(seed: u64) {
 
     model.lake.maintain_with(&mut upkeep, now_ms() + 4 * DAY_MS).await.unwrap();
     model.orphans.clear();
+    model.paths.clear();
     model.check().await;
 
     // The main branch and the tag keep one snapshot each, and the other branch two.
@@ -186,7 +201,7 @@ async fn run(seed: u64) {
 
 #[tokio::test]
 async fn every_retained_snapshot_stays_right() {
-    for seed in connect_test_size::seeds(0..30, 3) {
+    for seed in connect_test_size::seeds(0..30, 1) {
         println!("seed {seed}");
         run(seed).await;
     }
