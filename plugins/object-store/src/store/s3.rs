@@ -39,6 +39,8 @@ const SERVICE: Service = Service {
     },
 };
 
+const VENDED_SERVICE: Service = Service { credential_settings: "the credentials that the catalog vends", ..SERVICE };
+
 const ACLS: [&str; 8] = [
     "private",
     "public-read",
@@ -157,7 +159,7 @@ impl S3 {
 
 impl Provider for S3 {
     fn service(&self) -> &'static Service {
-        &SERVICE
+        if self.vended_keys.is_some() { &VENDED_SERVICE } else { &SERVICE }
     }
 
     fn endpoint(&self) -> Option<Url> {
