@@ -26,7 +26,7 @@ impl Registry {
                 passwords.extend(password_settings(plugin).iter().map(|name| format!("{prefix}{name}")));
             }
         }
-        SecretRules::new(passwords)
+        SecretRules::new(passwords).for_class_of(config)
     }
 
     /// Keeps the password settings of an earlier registry secret, even if their plugins have been removed since. Stored
@@ -56,7 +56,7 @@ impl Registry {
     /// Like [`Registry::redact_secrets_of`], but misses the secrets that only a plugin's definition reveals. Actors may
     /// call this.
     pub(crate) fn redact_evident_secrets_of(config: &Props) {
-        register(&SecretRules::default(), config);
+        register(&SecretRules::default().for_class_of(config), config);
     }
 }
 

@@ -5,6 +5,7 @@
 //! secrets, and stay visible.
 
 mod embedded;
+mod iceberg;
 mod names;
 #[cfg(test)]
 mod tests;
@@ -43,12 +44,21 @@ const TEXTS_MAX: usize = 1000;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SecretRules {
     password_settings: BTreeSet<String>,
+    is_iceberg_sink: bool,
 }
 
 impl SecretRules {
     /// Creates the rules for a connector whose plugins declare these settings as passwords.
     pub fn new(password_settings: BTreeSet<String>) -> Self {
-        SecretRules { password_settings }
+        SecretRules { password_settings, is_iceberg_sink: false }
+    }
+
+    /// Adds the rules that apply only to this configuration's connector class.
+    #[must_use]
+    pub fn for_class_of(self, config: &BTreeMap<String, String>) -> Self {
+        let is_iceberg_sink = config.get("connector.class").is_some_and(|class| iceberg::is_sink(class));
+
+        SecretRules { is_iceberg_sink: self.is_iceberg_sink || is_iceberg_sink, ..self }
     }
 
     /// Returns a configuration with each literal secret replaced by [`HIDDEN`].
@@ -96,8 +106,10 @@ impl SecretRules {
             // A plugin may print the password of a JAAS configuration or of `user:password` on its own.
             let spans =
                 self.secret_spans(name, value).into_iter().chain(embedded::secret_spans(value, value_kind(name)));
+            let has_user = names::is_user_info(name) || (self.is_iceberg_sink && name == iceberg::CREDENTIAL);
+
             for secret in spans.map(|span| &value[span]) {
-                let password = secret.split_once(':').filter(|_| names::is_user_info(name)).map(|(_, rest)| rest);
+                let password = secret.split_once(':').filter(|_| has_user).map(|(_, rest)| rest);
                 texts.extend(secret.lines().map(str::trim).chain(password));
             }
         }
@@ -113,6 +125,12 @@ impl SecretRules {
     }
 
     fn secret_spans(&self, name: &str, value: &str) -> Vec<Range<usize>> {
+        if self.is_iceberg_sink
+            && let Some(spans) = iceberg::secret_spans(name, value)
+        {
+            return spans;
+        }
+
         let is_flag = ["true", "false"].iter().any(|flag| value.trim().eq_ignore_ascii_case(flag));
         let is_secret = self.password_settings.contains(name) || (names::is_secret_setting(name) && !is_flag);
         // A JAAS configuration whose password is a reference holds no secret. Hiding the rest would make it impossible

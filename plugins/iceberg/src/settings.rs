@@ -121,7 +121,11 @@ pub(crate) fn local_path(location: &str) -> Option<PathBuf> {
     let path = Path::new(path);
     let is_direct = path.is_absolute() && path.components().all(|part| part != Component::ParentDir);
 
-    (is_plain && is_direct).then(|| path.components().collect())
+    // The store would trim it, and then open another directory than the one that the limits for editors have checked.
+    let path: PathBuf = path.components().collect();
+    let is_trimmed = !path.to_string_lossy().ends_with(char::is_whitespace);
+
+    (is_plain && is_direct && is_trimmed).then_some(path)
 }
 
 fn catalog(config: &ParsedConfig, props: &Props) -> Parsed<CatalogSettings> {
@@ -142,8 +146,8 @@ fn catalog(config: &ParsedConfig, props: &Props) -> Parsed<CatalogSettings> {
 
     value(props, WAREHOUSE).and_then(local_path).map(CatalogSettings::Directory).ok_or_else(|| {
         let reason = format!(
-            "must be the absolute path of a directory, without '..', '?' or '#'; for a bucket, set {URI} to a REST \
-             catalog"
+            "must be the absolute path of a directory, without '..', '?', '#' or a trailing space; for a bucket, set \
+             {URI} to a REST catalog"
         );
         invalid(WAREHOUSE, reason)
     })

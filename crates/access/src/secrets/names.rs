@@ -51,11 +51,6 @@ const DESCRIPTIVE_WORDS: &str = "algorithm arn attempts class column columns cou
 
 /// Returns whether the name of a connector setting suggests that its value is a secret.
 pub(super) fn is_secret_setting(name: &str) -> bool {
-    // A gateway in front of a catalog may expect its key under any name.
-    if name.starts_with("iceberg.catalog.header.") {
-        return true;
-    }
-
     // Ignore the alias that the user chose, as in `transforms.dropPassword.exclude`.
     let nested = name.strip_prefix("transforms.").or_else(|| name.strip_prefix("predicates."));
     is_secret_name(nested.and_then(|rest| rest.split_once('.')).map_or(name, |(_, setting)| setting))
@@ -111,7 +106,7 @@ pub(super) fn is_jaas(name: &str) -> bool {
 
 /// Returns whether a setting has the form `user:password`.
 pub(super) fn is_user_info(name: &str) -> bool {
-    name.ends_with("user.info") || name == "iceberg.catalog.credential"
+    name.ends_with("user.info")
 }
 
 /// Splits a name into lowercase words, at punctuation and where a capital follows a lowercase letter.

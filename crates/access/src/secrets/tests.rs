@@ -10,7 +10,7 @@ fn names_decide_which_values_are_secret() {
     let secret = "connection.password database.sslpassword producer.override.sasl.jaas.config aws.secret.access.key \
          value.converter.basic.auth.user.info snowflake.private.key azblob.account.key splunk.hec.token api.key apiKey \
          gcs.credentials.json camel.kamelet.s3.secretKey DB_PASS ssl.keystore.key transforms.a.api_token keyfile \
-         vault.secret.id secret_id http.cookie iceberg.catalog.credential iceberg.catalog.header.X-Gateway";
+         vault.secret.id secret_id http.cookie iceberg.catalog.credential";
     for name in secret.split(' ') {
         assert!(is_secret(name), "{name}");
     }
@@ -27,6 +27,27 @@ fn declared_passwords_are_secret_whatever_their_name() {
     let rules = SecretRules::new(["query.masked".to_owned()].into());
     let masked = rules.mask_config(&config(&[("query.masked", "true"), ("use.token", "true"), ("password", "")]));
     assert_eq!(masked, config(&[("query.masked", HIDDEN), ("use.token", "true"), ("password", "")]));
+}
+
+#[test]
+fn only_the_built_in_iceberg_sink_has_its_own_rules() {
+    for (name, value, built_in, apache) in [
+        ("header.X-Gateway", "abc", HIDDEN, "abc"),
+        ("header.x-iceberg-access-delegation", "abc", "abc", "abc"),
+        ("credential", "id:${env:P}", "id:${env:P}", "[hidden]${env:P}"),
+        ("credential", "id:abc${env:P}", "[hidden]${env:P}", "[hidden]${env:P}"),
+        ("credential", "abc:", HIDDEN, HIDDEN),
+    ] {
+        for (class, expected) in [
+            ("connect.node.IcebergCopySinkConnector", built_in),
+            ("IcebergCopySink", built_in),
+            ("IcebergSink", apache),
+        ] {
+            let rules = SecretRules::default().for_class_of(&config(&[("connector.class", class)]));
+
+            assert_eq!(rules.mask_value(&format!("iceberg.catalog.{name}"), value), expected, "{class}");
+        }
+    }
 }
 
 #[test]

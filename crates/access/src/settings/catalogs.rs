@@ -10,6 +10,7 @@ pub(super) const ICEBERG_SINK: &str = "connect.node.IcebergCopySinkConnector";
 const CATALOG_PREFIX: &str = "iceberg.catalog.";
 const URI: &str = "iceberg.catalog.uri";
 const WAREHOUSE: &str = "iceberg.catalog.warehouse";
+const TABLE_NAMES: &str = "table.name.format";
 
 /// The settings that turn on SigV4, each with that value.
 const SIGNING: [(&str, &str); 2] =
@@ -31,8 +32,8 @@ impl Submission<'_> {
         let Some(warehouse) = value(resolved, WAREHOUSE) else { return Ok(()) };
         let path = warehouse.strip_prefix("file://").or_else(|| warehouse.strip_prefix("file:")).unwrap_or(warehouse);
 
-        // Another catalog could name any file in the directory.
-        let is_kept = self.keeps_path(WAREHOUSE) && self.keeps_path(URI);
+        // Another catalog could name any file in the directory, and another format any table.
+        let is_kept = [WAREHOUSE, URI, TABLE_NAMES].iter().all(|name| self.keeps_path(name));
 
         if path.starts_with('/') && !is_kept && !self.allowed_paths.contains(path) {
             return Err(self.outside_allowed_paths(WAREHOUSE));
@@ -47,8 +48,9 @@ impl Submission<'_> {
 
         let all = self.config.keys().chain(self.stored.into_iter().flat_map(|stored| stored.keys()));
         let mut login = all.filter(|name| name.starts_with(CATALOG_PREFIX) || name.starts_with("aws."));
+        let is_kept = self.is_unchanged(TABLE_NAMES) && login.all(|name| self.is_unchanged(name));
 
-        if ACCESS_KEYS.iter().any(|name| value(resolved, name).is_some()) || login.all(|name| self.is_unchanged(name)) {
+        if ACCESS_KEYS.iter().any(|name| value(resolved, name).is_some()) || is_kept {
             return Ok(());
         }
 

@@ -341,6 +341,7 @@ fn editor_keeps_but_cannot_redirect_an_administrators_catalog() {
             |change: &str| fixture.check(ICEBERG_SINK, &catalog(&format!("{settings}|{change}")), Some(&stored));
 
         assert!(check("schema.follow=true").is_ok(), "{settings}");
+        assert!(check("table.name.format=hr.people").is_err(), "{settings}");
         assert!(check("@uri=https://b").is_err(), "{settings}");
     }
 

@@ -51,7 +51,7 @@ impl<'a> PasswordSettings<'a> {
             let passwords = self.by_class.get(class).into_iter().flatten().flatten();
             names.extend(passwords.map(|name| format!("{prefix}{name}")));
         }
-        SecretRules::new(names)
+        configs.iter().copied().fold(SecretRules::new(names), SecretRules::for_class_of)
     }
 
     /// Returns the classes that the cluster did not describe, or an error if it could not be asked.

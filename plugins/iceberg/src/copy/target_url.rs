@@ -17,6 +17,12 @@ pub(super) fn parse(database: &ReplicationDatabase) -> Result<Props, String> {
     let (_, rest) = database.url.trim().split_once(':').unwrap_or_default();
     let (address, query) = rest.split_once('?').unwrap_or((rest, ""));
 
+    if directory(address).is_none() && has_ambiguous_host(address) {
+        return Err(
+            "has an '@' after a '/'; write %40 for an '@' in the path, and %2F for a '/' in the login".to_owned()
+        );
+    }
+
     let mut settings = parameters(query)?;
     let located = directory(address).or_else(|| catalog(address)).ok_or_else(|| {
         format!(
@@ -53,6 +59,19 @@ pub(super) fn location(config: &Props) -> Option<String> {
     let separator = if query.is_empty() { "" } else { "?" };
 
     Some(format!("iceberg:{}{separator}{query}", normalized(uri)?))
+}
+
+/// Returns whether the last `@` may be in the path. A wrong guess would send the login to another server.
+fn has_ambiguous_host(address: &str) -> bool {
+    let (_, rest) = address.split_once("://").unwrap_or_default();
+    let (user_info, _) = rest.rsplit_once('@').unwrap_or_default();
+
+    // A config provider reference may have a path.
+    let mut parts = user_info.split("${");
+    let first = parts.next();
+    let others = parts.map(|part| part.split_once('}').map_or(part, |(_, literal)| literal));
+
+    first.into_iter().chain(others).any(|literal| literal.contains(['/', '\\', '#']))
 }
 
 fn normalized(uri: &str) -> Option<String> {
@@ -136,7 +155,7 @@ mod tests {
             ("/data/a@b", None, None),
             ("https://a/api", Some("given"), None),
             ("https://id@a/api", None, Some("id:given")),
-            ("https://id:a/b%3F@c@a/api", None, Some("id:a/b?@c")),
+            ("https://id:a%2Fb%3F@c@a/api", None, Some("id:a/b?@c")),
             ("https://id:${file:/run/a:b}@a", None, Some("id:${file:/run/a:b}")),
             ("https://a?credential=id:a+b", None, Some("id:a+b")),
         ] {
@@ -156,6 +175,7 @@ mod tests {
             "/a?warehouse=hunter2",
             "s3://hunter2/lake",
             "https://id:hunter2/api",
+            "https://a/api/hunter2@b",
             "https://a?token=a&hunter2",
         ] {
             assert!(settings(address).is_err_and(|error| !error.contains("hunter2")), "{address}");

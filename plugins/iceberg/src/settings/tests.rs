@@ -13,6 +13,7 @@ fn props(settings: &str) -> Props {
 fn invalid_settings_are_named_without_their_values() {
     for (valid, wrong) in [
         ("", "@warehouse=s3://hunter2"),
+        ("", "@warehouse=/a/b /"),
         ("", "@warehouse=/a/../hunter2"),
         ("@warehouse=/a", "@type=hive"),
         ("@warehouse=/a|@type=hadoop", "@uri=https://a"),
