@@ -1,5 +1,7 @@
 //! Stores the positions of sinks in table properties. This is a stored format, so a new field needs a default.
 
+use std::collections::BTreeMap;
+
 use connect_positions::{Row, TargetName};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use iceberg::spec::TableMetadata;
@@ -19,7 +21,20 @@ struct Property {
     v: u32,
     /// The sequence number of the snapshot that has the rows up to this position.
     sequence: i64,
+    /// The columns in which the sink has written those rows, by field ID.
+    columns: BTreeMap<i32, String>,
     row: Row,
+}
+
+impl Property {
+    /// Returns false if another engine has rolled the table back, or has dropped or renamed a column.
+    fn describes(&self, metadata: &TableMetadata) -> bool {
+        let schema = metadata.current_schema();
+        let has_columns =
+            self.columns.iter().all(|(id, name)| schema.field_by_id(*id).is_some_and(|it| it.name == *name));
+
+        self.v == VERSION && has_columns && !is_rolled_back(metadata, self.sequence)
+    }
 }
 
 /// Says where a partition's position is.
@@ -47,45 +62,61 @@ pub(crate) fn rows(metadata: &TableMetadata) -> Vec<Row> {
     let values = metadata.properties().iter().filter(|(name, _)| name.starts_with(PROPERTY_PREFIX));
     let properties = values.filter_map(|(_, json)| serde_json::from_str::<Property>(json).ok());
 
-    let is_valid = |property: &Property| property.v == VERSION && !is_rolled_back(metadata, property.sequence);
-    properties.map(|property| if is_valid(&property) { property.row } else { invalidated(property.row) }).collect()
+    properties
+        .map(|property| if property.describes(metadata) { property.row } else { invalidated(property.row) })
+        .collect()
 }
 
 /// Makes a position part of a commit.
 pub(crate) fn store(edit: &mut Edit, table: &Table, row: &Row) {
-    let property = Property { v: VERSION, sequence: table.metadata.next_sequence_number(), row: row.clone() };
-    let json = serde_json::to_string(&property).expect("a position has no maps");
+    let fields = edit.current_schema().as_struct().fields();
+    let columns = fields.iter().map(|field| (field.id, field.name.clone())).collect();
+
+    let property = Property { v: VERSION, sequence: table.metadata.next_sequence_number(), columns, row: row.clone() };
+    let json = serde_json::to_string(&property).expect("JSON can have numbers as keys");
 
     edit.properties.insert(format!("{PROPERTY_PREFIX}{}", row.id), json);
     edit.summary.insert("connect.offset".to_owned(), row.next_offset.to_string());
 }
 
-/// Makes a stopped sink continue at the offsets that a user is about to set.
-pub(crate) async fn invalidate(catalog: &dyn Catalog, connector: &str, topics: &[&str]) -> Result<()> {
+/// Makes a stopped sink continue at the offsets that a user is about to set. Returns whether it has found the table of
+/// each topic, which the catalog may hide.
+pub(crate) async fn invalidate(catalog: &dyn Catalog, connector: &str, topics: &[&str]) -> Result<bool> {
     let names = catalog.list_tables().await?;
     let attempts: Vec<_> = names.iter().map(|name| invalidate_table(catalog, name, connector, topics)).collect();
 
-    stream::iter(attempts).buffer_unordered(CONCURRENT_LOADS).try_collect().await
+    let found = stream::iter(attempts).buffer_unordered(CONCURRENT_LOADS).try_concat().await?;
+    Ok(topics.iter().all(|topic| found.iter().any(|it| it == topic)))
 }
 
-async fn invalidate_table(catalog: &dyn Catalog, name: &TargetName, connector: &str, topics: &[&str]) -> Result<()> {
+/// Returns those of the topics for which the table has a position.
+async fn invalidate_table(
+    catalog: &dyn Catalog,
+    name: &TargetName,
+    connector: &str,
+    topics: &[&str],
+) -> Result<Vec<String>> {
     let table = match catalog.load(name).await {
         Ok(Some(table)) => table,
         Err(error) if error.kind == ErrorKind::Unreachable => return Err(error),
         // A catalog also has tables of other users and formats.
-        _ => return Ok(()),
+        _ => return Ok(Vec::new()),
     };
 
     let mut own = rows(&table.metadata);
-    own.retain(|row| row.connector == connector && topics.contains(&&*row.topic) && !row.state.is_empty());
+    own.retain(|row| row.connector == connector && topics.contains(&&*row.topic));
+    let found = own.iter().map(|row| row.topic.clone()).collect();
+
+    own.retain(|row| !row.state.is_empty());
     if own.is_empty() {
-        return Ok(());
+        return Ok(found);
     }
 
     let mut edit = Edit::load(&table).await?;
     own.into_iter().for_each(|row| store(&mut edit, &table, &invalidated(row)));
 
-    edit.commit(catalog).await.map(drop)
+    edit.commit(catalog).await?;
+    Ok(found)
 }
 
 /// The new token shows a running task that the position has changed.
@@ -95,16 +126,21 @@ fn invalidated(row: Row) -> Row {
 
 /// Returns whether the current snapshot is known not to descend from the one with this sequence number.
 fn is_rolled_back(metadata: &TableMetadata, sequence: i64) -> bool {
-    let Some(current) = metadata.current_snapshot() else { return true };
+    let Some(mut snapshot) = metadata.current_snapshot() else { return true };
 
-    let ancestors = std::iter::successors(Some(current), |child| metadata.snapshot_by_id(child.parent_snapshot_id()?));
-    let mut sequences = ancestors.take(metadata.snapshots().len()).map(|snapshot| snapshot.sequence_number());
+    while snapshot.sequence_number() > sequence {
+        // Some engines remove the ID of a parent that has expired.
+        let Some(parent_id) = snapshot.parent_snapshot_id() else {
+            return metadata.snapshots().any(|other| other.sequence_number() == sequence);
+        };
 
-    match sequences.find(|found| *found <= sequence) {
-        Some(found) => found < sequence,
-        // Unless it has expired, the table was replaced.
-        None => metadata.snapshots().any(|snapshot| snapshot.sequence_number() == sequence),
+        match metadata.snapshot_by_id(parent_id) {
+            Some(parent) if parent.sequence_number() < snapshot.sequence_number() => snapshot = parent,
+            _ => return false,
+        }
     }
+
+    snapshot.sequence_number() < sequence
 }
 
 #[cfg(test)]
@@ -117,7 +153,7 @@ mod tests {
     fn version_1_is_read_and_written_unchanged() {
         let row = json!({"id": "ab", "connector": "c", "topic": "t", "token": 7, "next_offset": 9, "state": "{}"});
 
-        let property = json!({"v": 1, "sequence": 3, "row": row});
+        let property = json!({"v": 1, "sequence": 3, "columns": {"1": "id"}, "row": row});
         assert_eq!(to_value(from_value::<Property>(property.clone()).unwrap()).unwrap(), property);
 
         for memo in [json!({"row": row}), json!({"table": {"id": "ab", "name": {"schema": "public", "name": "t"}}})] {

@@ -15,6 +15,7 @@ use std::sync::Arc;
 pub(crate) use connect_object_store::store::FileInfo;
 use connect_object_store::store::{Fault, SettingError, Store, StoreError, StoreErrorKind, join};
 use iceberg::io::{FileIO, FileIOBuilder};
+use parking_lot::Mutex;
 
 pub(crate) use self::location::Location;
 use self::location::strip_directory;
@@ -31,8 +32,24 @@ pub(crate) struct TableStorage {
 impl TableStorage {
     /// `root` is the location of the store, and `directory` is the table's path in it.
     pub fn new(store: Arc<dyn Store>, root: Location, directory: String) -> TableStorage {
-        let scope = Scope { store, root: Arc::new(root), directory: directory.into() };
+        TableStorage::with_scope(Scope { store, root: Arc::new(root), directory: directory.into(), written: None })
+    }
 
+    /// Returns a storage that remembers the files it writes, for [`TableStorage::delete_written`].
+    pub fn tracking_writes(&self) -> TableStorage {
+        TableStorage::with_scope(Scope { written: Some(Arc::default()), ..self.scope.clone() })
+    }
+
+    /// Cleans up after an attempt that certainly has not been committed, so that retries do not fill the store.
+    pub async fn delete_written(&self) {
+        let urls = self.scope.written.as_ref().map(|written| std::mem::take(&mut *written.lock()));
+
+        if let Err(error) = self.delete(&urls.unwrap_or_default()).await {
+            tracing::debug!(%error, "cannot delete unused files; upkeep will remove them");
+        }
+    }
+
+    fn with_scope(scope: Scope) -> TableStorage {
         TableStorage { io: FileIOBuilder::new(Arc::new(scope.clone())).build(), scope }
     }
 
@@ -58,6 +75,7 @@ struct Scope {
     store: Arc<dyn Store>,
     root: Arc<Location>,
     directory: Arc<str>,
+    written: Option<Arc<Mutex<Vec<String>>>>,
 }
 
 impl Scope {

@@ -108,7 +108,7 @@ impl<S: Store> Replica<S> {
             let row = rows.get(&partition.id).ok_or(Failure::new(FailureKind::Blocked, hidden))?;
 
             let has_written = self.store.has_written(&name.topic);
-            let mut progress = restore(row, memo.map(String::as_str), partition.opened_at, has_written);
+            let mut progress = restore(row, memo.map(String::as_str), partition.fallback_offset, has_written);
 
             for index in 0..progress.state.tables.len() {
                 let table = &mut progress.state.tables[index];

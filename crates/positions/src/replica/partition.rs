@@ -19,15 +19,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a copy may send only changes before the table is reported. Its source may never end it.
 const SILENCE_MAX: Duration = Duration::from_secs(300);
 const SILENT_COPY: &str = "the source has stopped in the middle of a repeated copy. Until it continues, stale rows \
-    remain, and a table without a key gets no changes. Copy the table again";
+    remain, and the table may get no changes. Copy the table again";
 
 pub(super) struct Partition {
     context: SinkTaskContext,
     pub name: TopicPartition,
     /// The ID of its stored row.
     pub id: String,
-    /// The consumer group's offset when it was opened.
-    pub opened_at: i64,
+    /// Where it continues without a stored position: at first the consumer group's offset, and then the last commit's.
+    pub fallback_offset: i64,
     /// `None` while it is paused.
     pub progress: Option<Progress>,
     /// Whether this task has replaced the stored token.
@@ -69,7 +69,7 @@ impl Partition {
             context: context.clone(),
             name: name.clone(),
             id: row_id(context, settings, name),
-            opened_at: context.read_start(name).unwrap_or(0),
+            fallback_offset: context.read_start(name).unwrap_or(0),
             progress: None,
             has_fenced: false,
             has_moved: false,
@@ -217,6 +217,7 @@ impl Partition {
 
     pub fn on_commit(&mut self, mut progress: Progress) {
         self.stored_marks.retain(|mark| mark.offset > progress.cursor);
+        self.fallback_offset = progress.written_until();
         progress.marks.clear();
 
         if !std::mem::replace(&mut self.has_fenced, true) {

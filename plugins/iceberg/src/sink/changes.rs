@@ -12,7 +12,12 @@ use super::keys::{Key, KeyRange, hash_rows};
 use crate::columns::Encoder;
 use crate::error::Error;
 
+/// Omitted values are large, and those of one batch are in memory together.
+const OMITTED_VALUES_MAX: usize = 200;
+
 pub(super) struct Event<'a> {
+    /// The index among the work's records.
+    index: usize,
     pub record: &'a SinkRecord,
     pub change: ChangeEvent<'a>,
     pub row_schema: Option<&'a SchemaRef>,
@@ -25,17 +30,17 @@ impl<'a> Event<'a> {
         let mut events: Vec<Event<'a>> = Vec::with_capacity(indexes.len());
 
         for &index in indexes {
-            let Some(event) = Event::read(&records[index])? else { continue };
+            let Some(event) = Event::read(index, &records[index])? else { continue };
 
             if events.last().is_some_and(|last| !last.has_same_schemas(&event)) {
-                return Err(Failure::new(FailureKind::Split(index), ConnectError::retriable("the columns change")));
+                return Err(event.split());
             }
             events.push(event);
         }
         Ok(events)
     }
 
-    fn read(record: &'a SinkRecord) -> Result<Option<Event<'a>>, Failure> {
+    fn read(index: usize, record: &'a SinkRecord) -> Result<Option<Event<'a>>, Failure> {
         let change = ChangeEvent::read(record).map_err(|error| {
             let message = format!("{}; this sink needs change events with schemas, not unwrapped", error.message());
             Failure::new(FailureKind::BadRecord, ConnectError::data(message))
@@ -49,7 +54,11 @@ impl<'a> Event<'a> {
         };
 
         let row_schema = change.after.or(change.before).map(Struct::schema).or_else(|| change.row_schema());
-        Ok(Some(Event { record, change, row_schema, key }))
+        Ok(Some(Event { index, record, change, row_schema, key }))
+    }
+
+    fn split(&self) -> Failure {
+        Failure::new(FailureKind::Split(self.index), ConnectError::retriable("an event needs a batch of its own"))
     }
 
     pub fn is_definition(&self) -> bool {
@@ -136,6 +145,10 @@ impl Changes {
         let mut omitted_cells = Vec::new();
 
         for event in events {
+            if omitted_cells.len() >= OMITTED_VALUES_MAX {
+                return Err(event.split());
+            }
+
             let ChangeEvent { operation, table, after, .. } = event.change;
             let is_moved = operation == Operation::Create && KeyChange::of(event.record).is_some();
 

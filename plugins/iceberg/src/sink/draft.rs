@@ -25,7 +25,7 @@ pub(super) struct Draft {
     pub files: Vec<DraftFile>,
     /// The keys whose rows lack an omitted value.
     pub incomplete: KeyMap<()>,
-    /// The key that the last change has removed.
+    /// The key that the last change has removed, while its row can still be found.
     pub last_removed: Option<Key>,
 }
 
@@ -66,14 +66,14 @@ impl Draft {
             if let Some(key) = change.removed {
                 self.removals.add(key, self.identity.is_unique, self.last_row);
 
-                if change.omitted.is_empty() {
-                    self.incomplete.remove(&key);
-                } else {
+                let was_complete = self.incomplete.remove(&key).is_none();
+                self.last_removed = was_complete.then_some(key);
+
+                if !change.omitted.is_empty() {
                     self.incomplete.insert(key, ());
                 }
             }
 
-            self.last_removed = change.removed;
             self.last_row += u64::from(change.adds_row);
         }
 
@@ -108,6 +108,7 @@ impl Draft {
 
         self.batches = Vec::new();
         self.batch_bytes = 0;
+        self.last_removed = None;
         Ok(())
     }
 

@@ -55,7 +55,8 @@ pub(super) struct RunningJob {
 
 #[derive(Clone, Copy)]
 pub(super) struct Progress {
-    pub durable_offset: i64,
+    /// `None` if no valid position is stored.
+    pub durable_offset: Option<i64>,
     pub unpublished: Option<Unpublished>,
     pub bytes: usize,
 }
@@ -95,7 +96,7 @@ impl Slot {
     pub fn progress(&self) -> Progress {
         match &self.state {
             State::Idle(writer) => Progress {
-                durable_offset: writer.durable_position().map_or(0, |position| position.next_offset),
+                durable_offset: writer.durable_position().filter(|it| !it.state.is_empty()).map(|it| it.next_offset),
                 unpublished: writer.schedule.unpublished,
                 bytes: writer.draft.batch_bytes + writer.draft.key_bytes(),
             },
@@ -187,11 +188,12 @@ async fn run(
     let earlier_status = reports.tables.status(&table);
 
     for attempt in 0.. {
+        let rewrite_permit = if job.rewrites_table() { Some(shared.rewrite_permit.acquire().await) } else { None };
         let permit = shared.permits.acquire().await;
         let started = Instant::now();
 
         let Err(error) = Box::pin(writer.run(&job)).await else { break };
-        drop(permit);
+        drop((permit, rewrite_permit));
 
         let delay = connect_backoff::exponential(FIRST_DELAY, attempt, DELAY_MAX);
         if error.kind == ErrorKind::Conflict && attempt < QUIET_CONFLICTS {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use connect_api::tables::{Difference, TableState, TableStatus};
 use connect_api::{ConnectError, SinkTaskContext, TopicPartition, async_trait};
 use connect_change_events::SourceTable;
+use connect_copy::topic_name::HASH_SETTING;
 use connect_positions::{Alteration, Facts, Failure, FailureKind, Row, Store, TargetName, Work};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -28,6 +29,8 @@ pub(super) struct IcebergStore {
     slots: BTreeMap<String, Slot>,
     /// The one table of each topic.
     topic_tables: HashMap<String, TargetName>,
+    /// Whether the tables that cannot be written hold so much memory that no other may take more.
+    is_full: bool,
 }
 
 impl IcebergStore {
@@ -38,10 +41,16 @@ impl IcebergStore {
             context,
             settings,
             permits: Semaphore::new(CONCURRENT_JOBS),
+            rewrite_permit: Semaphore::new(1),
             tables: Mutex::default(),
         };
 
-        Ok(IcebergStore { shared: Arc::new(shared), slots: BTreeMap::new(), topic_tables: HashMap::new() })
+        Ok(IcebergStore {
+            shared: Arc::new(shared),
+            slots: BTreeMap::new(),
+            topic_tables: HashMap::new(),
+            is_full: false,
+        })
     }
 
     /// Takes each partition with the ID of its position.
@@ -115,7 +124,8 @@ impl Store for IcebergStore {
         let first = self.topic_tables.entry(topic.to_owned()).or_insert_with(|| name.clone());
         if *first != name {
             return Err(blocked(format!(
-                "the topic {topic} has both {first} and {name}. Give each table its own topic"
+                "the topic {topic} has both {first} and {name}. Give each table its own topic, as a built-in source \
+                 does with {HASH_SETTING}=true"
             )));
         }
         Ok(name)
@@ -146,7 +156,13 @@ impl Store for IcebergStore {
         });
 
         for name in stale {
-            self.load(name).await?;
+            match self.load(name).await {
+                // An error would pause all these tables. The one table reports it when it is written.
+                Err(failure) if names.len() > 1 && failure.kind == FailureKind::Blocked => {
+                    self.shared.tables.lock().insert(name.clone(), None);
+                }
+                result => result?,
+            }
         }
 
         let tables = self.shared.tables.lock();
@@ -166,6 +182,10 @@ impl Store for IcebergStore {
             return Err(blocked(format!(
                 "the topic {topic} has {partitions} partitions. Use topics with one partition"
             )));
+        }
+
+        if self.is_full && !self.is_busy(&work.row.id) {
+            return Err(blocked("the sink's memory is full of changes for other tables, which cannot be written"));
         }
 
         if let Some(Alteration::Drop(_)) = work.alteration {

@@ -38,6 +38,8 @@ pub(super) struct Shared {
     pub reports: Reports,
     /// Limits the jobs that run at once.
     pub permits: Semaphore,
+    /// Keeps the rewrites of whole tables from taking all those permits.
+    pub rewrite_permit: Semaphore,
     /// Each table as it was last loaded, or `None` if it did not exist.
     pub tables: Mutex<HashMap<TargetName, Option<TableSummary>>>,
 }
@@ -123,7 +125,13 @@ impl Writer {
         partition: TopicPartition,
         memo: Option<Memo>,
     ) -> (Writer, Option<Job>) {
-        let memo = memo.filter(|memo| memo.id() == id);
+        let mut memo = memo.filter(|memo| memo.id() == id);
+
+        // A user may have skipped records. The next stamp shows whether the table needed them.
+        if let Some(Memo::Row(row)) = &mut memo {
+            row.next_offset = row.next_offset.max(shared.context.read_start(&partition).unwrap_or(0));
+        }
+
         let (position, job) = match memo.clone() {
             Some(Memo::Table { name, .. }) => (None, Some(Job::Open(name))),
             Some(Memo::Row(row)) => (Some(row), None),
@@ -303,7 +311,7 @@ impl Writer {
         self.draft.add(changes);
         self.advance(&work.row);
 
-        self.schedule.has_reads |= events.iter().any(|event| event.change.operation == Operation::Read);
+        self.schedule.is_urgent |= events.iter().any(|event| event.change.operation == Operation::Read);
         Ok(None)
     }
 
@@ -312,7 +320,11 @@ impl Writer {
         self.target().encoding = None;
         self.advance(next);
 
-        self.shared.reports.truncated(name);
+        // The end of a repeated copy removes the marks itself.
+        if self.recopy.is_none() {
+            self.shared.reports.truncated(name);
+            self.schedule.is_urgent = true;
+        }
     }
 
     fn end_recopy(&mut self, next: &Row) -> Result<Option<Job>, Failure> {
@@ -320,6 +332,9 @@ impl Writer {
             let error = ConnectError::retriable("a repeated copy was interrupted");
             return Err(Failure::new(FailureKind::Recopy { is_lost: true }, error));
         }
+
+        // The copy has sent each remaining row in full, so the deletes of these rows will follow.
+        self.draft.incomplete.clear();
 
         self.advance(next);
         Ok(Some(Job::Publish))

@@ -89,6 +89,10 @@ impl Storage for Scope {
     async fn writer(&self, url: &str) -> Result<Box<dyn FileWrite>> {
         let path = self.own_path(url).map_err(wrap)?;
 
+        if let Some(written) = &self.written {
+            written.lock().push(url.to_owned());
+        }
+
         Ok(Box::new(Writer::new(self.store.clone(), path, self.root.kind.is_file_system())))
     }
 

@@ -1,6 +1,7 @@
 //! Opens the stores in which a REST catalog keeps its tables.
 //!
-//! Any editor can run a catalog. Its responses must therefore reach neither the worker's files nor its cloud identity.
+//! Any editor can run a catalog. Its responses must therefore neither reach the worker's files, nor send its
+//! credentials to another server.
 
 use std::collections::HashMap;
 use std::sync::Arc;

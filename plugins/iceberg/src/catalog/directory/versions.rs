@@ -12,6 +12,8 @@ use std::path::{Path, PathBuf};
 
 use connect_object_store::store::local::{if_exists, rename_exclusively, sync_directory};
 
+use crate::files::FILE_PREFIX;
+
 pub(super) const METADATA: &str = "metadata";
 
 const HINT: &str = "version-hint.text";
@@ -62,10 +64,13 @@ pub(super) fn newest(table: &Path) -> io::Result<Option<Version>> {
 /// Finds a file that a new table must not adopt, because dropping the table would delete it.
 pub(super) fn find_foreign_file(table: &Path) -> io::Result<Option<String>> {
     let is_unrelated = |name: &str| !name.starts_with('.') && ![METADATA, "data"].contains(&name);
-    let is_of_other_catalog = |name: &str| name.ends_with(VERSION_SUFFIX) && Version::parse(name).is_none();
+    let is_own = |name: &str| name.starts_with(FILE_PREFIX) || name == HINT || Version::parse(name).is_some();
+    let is_foreign = |name: &str| !name.starts_with('.') && !is_own(name);
 
     let mut names = list(table, |name| is_unrelated(name).then(|| name.to_owned()))?;
-    names.extend(list(&table.join(METADATA), |name| is_of_other_catalog(name).then(|| name.to_owned()))?);
+    for directory in [METADATA, "data"] {
+        names.extend(list(&table.join(directory), |name| is_foreign(name).then(|| name.to_owned()))?);
+    }
 
     Ok(names.into_iter().min())
 }

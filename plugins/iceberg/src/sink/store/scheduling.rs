@@ -17,7 +17,7 @@ const ROW_BYTES_MAX: usize = 32 << 20;
 const KEY_BYTES_MAX: usize = 64 << 20;
 /// The memory for all drafts of a task.
 const TASK_BYTES_MAX: usize = 128 << 20;
-/// What remains for the other tables if the drafts of failing ones have taken all of it.
+/// What remains for the other tables if the drafts of slow or failing ones have taken all of it.
 const RESERVED_BYTES: usize = 4 << 20;
 const MEMORY_WAIT: Duration = Duration::from_secs(10);
 
@@ -44,7 +44,7 @@ impl IcebergStore {
         let check_interval = CHECK_INTERVAL + CHECK_SPACING * self.slots.len() as u32;
 
         for slot in self.slots.values_mut() {
-            let is_requested = slot.progress().durable_offset < slot.requested_offset;
+            let is_requested = slot.progress().durable_offset.unwrap_or(0) < slot.requested_offset;
 
             if let Some(job) = slot.writer().and_then(|writer| due_job(writer, is_requested, check_interval, now)) {
                 slot.start(job);
@@ -74,10 +74,15 @@ impl IcebergStore {
     pub async fn limit_memory(&mut self) {
         let bytes = |slot: &Slot| slot.progress().bytes;
 
-        let held: usize = self.slots.values().filter(|slot| slot.is_failing()).map(bytes).sum();
+        let is_stuck =
+            |slot: &Slot| slot.is_failing() || slot.job().is_some_and(|job| job.started.elapsed() > MEMORY_WAIT);
+
+        let held: usize = self.slots.values().filter(|slot| is_stuck(slot)).map(bytes).sum();
+        self.is_full = held > 2 * TASK_BYTES_MAX;
+
         let limit = TASK_BYTES_MAX.saturating_sub(held).max(RESERVED_BYTES);
 
-        let mut slots: Vec<&mut Slot> = self.slots.values_mut().filter(|slot| !slot.is_failing()).collect();
+        let mut slots: Vec<&mut Slot> = self.slots.values_mut().filter(|slot| !is_stuck(slot)).collect();
         let mut remaining: usize = slots.iter().map(|slot| bytes(slot)).sum();
         if remaining <= limit {
             return;
@@ -130,13 +135,13 @@ impl IcebergStore {
     pub fn published(&self, accepted: &Offsets) -> Offsets {
         let limit = |slot: &Slot| {
             let offset = *accepted.get(&slot.partition)?;
-            let durable = slot.progress().durable_offset;
+            let durable = slot.progress().durable_offset?;
 
             let is_complete = durable >= slot.accepted_offset;
             Some((slot.partition.clone(), if is_complete { offset } else { offset.min(durable) }))
         };
 
-        self.slots.values().filter(|slot| slot.position().is_some()).filter_map(limit).collect()
+        self.slots.values().filter_map(limit).collect()
     }
 
     pub fn report(&self) {
@@ -156,7 +161,7 @@ impl IcebergStore {
     }
 
     fn backlog(&self) -> Backlog {
-        let count = |slot: &Slot| (slot.accepted_offset - slot.progress().durable_offset).max(0) as u64;
+        let count = |slot: &Slot| (slot.accepted_offset - slot.progress().durable_offset.unwrap_or(0)).max(0) as u64;
         let backlog = Backlog::default().with_records(self.slots.values().map(count).sum());
 
         let drafts = self.slots.values().filter(|slot| count(slot) > 0).filter_map(|slot| slot.progress().unpublished);

@@ -48,6 +48,10 @@ pub(in crate::sink) enum Job {
 }
 
 impl Job {
+    pub fn rewrites_table(&self) -> bool {
+        matches!(self, Job::Alter(evolution, _) if evolution.needs_rewrite)
+    }
+
     /// Returns its table, unless that is the one to which the writer is attached.
     pub fn table(&self) -> Option<&TargetName> {
         match self {
@@ -63,7 +67,7 @@ impl Writer {
             Job::Open(name) => self.reopen(name).await,
             Job::Attach(name, columns) => self.attach(name, columns).await,
             Job::Check => self.load_unchanged().await.map(drop),
-            Job::Spill => self.spill().await,
+            Job::Spill => self.spill().await.map(drop),
             Job::Publish if self.recopy.is_some() => self.release_keys().await,
             Job::Publish => self.publish().await.map(drop),
             Job::Fill(changes, next) => self.fill(changes, next).await,
@@ -195,14 +199,32 @@ impl Writer {
         Ok(table)
     }
 
-    async fn spill(&mut self) -> Result<()> {
-        let files = self.target().files.clone();
+    /// Returns the table without the draft, or `None` after a restart.
+    async fn spill(&mut self) -> Result<Option<Table>> {
+        let Some(table) = self.load_unchanged().await? else { return Ok(None) };
 
-        self.draft.spill(&files).await
+        // The table's properties may have changed.
+        let files = Files::new(&table, self.target().files.schema().clone())?;
+        self.draft.spill(&files).await?;
+
+        Ok(Some(table))
+    }
+
+    /// Like [`Writer::spill`], and also restarts if the draft has lost a file.
+    async fn spill_and_check(&mut self) -> Result<Option<Table>> {
+        let Some(table) = self.spill().await? else { return Ok(None) };
+
+        let is_old = self.schedule.unpublished.is_some_and(|it| it.first.elapsed() > TRUSTED_AGE);
+        if is_old && !self.has_all_files(&table).await? {
+            return self.restart(Some(&table)).map(|()| None);
+        }
+        Ok(Some(table))
     }
 
     async fn release_keys(&mut self) -> Result<()> {
-        self.spill().await?;
+        if self.spill_and_check().await?.is_none() {
+            return Ok(());
+        }
 
         let files = self.target().files.clone();
         self.draft.release_keys(&files).await
@@ -210,16 +232,12 @@ impl Writer {
 
     /// Returns the table with the draft in it, or `None` after a restart.
     async fn publish(&mut self) -> Result<Option<Table>> {
-        let Some(table) = self.load_unchanged().await? else { return Ok(None) };
-        let Some(unpublished) = self.schedule.unpublished else { return Ok(Some(table)) };
-
-        if unpublished.first.elapsed() > TRUSTED_AGE && !self.has_all_files(&table).await? {
-            return self.restart(Some(&table)).map(|()| None);
+        let Some(table) = self.spill_and_check().await? else { return Ok(None) };
+        if self.schedule.unpublished.is_none() {
+            return Ok(Some(table));
         }
 
         let files = self.target().files.clone();
-        self.draft.spill(&files).await?;
-
         let mut edit = Edit::load(&table).await?;
         edit.schema = Some(files.schema().clone()).filter(|schema| schema != table.metadata.current_schema());
 

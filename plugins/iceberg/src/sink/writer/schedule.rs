@@ -19,8 +19,8 @@ pub(in crate::sink) struct Schedule {
     interval: Duration,
     /// The times of the draft's changes.
     pub unpublished: Option<Unpublished>,
-    /// Whether the draft has rows of a first copy or a repair.
-    pub has_reads: bool,
+    /// Whether the draft has rows of a first copy or a repair, or a truncation.
+    pub is_urgent: bool,
     published_at: Option<Instant>,
     pub scan_time: Duration,
     pub loaded_at: Instant,
@@ -33,7 +33,7 @@ impl Schedule {
         Schedule {
             interval,
             unpublished: None,
-            has_reads: false,
+            is_urgent: false,
             published_at: None,
             scan_time: Duration::ZERO,
             loaded_at: now,
@@ -46,7 +46,7 @@ impl Schedule {
     }
 
     pub fn on_draft_ended(&mut self, now: Instant) {
-        self.has_reads = false;
+        self.is_urgent = false;
 
         if self.unpublished.take().is_some() {
             self.published_at = Some(now);
@@ -60,7 +60,7 @@ impl Schedule {
         let rest = self.scan_time * SCAN_FACTOR;
         let interval = self.interval.max(rest);
 
-        let spacing = if self.has_reads { rest } else { interval };
+        let spacing = if self.is_urgent { rest } else { interval };
         let has_rested = self.published_at.is_none_or(|at| now - at >= spacing);
 
         now - first >= interval || (now - last >= QUIET && has_rested)
@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     /// Returns the seconds at which a table is published.
-    fn commits(scan_seconds: u64, has_reads: bool, changes: impl Fn(u64) -> bool) -> Vec<u64> {
+    fn commits(scan_seconds: u64, is_urgent: bool, changes: impl Fn(u64) -> bool) -> Vec<u64> {
         let start = Instant::now();
         let mut schedule = Schedule::new(Duration::from_secs(60), start);
         schedule.scan_time = Duration::from_secs(scan_seconds);
@@ -83,7 +83,7 @@ mod tests {
 
             if changes(second) {
                 schedule.on_change(now);
-                schedule.has_reads = has_reads;
+                schedule.is_urgent = is_urgent;
             }
 
             if schedule.is_due(now) {
