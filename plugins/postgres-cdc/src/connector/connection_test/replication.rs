@@ -133,6 +133,13 @@ impl Checks<'_> {
             let remedy =
                 "The task will replace the slot and take a new snapshot, which has no events for deleted rows.";
             self.test.warning(SLOT, SNAPSHOT_MODE, message, remedy);
+        } else if self.settings.replaces_lost_slot {
+            self.test.warning(
+                SLOT,
+                SNAPSHOT_MODE,
+                message,
+                "The task will replace the slot and copy all tables again.",
+            );
         } else {
             let remedy = format!("Set {SNAPSHOT_MODE}=when_needed to replace the slot and take a new snapshot.");
             self.test.failed(SLOT, SNAPSHOT_MODE, message, remedy);
