@@ -22,7 +22,8 @@ JSON = "org.apache.kafka.connect.json.JsonConverter"
 class Postgres:
     """It runs inside of a `with` block."""
 
-    def __init__(self):
+    def __init__(self, fsync=False):
+        self.fsync = "on" if fsync else "off"
         versions = sorted(PROGRAMS.glob("*/bin/initdb"), key=lambda program: float(program.parts[-3]))
         if not versions:
             raise RuntimeError("there is no PostgreSQL. On Debian: apt install postgresql")
@@ -56,7 +57,7 @@ class Postgres:
         data = self.folder / "data"
         subprocess.run([*own, self.programs / "initdb", "-A", "trust", "-U", USER, "-E", "UTF8", "--locale=C.UTF-8",
                         "-N", "-D", data], check=True, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL)
-        settings = ["wal_level=logical", "fsync=off", "max_replication_slots=50", "max_wal_senders=50"]
+        settings = ["wal_level=logical", f"fsync={self.fsync}", "max_replication_slots=50", "max_wal_senders=50"]
         self.process = Process([*own, self.programs / "postgres", "-D", data, "-k", self.folder, "-h", "127.0.0.1",
                                 "-p", str(self.port), *(part for setting in settings for part in ("-c", setting))],
                                self.folder / "log")

@@ -13,6 +13,7 @@ import traceback
 from collections.abc import Callable
 from pathlib import Path
 
+import application
 import database
 import generate
 import jars
@@ -22,8 +23,10 @@ import streams
 from common import ROOT, plugin_folder, raise_open_files
 from context import Context, RoundTooShort, Workload
 from kafka_client import Kafka
-from results import BASELINE, JAVA, NODE, SUBSCRIPTION, Results, Run, Sample
+from results import BASELINE, EMBEDDED, JAVA, NODE, SUBSCRIPTION, Results, Run, Sample
 
+SIDES = [NODE, EMBEDDED, SUBSCRIPTION, JAVA]
+APPLICATION_WORKLOADS = [row.workload for row in results.APPLICATION_ROWS]
 WORKLOADS: dict[str, Callable[[Context], contextlib.AbstractContextManager[Workload]]] = {
     "file-source": streams.file_source,
     "file-sink": streams.file_sink,
@@ -31,6 +34,7 @@ WORKLOADS: dict[str, Callable[[Context], contextlib.AbstractContextManager[Workl
     "mirror-exactly-once": functools.partial(streams.mirror_topic, exactly_once=True),
     "database": database.copy,
     "jars": jars.start_and_kill,
+    **{kind: functools.partial(application.workload, kind=kind) for kind in APPLICATION_WORKLOADS},
 }
 # Deleted topics must not fill the disk, and a cold start of many JVMs must not make the broker miss its heartbeats.
 BROKER_SETTINGS = {
@@ -78,7 +82,7 @@ def run_workload(options: argparse.Namespace, context: Context, name: str) -> Ru
 
     with WORKLOADS[name](context) as workload:
         for side in workload.sides:
-            if side != SUBSCRIPTION:
+            if side == JAVA or (side != SUBSCRIPTION and not workload.warms_up_only_java):
                 warm_up(workload, side, name, context.scale)
 
         # Otherwise the kernel would write the inputs to disk during a round.
@@ -94,7 +98,8 @@ def run_workload(options: argparse.Namespace, context: Context, name: str) -> Ru
 def save(options: argparse.Namespace, name: str, run: Run) -> None:
     results.store(options.json or ROOT / "target/headline.json", name, run)
 
-    is_representative = options.scale >= 1 and not options.no_java and options.compression == "lz4"
+    required_sides = {NODE, SUBSCRIPTION, EMBEDDED if name in APPLICATION_WORKLOADS else JAVA}
+    is_representative = options.scale >= 1 and required_sides <= options.sides and options.compression == "lz4"
     if is_representative and len(run["rounds"]) >= PUBLISHED_ROUNDS_MIN and not options.json:
         results.store(results.PUBLISHED, name, run)
 
@@ -107,7 +112,8 @@ def describe_machine() -> str:
 def run_all(options: argparse.Namespace, work: Path) -> Results:
     """Omits the workloads that fail."""
     binaries = {NODE: options.node} | ({BASELINE: options.baseline} if options.baseline else {})
-    sides = [*binaries] if options.no_java else [*binaries, JAVA]
+    sides = [side for side in (*binaries, JAVA) if side == BASELINE or side in options.sides]
+    database_sides = tuple(side for side in (EMBEDDED, SUBSCRIPTION) if side in options.sides)
     plugin_folder(work)
 
     broker = rounds.broker(work)
@@ -117,7 +123,8 @@ def run_all(options: argparse.Namespace, work: Path) -> Results:
 
     measured = {}
     with broker:
-        context = Context(binaries, sides, options.scale, options.compression, work, broker, Kafka(broker.address))
+        kafka = Kafka(broker.address)
+        context = Context(binaries, sides, options.scale, options.compression, work, broker, kafka, database_sides)
         for name in options.workloads:
             try:
                 measured[name] = run_workload(options, context, name)
@@ -137,6 +144,7 @@ def parse_options() -> argparse.Namespace:
     add = parser.add_argument
     add("--node", type=executable, default="target/release/connect-node", help="the binary to measure")
     add("--baseline", type=executable, help="an older binary; fail if --node is more than 10 %% slower")
+    add("--sides", default=",".join(SIDES), help="any of %(default)s")
     add("--no-java", action="store_true", help="omit the Java worker")
     add("--workloads", default=",".join(WORKLOADS), help="any of %(default)s")
     add("--rounds", type=int, default=5, help="measured rounds of each side (default 5)")
@@ -150,6 +158,12 @@ def parse_options() -> argparse.Namespace:
         parser.error(f"--workloads takes {', '.join(WORKLOADS)}")
     if options.rounds < 1 or options.scale <= 0:
         parser.error("--rounds and --scale must be positive")
+
+    options.sides = set(options.sides.split(",")) - ({JAVA} if options.no_java else set())
+    if not options.sides or options.sides - set(SIDES):
+        parser.error(f"--sides takes {', '.join(SIDES)}")
+    if NODE not in options.sides and (options.baseline or set(options.workloads) - set(APPLICATION_WORKLOADS)):
+        parser.error(f"--sides needs {NODE} for --baseline, and for all but {', '.join(APPLICATION_WORKLOADS)}")
     return options
 
 
@@ -161,7 +175,7 @@ def main() -> None:
         measured = run_all(options, work)
 
         print(generate.tables(measured))
-        for row, speed in results.speedups(measured, BASELINE).items():
+        for row, speed in results.speedups(measured, BASELINE, results.ALL_ROWS).items():
             print(f"{row.title}: {speed.median:.2f} ({speed.low:.2f}–{speed.high:.2f}) times the baseline's speed")
 
         if failed := [name for name in options.workloads if name not in measured]:

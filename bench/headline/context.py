@@ -10,7 +10,7 @@ import inputs
 from common import TICKS, Broker
 from harness import jvm_thread_cpu
 from kafka_client import Kafka, Topic
-from results import JAVA, NODE, Sample
+from results import EMBEDDED, JAVA, NODE, Sample
 from worker import Worker, after_name
 
 ROUND_SECONDS_MIN = 3
@@ -27,6 +27,7 @@ class Workload:
     # Takes a side, and a new name for its connectors and topics.
     measure: Callable[[str, str], Sample]
     warm_ups_max: int
+    warms_up_only_java: bool = False
 
 
 @dataclass
@@ -39,6 +40,8 @@ class Context:
     work: Path
     broker: Broker
     kafka: Kafka
+    # The selected sides that only a database copy has.
+    database_sides: tuple[str, ...] = ()
 
     @property
     def node(self) -> str:
@@ -61,7 +64,8 @@ class Context:
             workers = {}
             for side in self.sides:
                 plugins = {"plugin.path": java_plugins if side == JAVA else "", "plugin.discovery": "service_load"}
-                worker = Worker(self, side, f"{name}-{side}", settings | plugins, self.binaries.get(side))
+                store = {"bootstrap.servers": f"embedded:{self.work}/{name}-store"} if side == EMBEDDED else {}
+                worker = Worker(self, side, f"{name}-{side}", settings | plugins | store, self.binaries.get(side))
                 workers[side] = stack.enter_context(worker)
 
             yield workers

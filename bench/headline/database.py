@@ -10,11 +10,9 @@ from collections.abc import Iterator
 import scenario
 import sides
 from context import ROUND_SECONDS_MIN, Context, RoundTooShort, Workload, take_peak_mib, worker_cpu
-from results import BASELINE, JAVA, NODE, SUBSCRIPTION, Sample
+from results import BASELINE, NODE, SUBSCRIPTION, Sample
 
 ROWS = 300_000
-# The Java pipeline's rounds are still the longest.
-JAVA_SHARE = 0.25
 GROWTH = 1.3
 WARM_UPS_MAX = 8
 
@@ -26,10 +24,12 @@ def copy(context: Context) -> Iterator[Workload]:
         context = dataclasses.replace(context, sides=[side for side in context.sides if side != BASELINE])
 
     size = ROWS * context.scale
+    # The size is fixed after the first warm-up, so that all sides get the same rows.
+    is_size_fixed = False
 
     def measure(side: str, name: str) -> Sample:
-        nonlocal size
-        rows = math.ceil(size * (JAVA_SHARE if side == JAVA else 1) / scenario.CHANGES) * scenario.CHANGES
+        nonlocal size, is_size_fixed
+        rows = math.ceil(size / scenario.CHANGES) * scenario.CHANGES
         binary = context.binaries.get(side, context.node)
         bench = sides.Bench(binary, rows, [], [], context.work, context.broker, source, target)
 
@@ -42,13 +42,16 @@ def copy(context: Context) -> Iterator[Workload]:
             sample["jit_share"] = worker_cpu(workers[side]).jit_share_since(cpu_before)
             sample["memory"] = take_peak_mib(workers[side])
 
-        if side == NODE and sample["seconds"] < ROUND_SECONDS_MIN * context.scale:
+        if not is_size_fixed and sample["seconds"] < ROUND_SECONDS_MIN * context.scale:
             size *= GROWTH
             raise RoundTooShort
+
+        is_size_fixed = True
         return sample
 
     with scenario.servers() as (source, target), context.workers("database", {}, sides.JAVA_PLUGINS) as workers:
-        yield Workload([*context.sides, SUBSCRIPTION], measure, WARM_UPS_MAX)
+        subscription = [SUBSCRIPTION] if SUBSCRIPTION in context.database_sides else []
+        yield Workload(context.sides + subscription, measure, WARM_UPS_MAX)
 
 
 def can_replicate(binary: str) -> bool:

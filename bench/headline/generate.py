@@ -8,7 +8,11 @@ from pathlib import Path
 
 import chart
 from results import (
+    ALL_ROWS,
+    APPLICATION_ROWS,
+    BACKLOG_RATE,
     BUILT_IN_ROWS,
+    EMBEDDED,
     JAR_ROW,
     JAVA,
     NODE,
@@ -63,14 +67,49 @@ def conditions(results: Results) -> list[str]:
         description = f"{run['version']} on {run['machine']}, median and range of {len(run['rounds'])} rounds"
         workloads.setdefault(description, []).append(f"`{name}`")
 
-    if missing := sorted({f"`{row.workload}`" for row in ROWS if row.workload not in results}):
+    if missing := sorted({f"`{row.workload}`" for row in ALL_ROWS if row.workload not in results}):
         workloads["Not measured"] = missing
 
     return [f"{description}: {', '.join(names)}." for description, names in workloads.items()]
 
 
+def unequal_rows_note(results: Results) -> list[str]:
+    if run := results.get("database"):
+        ours, theirs = (values(run, side, Figure("rows", "Rows")) for side in (NODE, JAVA))
+        if theirs and ours != theirs:
+            return [
+                "",
+                f"In these rounds of `database`, Java had {number(statistics.median(theirs))} rows and connect-node",
+                f"{number(statistics.median(ours))}. That favours connect-node, since the time includes the start.",
+            ]
+    return []
+
+
+def application_table(results: Results) -> list[str]:
+    lines = []
+    for row in APPLICATION_ROWS:
+        if not (run := results.get(row.workload)):
+            continue
+
+        for figure in (row.speed, *row.others, row.cpu, row.memory):
+            cells = [cell(values(run, side, figure)) for side in (NODE, EMBEDDED, SUBSCRIPTION, JAVA)]
+            lines.append(f"| {row.title if figure == row.speed else ''} | {figure.title} | {' | '.join(cells)} |")
+
+            if figure == BACKLOG_RATE and values(run, SUBSCRIPTION, figure):
+                cells = [
+                    f"{ratio(run, figure, side, SUBSCRIPTION).median:.2f}" if values(run, side, figure) else ""
+                    for side in (NODE, EMBEDDED, SUBSCRIPTION, JAVA)
+                ]
+                lines.append(f"|  | Relative to the subscription | {' | '.join(cells)} |")
+
+    header = "| Workload | Measurement | On Kafka | On the embedded store | PostgreSQL's subscription | Java |"
+    return ["", header, "| --- | --- | ---: | ---: | ---: | ---: |", *lines] if lines else []
+
+
 def tables(results: Results) -> str:
-    lines = [*conditions(results), *table_header("Java")]
+    lines = conditions(results) + unequal_rows_note(results)
+    if any(row.workload in results for row in ROWS):
+        lines += table_header("Java")
     for row in ROWS:
         if run := results.get(row.workload):
             lines.append(table_line(run, row.title, row.speed, JAVA))
@@ -79,7 +118,7 @@ def tables(results: Results) -> str:
     if rows := speedups(results, SUBSCRIPTION):
         lines += table_header("PostgreSQL's subscription")
         lines += [table_line(results[row.workload], row.title, row.speed, SUBSCRIPTION) for row in rows]
-    return "\n".join(lines) + "\n"
+    return "\n".join(lines + application_table(results)) + "\n"
 
 
 def span(numbers: Iterable[float], decimals: int) -> str:

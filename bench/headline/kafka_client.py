@@ -25,6 +25,15 @@ class Kafka:
         settings |= {"isolation.level": isolation, "fetch.queue.backoff.ms": 5, "fetch.wait.max.ms": 10}
         return Consumer(self.settings | settings)
 
+    @contextlib.contextmanager
+    def temporary_topics(self, names: list[str]) -> Iterator[None]:
+        for creation in self.admin.create_topics([NewTopic(name, 1, 1) for name in names]).values():
+            creation.result(TIMEOUT_SECONDS)
+        yield
+
+        for deletion in self.admin.delete_topics(names).values():
+            deletion.result(TIMEOUT_SECONDS)
+
 
 class Topic:
     def __init__(self, kafka: Kafka, name: str, partitions: int = 1) -> None:

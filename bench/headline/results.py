@@ -7,6 +7,7 @@ from typing import NamedTuple, TypedDict
 
 PUBLISHED = Path(__file__).with_name("results.json")
 NODE = "node"
+EMBEDDED = "embedded"
 JAVA = "java"
 BASELINE = "baseline"
 SUBSCRIPTION = "postgres"
@@ -38,7 +39,7 @@ class Figure(NamedTuple):
 
 
 class Row(NamedTuple):
-    """A bar of the chart."""
+    """A group of lines in a results table. Those in `ROWS` are also bars of the chart."""
 
     workload: str
     title: str
@@ -72,6 +73,19 @@ JAR_ROW = Row(
     is_duration=True,
 )
 ROWS = [*BUILT_IN_ROWS, JAR_ROW]
+
+BACKLOG_RATE = Figure("backlog_rate", "Transactions/s")
+WORKER_CPU = Figure("cpu", "CPU s")
+DELAY = Figure("p99", "99th percentile, ms")
+DELAY_DETAILS = (Figure("p50", "Median, ms"), Figure("load", "Load, transactions/s"))
+APPLICATION_ROWS = [
+    Row("transactions", "Small transactions", BACKLOG_RATE, WORKER_CPU),
+    Row("delay-near", "Delay, near", DELAY, WORKER_CPU, others=DELAY_DETAILS, is_duration=True),
+    Row("delay-far", "Delay, 30 ms away", DELAY, WORKER_CPU, others=DELAY_DETAILS, is_duration=True),
+    Row("mysql", "Small transactions from MySQL", BACKLOG_RATE, WORKER_CPU),
+    Row("iceberg", "Small transactions into Iceberg", BACKLOG_RATE, WORKER_CPU),
+]
+ALL_ROWS = [*ROWS, *APPLICATION_ROWS]
 
 
 def load(path: Path) -> Results:
@@ -108,6 +122,6 @@ def speedups(results: Results, other: str, rows: list[Row] = ROWS) -> dict[Row, 
 def regressions(results: Results) -> list[str]:
     return [
         f"{row.title} has only {speed.median:.2f} of the baseline's speed"
-        for row, speed in speedups(results, BASELINE).items()
+        for row, speed in speedups(results, BASELINE, ALL_ROWS).items()
         if speed.median < BASELINE_RATIO_MIN
     ]

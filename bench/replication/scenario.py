@@ -40,8 +40,8 @@ Samples = dict[str, list[float]]
 
 
 @contextlib.contextmanager
-def servers() -> Iterator[tuple[Postgres, Postgres]]:
-    with Postgres() as source, Postgres() as target:
+def servers(fsync: bool = False) -> Iterator[tuple[Postgres, Postgres]]:
+    with Postgres(fsync) as source, Postgres(fsync) as target:
         # A vacuum would take CPU time from whichever side happens to run.
         for server in (source, target):
             server.run("ALTER SYSTEM SET autovacuum = off")

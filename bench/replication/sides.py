@@ -41,10 +41,13 @@ class Pipeline:
 
 
 @contextlib.contextmanager
-def subscription(bench: Bench, name: str, _worker: Worker | None) -> Iterator[Pipeline]:
+def subscription(
+    bench: Bench, name: str, _worker: Worker | None, tables: list[str] = TABLES, relay_port: int | None = None
+) -> Iterator[Pipeline]:
     def start() -> None:
-        bench.source.run(f"CREATE PUBLICATION {name} FOR TABLE {', '.join(TABLES)}")
-        bench.target.run(f"CREATE SUBSCRIPTION {name} CONNECTION '{url(bench.source)}' PUBLICATION {name}")
+        bench.source.run(f"CREATE PUBLICATION {name} FOR TABLE {', '.join(tables)}")
+        source = url(bench.source, relay_port)
+        bench.target.run(f"CREATE SUBSCRIPTION {name} CONNECTION '{source}' PUBLICATION {name}")
 
     def pause() -> None:
         wait_until(bench.target, "NOT EXISTS (SELECT FROM pg_subscription_rel WHERE srsubstate <> 'r')")
@@ -82,19 +85,7 @@ def java(bench: Bench, name: str, worker: Worker | None) -> Iterator[Pipeline]:
     assert worker is not None
 
     source = debezium_source(bench, name)
-    sink = {
-        "connector.class": "io.debezium.connector.jdbc.JdbcSinkConnector",
-        **orders.connection(bench.target),
-        **orders.converters(has_schemas=True),
-        "connection.username": USER,
-        "topics": ",".join(topic_names(name)),
-        "collection.name.format": "${source.table}",
-        "insert.mode": "upsert",
-        "primary.key.mode": "record_key",
-        "delete.enabled": "true",
-        "batch.size": orders.BATCH,
-        "consumer.override.max.poll.records": orders.BATCH,
-    }
+    sink = debezium_sink(bench, topic_names(name))
 
     def start() -> None:
         worker.create(f"{name}-source", source)
@@ -103,6 +94,22 @@ def java(bench: Bench, name: str, worker: Worker | None) -> Iterator[Pipeline]:
     yield on_worker(worker, name, start)
 
     clean_up(bench, name, worker)
+
+
+def debezium_sink(bench: Bench, sink_topics: list[str]) -> dict[str, object]:
+    return {
+        "connector.class": "io.debezium.connector.jdbc.JdbcSinkConnector",
+        **orders.connection(bench.target),
+        **orders.converters(has_schemas=True),
+        "connection.username": USER,
+        "topics": ",".join(sink_topics),
+        "collection.name.format": "${source.table}",
+        "insert.mode": "upsert",
+        "primary.key.mode": "record_key",
+        "delete.enabled": "true",
+        "batch.size": orders.BATCH,
+        "consumer.override.max.poll.records": orders.BATCH,
+    }
 
 
 def debezium_source(bench: Bench, name: str) -> dict[str, object]:
@@ -136,12 +143,16 @@ def on_worker(worker: Worker, name: str, start: Callable[[], None]) -> Pipeline:
     return Pipeline(start, pause, lambda: expect(202, worker.port, "PUT", f"{path}/resume"), worker)
 
 
-def clean_up(bench: Bench, name: str, worker: Worker) -> None:
+def delete_connectors(name: str, worker: Worker) -> None:
     for path in (f"/connectors/{name}-source", f"/connectors/{name}-sink"):
         # The Java worker rejects the request during a rebalance.
         for _ in patience(PHASE_SECONDS, POLL_SECONDS, f"the deletion of {path}"):
             if request(worker.port, "DELETE", path)[0] in (204, 404):
                 break
+
+
+def clean_up(bench: Bench, name: str, worker: Worker) -> None:
+    delete_connectors(name, worker)
 
     for slot in bench.source.run("SELECT slot_name FROM pg_replication_slots WHERE NOT temporary").split():
         bench.source.drop_slot(slot)
@@ -154,8 +165,8 @@ def topic_names(name: str) -> list[str]:
     return [f"{name}.public.{table}" for table in TABLES]
 
 
-def url(server: Postgres) -> str:
-    return f"postgres://{USER}:any@127.0.0.1:{server.port}/postgres"
+def url(server: Postgres, relay_port: int | None = None) -> str:
+    return f"postgres://{USER}:any@127.0.0.1:{relay_port or server.port}/postgres"
 
 
 def wait_until(server: Postgres, condition: str, seconds: float = PHASE_SECONDS) -> None:
@@ -166,4 +177,8 @@ def wait_until(server: Postgres, condition: str, seconds: float = PHASE_SECONDS)
             return
 
 
-SIDES = {"node": node, "postgres": subscription, "java": java}
+SIDES: dict[str, Callable[[Bench, str, Worker | None], contextlib.AbstractContextManager[Pipeline]]] = {
+    "node": node,
+    "postgres": subscription,
+    "java": java,
+}
