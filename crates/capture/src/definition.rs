@@ -21,6 +21,7 @@ pub const MAX_BATCH_SIZE: &str = "max.batch.size";
 
 pub const TOPIC_PREFIX: &str = "topic.prefix";
 pub const TOPIC_DELIMITER: &str = "topic.delimiter";
+pub const TOPIC_HASH_ENABLED: &str = connect_copy::topic_name::HASH_SETTING;
 pub const TOMBSTONES_ON_DELETE: &str = "tombstones.on.delete";
 pub const SKIP_MESSAGES_WITHOUT_CHANGE: &str = "skip.messages.without.change";
 pub const EXTENDED_HEADERS_ENABLED: &str = "extended.headers.enabled";
@@ -157,6 +158,16 @@ pub fn topic_delimiter() -> ConfigKey {
     key(TOPIC_DELIMITER, Type::String, Low, "Delimiter between the parts of a topic name.")
         .default_value(".")
         .validator(topic_part())
+}
+
+pub fn topic_hash_enabled() -> ConfigKey {
+    key(
+        TOPIC_HASH_ENABLED,
+        Type::Boolean,
+        Low,
+        "Whether a topic ends with a hash if Kafka does not allow its table's name.",
+    )
+    .default_value(false)
 }
 
 pub fn tombstones_on_delete() -> ConfigKey {

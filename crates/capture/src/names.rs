@@ -1,15 +1,15 @@
 //! Builds the names of topics, schemas and fields.
 
-use crate::modes::NameMode;
+use connect_copy::topic_name;
 
-/// Kafka's limit for topic names.
-const MAX_TOPIC_BYTES: usize = 249;
+use crate::modes::NameMode;
 
 /// Builds the topic names of a connector.
 #[derive(Debug, Clone, Default)]
 pub struct TopicNames {
     pub prefix: String,
     pub delimiter: String,
+    pub appends_hash: bool,
     /// `topic.transaction`
     pub transactions: String,
     pub heartbeats: String,
@@ -20,11 +20,8 @@ impl TopicNames {
     pub fn for_table(&self, schema: &str, name: &str) -> String {
         let parts = [&*self.prefix, schema, name].into_iter().filter(|part| !part.trim().is_empty());
         let topic = parts.collect::<Vec<_>>().join(&*self.delimiter);
-        let is_allowed = |ch: &char| ch.is_ascii_alphanumeric() || "._-".contains(*ch);
-        // Java sees a character beyond U+FFFF as two characters, so Debezium replaces it with two underscores.
-        let chars = topic.chars().flat_map(|ch| std::iter::repeat_n(ch, ch.len_utf16()));
-        let topic = chars.map(|ch| if is_allowed(&ch) { ch } else { '_' });
-        topic.take(MAX_TOPIC_BYTES).collect()
+
+        topic_name::sanitize(&topic, self.appends_hash)
     }
 
     pub fn for_transactions(&self) -> String {
@@ -85,6 +82,7 @@ mod tests {
         TopicNames {
             prefix: "shop".to_owned(),
             delimiter: delimiter.to_owned(),
+            appends_hash: false,
             transactions: "transaction".to_owned(),
             heartbeats: "beats".to_owned(),
         }
@@ -95,7 +93,7 @@ mod tests {
         assert_eq!(topics(".").for_table("public", "orders"), "shop.public.orders");
         assert_eq!(topics("-").for_table("public", "Größe 1$"), "shop-public-Gr__e_1_");
         assert_eq!(topics(".").for_table("public", "😀"), "shop.public.__");
-        assert_eq!(topics(".").for_table("", &"a".repeat(300)).len(), MAX_TOPIC_BYTES);
+        assert_eq!(topics(".").for_table("", &"a".repeat(300)).len(), 249);
         assert_eq!(topics("-").for_transactions(), "shop-transaction");
         assert_eq!(topics("-").for_messages(), "shop.message");
     }

@@ -181,6 +181,11 @@ pub trait CopyTarget: CopyConnector {
         false
     }
 
+    /// Returns whether the sink cannot read several tables from one topic.
+    fn requires_topic_per_table(&self) -> bool {
+        false
+    }
+
     /// Returns whether another sink, of any class, writes to the database of this one.
     fn shares_database(&self, config: &Props, other: &Props) -> bool {
         self.identity_settings().iter().all(|setting| config.get(*setting) == other.get(*setting))

@@ -36,6 +36,7 @@ pub mod sink_settings;
 mod suspect;
 mod table;
 pub mod table_list;
+pub mod topic_name;
 
 pub use chain::{Chain, ChainStep, may_leave_stale_rows};
 pub use column_rule::{ColumnRule, ColumnType, Content};

@@ -119,6 +119,10 @@ impl CopyTarget for IcebergTarget {
         true
     }
 
+    fn requires_topic_per_table(&self) -> bool {
+        true
+    }
+
     fn shares_database(&self, config: &Props, other: &Props) -> bool {
         let address = |config: &Props| {
             let as_written = || Some(value(config, URI).or(value(config, WAREHOUSE))?.to_owned());

@@ -160,6 +160,7 @@ impl RecordSettings {
             topics: TopicNames {
                 prefix: config.string(TOPIC_PREFIX).to_owned(),
                 delimiter: config.string(TOPIC_DELIMITER).to_owned(),
+                appends_hash: config.bool(TOPIC_HASH_ENABLED),
                 ..TopicNames::default()
             },
             schema_names: mode(config, SCHEMA_NAME_ADJUSTMENT_MODE, NameMode::parse)?,

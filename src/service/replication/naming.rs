@@ -3,6 +3,8 @@
 use connect_access::{Forbidden, Role};
 use connect_api::CapturedTables;
 use connect_copy::check;
+use connect_copy::settings::is_enabled;
+use connect_copy::topic_name::HASH_SETTING;
 use connect_health::checks::list;
 use connect_rest_model::{CheckOutcome, ReplicationPlan};
 use connect_storage::config_records::TargetState;
@@ -131,8 +133,10 @@ impl RequestContext {
         };
 
         let prefix = plan.source.config.get("topic.prefix").unwrap_or(&plan.name);
+        let appends_hash = is_enabled(&plan.source.config, HASH_SETTING);
+
         let names = tables.iter().map(|(schema, table)| format!("{}.{table}", schema.as_deref().unwrap_or(database)));
-        let topics: Vec<String> = names.map(|table| table_topic(prefix, &table)).collect();
+        let topics: Vec<String> = names.map(|table| table_topic(prefix, &table, appends_hash)).collect();
         let Ok(Some(topics)) = routed_names(&self.deps.registry(), &plan.source.config, &topics) else { return };
 
         for (connector, usage) in [(&mut plan.source, TopicUse::Write), (&mut plan.sink, TopicUse::Read)] {

@@ -104,8 +104,11 @@ impl RequestContext {
             return Ok(BTreeSet::new());
         }
 
+        // The source's settings may be gone.
         let memos = table_notes::cached_memos(&*self.stores.offsets, &copy.source);
-        claimed.extend(memos.keys().map(|key| table_topic(&copy.name, &key.table)));
+        for appends_hash in [false, true] {
+            claimed.extend(memos.keys().map(|key| table_topic(&copy.name, &key.table, appends_hash)));
+        }
 
         let positioned = self.positioned_partitions(&copy.sink);
         let applied: BTreeSet<&str> = positioned.iter().map(|partition| &*partition.topic).collect();
@@ -193,9 +196,9 @@ pub(super) fn login_of(connector: &str) -> Props {
     Props::from_iter([("name".to_owned(), connector.to_owned())])
 }
 
-/// Returns Debezium's topic for a qualified table name.
-pub(super) fn table_topic(prefix: &str, table: &str) -> String {
-    format!("{prefix}.{}", table.replace(|it: char| !it.is_ascii_alphanumeric() && !"._-".contains(it), "_"))
+/// Returns the topic for a qualified table name.
+pub(super) fn table_topic(prefix: &str, table: &str, appends_hash: bool) -> String {
+    connect_copy::topic_name::sanitize(&format!("{prefix}.{table}"), appends_hash)
 }
 
 async fn beginnings(

@@ -4,7 +4,9 @@ use connect_api::Props;
 use connect_config::WorkerConfig;
 use connect_copy::settings::set;
 use connect_copy::table_list::ListKind;
-use connect_copy::{CopyConnector, CopySource, CopyTarget, Endpoint, NewCopy, TopicStorage, URL_CHECK, check};
+use connect_copy::{
+    CopyConnector, CopySource, CopyTarget, Endpoint, NewCopy, TopicStorage, URL_CHECK, check, topic_name,
+};
 use connect_rest_model::{CheckOutcome, PlannedConnector, ReplicationPlan, ReplicationRequest};
 use twox_hash::XxHash3_64;
 
@@ -137,6 +139,10 @@ impl<'a> Planner<'a> {
 
         set(&mut source.config, &[(TOPIC_PREFIX, name)]);
         source.config.extend(self.chosen.source.clone());
+
+        if self.target.requires_topic_per_table() && self.source.jar().is_none() {
+            set(&mut source.config, &[(topic_name::HASH_SETTING, "true")]);
+        }
 
         let identity = [&self.worker.group_id, name, &self.source_endpoint.location, &self.target_endpoint.location];
         let copy = NewCopy {

@@ -107,4 +107,15 @@ async fn non_ascii_names_of_equal_length_stay_separate() {
 
     pipeline.copy.start_worker().await;
     pipeline.await_equal().await;
+
+    let update = ["replicate", &pipeline.source_url(), &pipeline.lake.url(), "--name=copy", "--update", "--yes"];
+    pipeline.copy.run(&[&update[..], &["--tables=注文,訪問"]].concat()).await.expect(0, &[]);
+
+    // The source has to find the table of a topic.
+    pipeline.lake.execute("DROP TABLE 訪問").unwrap();
+    pipeline.source.run("INSERT INTO 注文 VALUES (1, 'again')");
+    pipeline.await_equal().await;
+
+    let ended = pipeline.copy.run(&["delete", "copy", "--yes", "--drop-resources"]).await;
+    ended.expect(0, &["Deleted 2 topics"]);
 }

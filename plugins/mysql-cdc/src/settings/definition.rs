@@ -126,6 +126,7 @@ fn records() -> Vec<ConfigKey> {
     let mut keys = vec![
         shared::topic_prefix(),
         shared::topic_delimiter(),
+        shared::topic_hash_enabled(),
         shared::tombstones_on_delete(),
         key(
             SKIP_MESSAGES_WITHOUT_CHANGE,

@@ -4,7 +4,8 @@ use connect_api::{ConfigKey, Importance, Type, Validator};
 use connect_capture::definition::{self as shared, choice, key};
 pub(super) use connect_capture::definition::{
     COLUMN_EXCLUDE_LIST, COMPACT_ENVELOPE, EXTENDED_HEADERS_ENABLED, FIELD_NAME_ADJUSTMENT_MODE, MESSAGE_KEY_COLUMNS,
-    SCHEMA_NAME_ADJUSTMENT_MODE, SKIP_MESSAGES_WITHOUT_CHANGE, TOMBSTONES_ON_DELETE, TOPIC_DELIMITER, TOPIC_PREFIX,
+    SCHEMA_NAME_ADJUSTMENT_MODE, SKIP_MESSAGES_WITHOUT_CHANGE, TOMBSTONES_ON_DELETE, TOPIC_DELIMITER,
+    TOPIC_HASH_ENABLED, TOPIC_PREFIX,
 };
 
 use super::modes::{BinaryMode, DecimalMode, FailureMode, HstoreMode, IntervalMode, TimeMode};
@@ -41,6 +42,7 @@ fn topics() -> Vec<ConfigKey> {
     vec![
         shared::topic_prefix(),
         shared::topic_delimiter(),
+        shared::topic_hash_enabled(),
         key(
             TOPIC_TRANSACTION,
             Type::String,

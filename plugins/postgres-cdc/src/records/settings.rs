@@ -9,7 +9,8 @@ use super::definition::{
     EXACT_VALUES, EXTENDED_HEADERS_ENABLED, FIELD_NAME_ADJUSTMENT_MODE, HSTORE_HANDLING_MODE,
     INCLUDE_UNKNOWN_DATATYPES, INTERVAL_HANDLING_MODE, MONEY_FRACTION_DIGITS, SCHEMA_NAME_ADJUSTMENT_MODE,
     SKIP_MESSAGES_WITHOUT_CHANGE, SKIP_NULLABLE_INDEXES, TIME_PRECISION_MODE, TOMBSTONES_ON_DELETE, TOPIC_DELIMITER,
-    TOPIC_HEARTBEAT_NAME, TOPIC_HEARTBEAT_PREFIX, TOPIC_PREFIX, TOPIC_TRANSACTION, UNAVAILABLE_VALUE_PLACEHOLDER,
+    TOPIC_HASH_ENABLED, TOPIC_HEARTBEAT_NAME, TOPIC_HEARTBEAT_PREFIX, TOPIC_PREFIX, TOPIC_TRANSACTION,
+    UNAVAILABLE_VALUE_PLACEHOLDER,
 };
 use super::modes::{BinaryMode, DecimalMode, FailureMode, HstoreMode, IntervalMode, TimeMode};
 use super::value_rules::mode_values;
@@ -105,6 +106,7 @@ fn topics(config: &ParsedConfig) -> TopicNames {
     TopicNames {
         prefix: prefix.to_owned(),
         delimiter: delimiter.to_owned(),
+        appends_hash: config.bool(TOPIC_HASH_ENABLED),
         transactions: config.string(TOPIC_TRANSACTION).to_owned(),
         heartbeats: heartbeats.unwrap_or_else(|| [heartbeat_prefix, prefix].join(delimiter)),
     }
