@@ -21,7 +21,7 @@ from cluster import WAIT_SECONDS, Cluster, wait_for
 
 KILLS = 20
 SOURCE, SINK = "shop-source", "shop-sink"
-TABLES = ["accounts", "history", "visits", "order lines", "documents"]
+TABLES = ["accounts", "history", "visits", "order lines"]
 BUSY_TABLES = TABLES[:3]
 
 SCHEMA = """
@@ -37,12 +37,7 @@ SCHEMA = """
     INSERT INTO visits SELECT 0, nullif(i % 5, 0) FROM generate_series(1, 200) i;
 
     CREATE TABLE "order lines" (n int PRIMARY KEY, day date);
-    INSERT INTO "order lines" SELECT i, date '2020-01-01' + i FROM generate_series(1, 100) i;
-
-    -- Large enough for an upload in parts.
-    CREATE TABLE documents (n int PRIMARY KEY, body text);
-    INSERT INTO documents
-        SELECT i / 10000, string_agg(md5(i::text), '') FROM generate_series(1, 1000000) i GROUP BY 1"""
+    INSERT INTO "order lines" SELECT i, date '2020-01-01' + i FROM generate_series(1, 100) i"""
 
 TRANSACTION = """
     UPDATE accounts SET balance = balance + 0.01, changed = now() WHERE id = md5(({n} * 37 % 1000)::text)::uuid;
@@ -56,9 +51,9 @@ TRANSACTION = """
     INSERT INTO visits VALUES ({n}, NULL), ({n}, NULL)"""
 
 
-def replicate(cluster, name, catalog_settings, *options, secret=None, exit_code=0):
+def replicate(cluster, name, catalog_settings, *options, interval_ms=2000, secret=None, exit_code=0):
     settings = {
-        "iceberg.control.commit.interval-ms": 2000,
+        "iceberg.control.commit.interval-ms": interval_ms,
         "iceberg.catalog.rest.client.socket-timeout-ms": TIMEOUT_SECONDS * 1000,
         "iceberg.tables.auto-create-props.history.expire.max-snapshot-age-ms": 60_000,
         **{f"iceberg.catalog.{setting}": value for setting, value in catalog_settings.items()},
@@ -267,6 +262,20 @@ def check_signed_copy(cluster):
     assert_equal(cluster, "signed", "goods")
 
 
+def check_large_file(cluster):
+    cluster.source.execute("""CREATE SCHEMA large; CREATE TABLE large.documents (n int PRIMARY KEY, body text);
+        INSERT INTO large.documents
+            SELECT i / 10000, string_agg(md5(i::text), '') FROM generate_series(1, 700000) i GROUP BY 1""")
+
+    # Frequent commits would divide the rows among small files.
+    replicate(cluster, "large", {}, "--tables=large.*", interval_ms=3_600_000, secret=CLIENT_SECRET)
+
+    expected = cluster.source.execute("TABLE large.documents ORDER BY n").fetchall()
+    assert sorted(cluster.engines.read_with_pyiceberg("large.documents")) == expected
+    assert cluster.store_gateway.counts["uploads in parts"] > 0
+    assert not [key for key in cluster.store.keys("lake", "large/") if key.endswith(".upload")]
+
+
 STEPS = [
     lost_responses,
     freezes,
@@ -299,10 +308,9 @@ def check(cluster, steps):
         assert_equal(cluster, "public", table)
 
     check_signed_copy(cluster)
+    check_large_file(cluster)
 
     counts = cluster.gateway.counts + cluster.store_gateway.counts
-    assert counts["uploads in parts"] > 0, counts
-    assert not [key for key in cluster.store.keys("lake", "public/documents/") if key.endswith(".upload")]
     assert not counts.keys() & {"AccessDenied", "SignatureDoesNotMatch", "commits with 400"}, counts
     for worker, text in itertools.product(cluster.workers, (SECRET, "panicked")):
         assert text not in worker.log.read_text(), f"{worker.log} contains '{text}'"
