@@ -378,6 +378,11 @@ pub trait SinkTask: Send {
         Ok(())
     }
 
+    /// Like [`SinkTask::publish_buffered`], but only the records of this topic are needed.
+    async fn publish_buffered_topic(&mut self, _topic: &str) -> Result<()> {
+        self.publish_buffered().await
+    }
+
     /// Called when partitions are revoked from the task, after `pre_commit` and before the offsets are committed.
     async fn close(&mut self, _partitions: &[TopicPartition]) -> Result<()> {
         Ok(())

@@ -4,9 +4,9 @@
 mod faults;
 mod fixture;
 #[cfg(feature = "slow-tests")]
-mod publishing;
-#[cfg(feature = "slow-tests")]
 mod operations;
+#[cfg(feature = "slow-tests")]
+mod publishing;
 #[cfg(feature = "slow-tests")]
 mod tables;
 #[cfg(feature = "slow-tests")]

@@ -27,7 +27,7 @@ pub enum Command {
     Describe(describe::Arguments),
     /// List the tables of a connector or copy with their state, progress and problems, or dismiss their marks.
     Tables(tables::Arguments),
-    /// Compare a copy or a JDBC sink with its PostgreSQL source, and repair it. Exits with 3 unless they are equal.
+    /// Compare a copy or a JDBC sink with its source, and repair it. Exits with 3 unless they are equal.
     Verify(crate::verify::Arguments),
     /// Print a connector's log lines from all workers.
     Logs(logs::Arguments),

@@ -1,6 +1,6 @@
 //! Passes the progress of a database copy from a task's runner to the part of the worker that measures the copy's age.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -45,7 +45,7 @@ struct State {
     in_flight: Vec<Confirmation>,
     sent: Option<SentThrough>,
     is_flush_requested: bool,
-    is_publish_requested: bool,
+    publish_requests: BTreeSet<Option<String>>,
     durable: Option<DurableOffsets>,
 }
 
@@ -91,13 +91,13 @@ impl CopyProgress {
         self.0.lock().as_mut().is_some_and(|state| std::mem::take(&mut state.is_flush_requested))
     }
 
-    /// Makes a sink's next commit call `publish_buffered` first.
-    pub fn request_publish(&self) {
-        self.0.lock().get_or_insert_default().is_publish_requested = true;
+    /// Makes a sink's next commit publish the buffered records of one topic, or of all.
+    pub fn request_publish(&self, topic: Option<String>) {
+        self.0.lock().get_or_insert_default().publish_requests.insert(topic);
     }
 
-    pub fn take_publish_request(&self) -> bool {
-        self.0.lock().as_mut().is_some_and(|state| std::mem::take(&mut state.is_publish_requested))
+    pub fn take_publish_requests(&self) -> BTreeSet<Option<String>> {
+        self.0.lock().as_mut().map(|state| std::mem::take(&mut state.publish_requests)).unwrap_or_default()
     }
 
     pub fn set_durable(&self, durable: DurableOffsets) {

@@ -302,7 +302,7 @@ impl SinkLoop {
     async fn publish_before_bad_record(&mut self) {
         if self.dead_letters.errors.has_isolated_record()
             && self.control.may_commit()
-            && let Err(failure) = self.task.publish_buffered().await
+            && let Err(failure) = self.task.publish_buffered(None).await
         {
             tracing::warn!(failure = failure.message, "failed to write the records before the bad record");
         }

@@ -93,6 +93,11 @@ impl SinkTask for IcebergSinkTask {
         Ok(())
     }
 
+    async fn publish_buffered_topic(&mut self, topic: &str) -> Result<()> {
+        self.replica()?.store().publish(|partition| *partition.topic == *topic).await;
+        Ok(())
+    }
+
     async fn close(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         let replica = self.replica()?;
 

@@ -14,7 +14,7 @@ use crate::service::{HerderError, HerderResult, RequestContext};
 const REPEAT_DELAY_MIN: Duration = Duration::from_millis(250);
 const REPEAT_DELAY_MAX: Duration = Duration::from_secs(30);
 
-/// Doubles the time between the requests of one wait, since each costs a commit of every changed table.
+/// Doubles the time between the requests of one wait, since each costs a commit.
 #[derive(Default)]
 pub(in crate::service) struct PublishBackoff {
     delay: Duration,
@@ -38,6 +38,8 @@ impl PublishBackoff {
 #[derive(Serialize, Deserialize)]
 pub(in crate::service) struct PublishQuery {
     sink: String,
+    /// Spares the other tables a commit.
+    topic: Option<String>,
 }
 
 impl Observation for PublishQuery {
@@ -49,7 +51,7 @@ impl Observation for PublishQuery {
         let mut age = Duration::ZERO;
 
         for (_, metrics) in context.deps.metrics.tasks_of(&self.sink) {
-            metrics.copy.request_publish();
+            metrics.copy.request_publish(self.topic.clone());
 
             let backlog = metrics.health().report().backlog;
             age = age.max(backlog.and_then(|it| it.oldest?.elapsed().ok()).unwrap_or_default());
@@ -72,17 +74,18 @@ impl RequestContext {
         if age.has_positions {
             store::put_awaited(self, sink, age.time_ms).await.map_err(|error| offset_write_error(&error))?;
         } else {
-            self.request_publish(sink).await;
+            self.request_publish(sink, None).await;
         }
         Ok(age)
     }
 
     /// Returns the age of the sink's oldest unpublished record, or `None` if one of its workers has not responded.
-    pub(in crate::service) async fn request_publish(&self, sink: &str) -> Option<Duration> {
+    pub(in crate::service) async fn request_publish(&self, sink: &str, topic: Option<&str>) -> Option<Duration> {
         let statuses = self.stores.status.snapshot();
         let has_task = |worker: &str| statuses.tasks(sink).any(|(_, status)| status.reported.worker_id == worker);
 
-        let gathered = self.gather_from(|worker| has_task(worker).then(|| PublishQuery { sink: sink.into() })).await;
+        let query = || PublishQuery { sink: sink.into(), topic: topic.map(str::to_owned) };
+        let gathered = self.gather_from(|worker| has_task(worker).then(query)).await;
         let age = gathered.answers.iter().map(|(_, age)| **age).max().unwrap_or_default();
 
         gathered.missing.is_empty().then_some(age)
@@ -97,7 +100,7 @@ impl RequestContext {
 
         loop {
             let waited = started_at.elapsed();
-            if self.request_publish(connector).await.is_some_and(|age| age <= waited) {
+            if self.request_publish(connector, None).await.is_some_and(|age| age <= waited) {
                 return;
             }
 

@@ -103,7 +103,7 @@ impl SinkFollower {
         let passed = checkpoints.pass(&durable).await?;
 
         if checkpoints.should_publish(&durable).await? {
-            self.task.metrics.copy.request_publish();
+            self.task.metrics.copy.request_publish(None);
             self.next_flush_at = Instant::now();
         }
         Ok(passed)

@@ -178,7 +178,7 @@ impl RunningPipeline {
 
         let ranges = reading::topic_ranges(&*self.backend.admin(), finder.reader(), topic).await;
         let mut unwritten = ranges.map_err(to_connect_error)?.unwrap_or_default();
-        let mut wait = Wait::new(&self.context, &self.sink, table);
+        let mut wait = Wait { topic: Some(topic), ..Wait::new(&self.context, &self.sink, table) };
 
         loop {
             let committed = self.context.resume_offsets(&self.group_clients, &self.sink, &self.group).await;
@@ -299,6 +299,8 @@ struct Wait<'a> {
     query: CommitQuery,
     /// Set for a sink with a commit interval.
     publishing: Option<PublishBackoff>,
+    /// The topic that such a sink has to publish.
+    topic: Option<&'a str>,
     started_at: Instant,
     moved_at: Instant,
     /// When all of the connector's workers last responded.
@@ -311,7 +313,7 @@ impl<'a> Wait<'a> {
         let publishing = context.commit_interval_ms(connector).map(|_| PublishBackoff::default());
         let now = Instant::now();
 
-        Wait { context, query, publishing, started_at: now, moved_at: now, reached_at: now }
+        Wait { context, query, publishing, topic: None, started_at: now, moved_at: now, reached_at: now }
     }
 
     /// Asks for a commit and gives it some time. Fails if the connector makes no progress.
@@ -322,7 +324,7 @@ impl<'a> Wait<'a> {
         let tasks: Vec<_> = stores.status.snapshot().tasks(connector).map(|(_, it)| it.reported.clone()).collect();
 
         if self.publishing.as_mut().is_some_and(PublishBackoff::admit) {
-            context.request_publish(connector).await;
+            context.request_publish(connector, self.topic).await;
         }
 
         let query = |worker: &str| tasks.iter().any(|task| task.worker_id == worker).then(|| self.query.clone());

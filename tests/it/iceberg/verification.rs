@@ -127,3 +127,15 @@ async fn scheduled_verification_repairs_a_busy_table() {
     assert!(pipeline.copy.reaches(async || pipeline.copy.is_healthy().await).await);
     assert_eq!(pipeline.copied_rows("orders").await, 9 + 2);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn verification_commits_only_the_table_that_it_compares() {
+    let pipeline = Pipeline::new(&[ORDERS, VISITS]).await;
+    pipeline.replicate_and_wait(&[]).await;
+
+    pipeline.source.run("DELETE FROM visits; DELETE FROM orders WHERE id = 1");
+    pipeline.copy.run(&["verify", "copy", "public.orders"]).await.expect(0, &[]);
+
+    assert_eq!(pipeline.lake.execute("SELECT count(*) FROM visits").unwrap(), "30");
+}

@@ -79,9 +79,14 @@ impl SinkCallbacks {
         self.task.pre_commit(offsets).await.map_err(failed_in(Phase::Flush))
     }
 
-    pub(super) async fn publish_buffered(&mut self) -> Result<(), Failure> {
+    pub(super) async fn publish_buffered(&mut self, topic: Option<&str>) -> Result<(), Failure> {
         self.phase.enter(Phase::Flush);
-        self.task.publish_buffered().await.map_err(failed_in(Phase::Flush))
+
+        let published = match topic {
+            Some(topic) => self.task.publish_buffered_topic(topic).await,
+            None => self.task.publish_buffered().await,
+        };
+        published.map_err(failed_in(Phase::Flush))
     }
 
     pub(super) async fn close(&mut self, partitions: &[TopicPartition]) -> Result<(), Failure> {

@@ -213,8 +213,8 @@ impl SinkCommitter {
         let is_conclusive = !self.task_commits_offsets && !self.unconfirmed.is_awaiting_redelivery(progress);
         let count_before = count_unconfirmed(progress);
 
-        if self.metrics.copy.take_publish_request() {
-            task.publish_buffered().await?;
+        for topic in self.metrics.copy.take_publish_requests() {
+            task.publish_buffered(topic.as_deref()).await?;
         }
 
         let observer = Some(&self.metrics.copy).filter(|copy| copy.take_flush_request());
