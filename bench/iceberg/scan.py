@@ -1,4 +1,4 @@
-"""Compares full scans of a table after many commits with those of a fresh copy of the same rows."""
+"""Compares full scans of a table after many commits with scans of a fresh copy of the same rows."""
 
 import argparse
 import random

@@ -68,7 +68,7 @@ pub(crate) trait Catalog: Send + Sync {
 
     async fn list_tables(&self) -> Result<Vec<TargetName>>;
 
-    /// Tests the connection, and leaves nothing behind.
+    /// Tests the connection, without creating anything.
     async fn check(&self) -> Result<()>;
 }
 

@@ -1,4 +1,4 @@
-//! Tries the catalog, and checks the tables that the sink would write. It leaves nothing behind.
+//! Tries the catalog, and checks the tables that the sink would write. It creates nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -89,7 +89,7 @@ pub(crate) async fn invalidate(catalog: &dyn Catalog, connector: &str, topics: &
     Ok(topics.iter().all(|topic| found.iter().any(|it| it == topic)))
 }
 
-/// Returns those of the topics for which the table has a position.
+/// Returns each given topic for which the table has a position.
 async fn invalidate_table(
     catalog: &dyn Catalog,
     name: &TargetName,

@@ -41,7 +41,7 @@ struct SinkCatalog {
 struct EventRow<'a> {
     table: SourceTable<'a>,
     row: &'a Struct,
-    /// The positions of its fields, starting with those of the key.
+    /// The positions of its fields, starting with the key fields.
     order: Vec<usize>,
     key_count: usize,
 }

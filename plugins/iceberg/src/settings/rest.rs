@@ -25,7 +25,7 @@ pub(crate) struct RestSettings {
 pub(crate) enum Auth {
     None,
     Token(String),
-    OAuth {
+    OAuth2 {
         client_id: Option<String>,
         client_secret: String,
         server: Option<Url>,
@@ -113,7 +113,7 @@ fn auth(config: &ParsedConfig, props: &Props) -> Parsed<Auth> {
 fn oauth(credential: &str, config: &ParsedConfig, props: &Props) -> Parsed<Auth> {
     let (client_id, client_secret) = credential.split_once(':').unwrap_or(("", credential));
 
-    Ok(Auth::OAuth {
+    Ok(Auth::OAuth2 {
         client_id: Some(client_id.to_owned()).filter(|id| !id.is_empty()),
         client_secret: client_secret.to_owned(),
         server: url(props, OAUTH_URI)?,

@@ -12,7 +12,7 @@ use super::keys::{Key, KeyRange, hash_rows};
 use crate::columns::Encoder;
 use crate::error::Error;
 
-/// Omitted values are large, and those of one batch are in memory together.
+/// A batch holds all its omitted values in memory, and they are large.
 const OMITTED_VALUES_MAX: usize = 200;
 
 pub(super) struct Event<'a> {

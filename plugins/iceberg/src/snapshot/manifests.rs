@@ -1,4 +1,4 @@
-//! Reads the manifests of a snapshot, and writes those of the next one.
+//! Reads and writes the manifests of snapshots.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;

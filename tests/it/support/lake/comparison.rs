@@ -12,7 +12,7 @@ const SOURCE_COLUMNS: &str = "
         AND attnum > 0 AND NOT attisdropped";
 
 impl Lake {
-    /// Returns the lines of the source and of the copy: those of the columns if they differ, and else those of the rows.
+    /// Returns the lines of the source and of the copy: their columns if those differ, and else their rows.
     /// Only an unmanaged copy may have additional tables and columns.
     pub fn lines_of_copy(
         &self,

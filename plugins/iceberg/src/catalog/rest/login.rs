@@ -35,7 +35,7 @@ impl Login {
             Auth::None => Ok(Login::None),
             Auth::Token(token) => Ok(Login::Token(token.clone())),
             Auth::SigV4 { service, region } => Ok(Login::SigV4(Signer::new(store, service, region.as_deref())?.into())),
-            Auth::OAuth { client_id, client_secret, server, scope, audience, resource } => {
+            Auth::OAuth2 { client_id, client_secret, server, scope, audience, resource } => {
                 let mut fields = vec![
                     ("grant_type", "client_credentials"),
                     ("client_id", client_id.as_deref().unwrap_or_default()),
