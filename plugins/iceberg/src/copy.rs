@@ -35,7 +35,12 @@ impl CopyConnector for IcebergTarget {
     }
 
     fn recommended(&self) -> Recommended {
-        Recommended::sink().with_copy_only(&[("consumer.override.max.poll.records", "2000")])
+        Recommended::sink().with_copy_only(&[
+            ("consumer.override.max.poll.records", "2000"),
+            // The consumer prefetches during each commit, when the sink needs the most memory.
+            ("consumer.override.queued.min.messages", "10000"),
+            ("consumer.override.max.partition.fetch.bytes", "200000"),
+        ])
     }
 
     fn managed_settings(&self, _is_same_product: bool) -> Option<ManagedSettings> {

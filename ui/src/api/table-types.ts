@@ -147,7 +147,7 @@ export interface CopyAge {
   state: CopyState;
   age_ms: number | null;
   complete_through_ms: number | null;
-  commit_interval_ms?: number | null;
+  commit_interval_ms?: number;
   time_ms: number;
 }
 

@@ -12,11 +12,11 @@ use crate::sink::slot::{PATIENCE, Slot};
 use crate::sink::writer::{Job, Writer};
 
 /// The memory for one table's rows.
-const ROW_BYTES_MAX: usize = 32 << 20;
+const ROW_BYTES_MAX: usize = 24 << 20;
 /// The memory for one table's keys.
-const KEY_BYTES_MAX: usize = 64 << 20;
+const KEY_BYTES_MAX: usize = 32 << 20;
 /// The memory for all drafts of a task.
-const TASK_BYTES_MAX: usize = 128 << 20;
+const TASK_BYTES_MAX: usize = 96 << 20;
 /// What remains for the other tables if the drafts of slow or failing ones have taken all of it.
 const RESERVED_BYTES: usize = 4 << 20;
 const MEMORY_WAIT: Duration = Duration::from_secs(10);
