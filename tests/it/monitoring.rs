@@ -145,6 +145,7 @@ async fn check_rules(prometheus: &Prometheus) {
     let expected = [
         "kafka_connect_connector_warning_conditions",
         "kafka_connect_copy_age_seconds",
+        "kafka_connect_copy_caught_up",
         "kafka_connect_postgres_slot_bytes",
         "kafka_connect_worker_connector_restart_breaker_open_count",
     ];
