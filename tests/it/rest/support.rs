@@ -306,6 +306,7 @@ impl ManagementApi for FakeService {
     }
 
     fn publish_copy(&self, sink: String) -> Pending<'_, connect_rest_model::CopyAge> {
+        self.record_call(format!("publish {sink}"));
         self.copy_age(sink)
     }
 
