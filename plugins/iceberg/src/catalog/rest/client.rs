@@ -137,7 +137,7 @@ impl CatalogConfig {
         merged.extend(settings.prefix.clone().map(|prefix| ("prefix".to_owned(), prefix)));
         merged.extend(properties(&body.overrides));
 
-        // The login must not go to another server. Behind a proxy, a catalog often states its internal address.
+        // The login must not go to another server. A proxied catalog often states its internal address.
         let uri = body.overrides["uri"].as_str().and_then(http_url).filter(|uri| uri.origin() == settings.uri.origin());
 
         // A prefix is already encoded, and may have several segments.
