@@ -22,6 +22,8 @@ use super::{
 /// How many directories are remembered as durable.
 const MAX_KNOWN_DIRECTORIES: usize = 8192;
 const VISIT_QUEUE_FILES: usize = 1024;
+/// The most memory that a read reserves before it has checked its range, which may come from a damaged file.
+const RESERVED_BYTES_MAX: u64 = 64 << 20;
 
 #[derive(Clone)]
 pub struct LocalStore(Arc<Tree>);
@@ -234,13 +236,13 @@ fn listed_file(path: String, metadata: Option<fs::Metadata>) -> FileInfo {
     }
 }
 
-fn read(path: &Path, range: Option<Range<u64>>) -> io::Result<Bytes> {
+fn read(path: &Path, range: Option<Range<u64>>, mut contents: Vec<u8>) -> io::Result<Bytes> {
     let Some(range) = range else { return fs::read(path).map(Bytes::from) };
     let file = File::open(path)?;
     if range.end > file.metadata()?.len() {
         return Err(io::Error::new(ErrorKind::UnexpectedEof, format!("it has fewer than {} bytes", range.end)));
     }
-    let mut contents = vec![0; range.end.saturating_sub(range.start) as usize];
+    contents.resize(range.end.saturating_sub(range.start) as usize, 0);
     file.read_exact_at(&mut contents, range.start)?;
     Ok(contents.into())
 }
@@ -272,7 +274,12 @@ impl Store for LocalStore {
     }
 
     async fn get(&self, path: &str, range: Option<Range<u64>>) -> StoreResult<Bytes> {
-        self.run("read", path, |_, path| read(path, range)).await
+        // mimalloc reuses a buffer that another thread has freed only after a hundred more allocations of its owner.
+        // A blocking thread allocates little else, so it would keep hundreds of megabytes.
+        let length = range.as_ref().map_or(0, |range| range.end.saturating_sub(range.start));
+        let buffer = Vec::with_capacity(length.min(RESERVED_BYTES_MAX) as usize);
+
+        self.run("read", path, |_, path| read(path, range, buffer)).await
     }
 
     async fn list(&self, directory: &str, after: Option<&str>) -> StoreResult<Vec<FileInfo>> {
