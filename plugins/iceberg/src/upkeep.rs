@@ -19,8 +19,8 @@ const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 /// A table is idle after this time without a snapshot.
 const IDLE_MS: i64 = 5000;
 
-/// The least number of commits between two full compactions.
-const FULL_COMPACTION_COMMITS: i64 = 16;
+/// The least number of commits that pay for a full compaction.
+const CREDIT_MIN: i64 = 16;
 
 /// Returns the properties of a new table.
 pub(crate) fn default_properties() -> HashMap<String, String> {
@@ -38,8 +38,8 @@ pub(crate) fn default_properties() -> HashMap<String, String> {
 pub(crate) struct Upkeep {
     /// The last situation that needed no compaction.
     inspected: Option<Situation>,
-    /// The sequence number at the last full compaction, or at the first run.
-    compacted_sequence: Option<i64>,
+    /// The commits up to this sequence number have paid for a full compaction, or precede the first run.
+    spent_sequence: Option<i64>,
     expired_at_ms: i64,
     snapshots_after_expiry: usize,
     swept_at_ms: i64,
@@ -72,7 +72,7 @@ impl Upkeep {
 
     pub async fn run_at(&mut self, catalog: &dyn Catalog, table: &Table, now_ms: i64) -> Result<()> {
         table.check_writable()?;
-        self.compacted_sequence.get_or_insert(table.metadata.last_sequence_number());
+        self.spent_sequence.get_or_insert(table.metadata.last_sequence_number());
 
         // The steps are independent. If a full disk fails the compaction, expiry is what frees space.
         let compacted = self.compact(catalog, table, now_ms).await;
@@ -85,13 +85,15 @@ impl Upkeep {
     /// Returns the table's situation if it is new and may need a compaction.
     fn uninspected(&self, metadata: &TableMetadata, now_ms: i64) -> Option<Situation> {
         let snapshot = metadata.current_snapshot()?;
-        let commits = self.compacted_sequence.map_or(0, |sequence| metadata.last_sequence_number() - sequence);
-        let is_idle = now_ms - snapshot.timestamp_ms() >= IDLE_MS;
-        let credit = if is_idle && commits >= FULL_COMPACTION_COMMITS { commits as u64 } else { 0 };
-
         let total = |name: &str| snapshot.summary().additional_properties.get(name)?.parse::<usize>().ok();
         let has_few_files = total(TOTAL_DATA_FILES).is_some_and(|count| count < compaction::MERGE_FILES);
-        if credit == 0 && has_few_files && total(TOTAL_DELETE_FILES) == Some(0) {
+        let has_deletes = total(TOTAL_DELETE_FILES) != Some(0);
+
+        let commits = self.spent_sequence.map_or(0, |sequence| metadata.last_sequence_number() - sequence);
+        let is_idle = now_ms - snapshot.timestamp_ms() >= IDLE_MS;
+        let credit = credit(commits, is_idle, has_deletes);
+
+        if credit == 0 && has_few_files && !has_deletes {
             return None;
         }
 
@@ -110,8 +112,8 @@ impl Upkeep {
         let files: Vec<FileStats> = edit.files.iter().map(FileStats::of).collect();
 
         if let Some(chosen) = policy.full(&files, situation.credit) {
-            let table = edit.compact(&chosen, catalog).await?;
-            self.compacted_sequence = Some(table.metadata.last_sequence_number());
+            edit.compact(&chosen, catalog).await?;
+            self.spent_sequence = self.spent_sequence.map(|sequence| sequence + situation.credit as i64);
         } else if let Some(chosen) = policy.routine(&files) {
             edit.compact(&chosen, catalog).await?;
         } else {
@@ -155,6 +157,17 @@ impl Upkeep {
 
         Ok(())
     }
+}
+
+/// Returns how many commits may pay for a full compaction now. A busy table saves half of them for when it is idle.
+fn credit(commits: i64, is_idle: bool, has_deletes: bool) -> u64 {
+    let available = match (is_idle, has_deletes) {
+        (true, _) => commits,
+        (false, true) => commits / 2,
+        (false, false) => 0,
+    };
+
+    if available >= CREDIT_MIN { available as u64 } else { 0 }
 }
 
 async fn reload(catalog: &dyn Catalog, table: &Table) -> Result<Table> {

@@ -16,6 +16,7 @@ use iceberg::writer::file_writer::{FileWriter, FileWriterBuilder, ParquetWriterB
 use self::lake::{Content, DAY_MS, Lake, now_ms, schema};
 use super::*;
 use crate::files::Rows;
+use crate::upkeep::Upkeep;
 
 fn rows(ids: std::ops::Range<i64>) -> Content {
     ids.map(|id| (id, id.to_string())).collect()
@@ -67,6 +68,25 @@ async fn large_file_gets_a_delete_file_unless_the_table_is_copy_on_write() {
         assert_eq!(lake.scan(lake.head()).await, rows(0..2));
         assert_eq!(Edit::load(&lake.table).await.unwrap().files[0].deletes.files.len(), delete_files);
     }
+}
+
+#[tokio::test]
+async fn deletes_are_compacted_while_busy_and_again_when_idle() {
+    let mut lake = Lake::new(&[]).await;
+    let mut upkeep = Upkeep::default();
+    let deleted_rows = async |lake: &Lake| Edit::load(&lake.table).await.unwrap().files[0].deletes.count();
+    lake.commit(&rows(0..200), &[], true).await;
+
+    for id in (165..200).rev() {
+        lake.commit(&Content::new(), &[id], false).await;
+        lake.maintain_with(&mut upkeep, lake.table.metadata.last_updated_ms()).await.unwrap();
+    }
+    assert_eq!(deleted_rows(&lake).await, Some(2));
+
+    lake.maintain_with(&mut upkeep, now_ms() + 60_000).await.unwrap();
+
+    assert_eq!(deleted_rows(&lake).await, Some(0));
+    assert_eq!(lake.scan(lake.head()).await, rows(0..165));
 }
 
 #[tokio::test]
