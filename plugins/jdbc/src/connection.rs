@@ -108,6 +108,15 @@ impl Connection {
         dispatch!(self, connection => connection.table_details(table).await)
     }
 
+    pub async fn definitions(&mut self, names: &[TableName]) -> Result<Vec<Option<(Table, TableDetails)>>> {
+        match self {
+            #[cfg(feature = "postgres")]
+            Connection::Postgres(connection) => Ok(connection.definitions(names).await),
+            #[cfg(any(feature = "mysql", feature = "sqlite"))]
+            _ => Ok(names.iter().map(|_| None).collect()),
+        }
+    }
+
     pub async fn inspect(&mut self, tables: &[TableName]) -> Result<Vec<Option<TableFacts>>> {
         dispatch!(self, connection => connection.inspect(tables).await)
     }

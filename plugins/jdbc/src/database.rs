@@ -122,6 +122,14 @@ impl Database {
         self.idle.put_unless_broken(connection, result.map_err(SqlError::into_non_row_error))
     }
 
+    /// Reads many tables with pipelined queries, which only PostgreSQL supports. `None` means that a table has to be
+    /// read on its own, which also reports any error.
+    pub(crate) async fn definitions(&self, names: &[TableName]) -> Result<Vec<Option<(Table, TableDetails)>>> {
+        let mut connection = Box::pin(self.connection()).await?;
+        let result = connection.watchdog().watch(Box::pin(connection.definitions(names))).await;
+        self.idle.put_unless_broken(connection, result)
+    }
+
     /// Looks up many tables at once, without locking them. `None` means that a table does not exist. MySQL does not
     /// tell that to a user without privileges for the table, which then counts as existing.
     pub(crate) async fn inspect(&self, tables: &[TableName]) -> Result<Vec<Option<TableFacts>>> {

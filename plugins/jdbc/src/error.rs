@@ -4,6 +4,8 @@ use std::fmt;
 
 use connect_api::{ConnectError, ErrorKind, Remedy};
 
+use crate::table::TableName;
+
 /// The result type of this crate.
 pub type Result<T> = std::result::Result<T, SqlError>;
 
@@ -56,6 +58,7 @@ pub struct SqlError {
     constraint_removal: Option<Box<str>>,
     /// The message without the table, and without any values that the server has quoted.
     summary: Option<Box<str>>,
+    table: Option<Box<TableName>>,
 }
 
 impl SqlError {
@@ -72,6 +75,7 @@ impl SqlError {
             statement: None,
             constraint_removal: None,
             summary: None,
+            table: None,
         }
     }
 
@@ -263,10 +267,16 @@ impl SqlError {
 
     /// Names the table in the message, but not in the summary, which is shown beside the table's name.
     #[must_use]
-    pub(crate) fn in_table(self, table: impl fmt::Display) -> Self {
+    pub(crate) fn in_table(self, table: &TableName) -> Self {
         let summary = self.summary().to_owned();
+        let error = SqlError { table: Some(Box::new(table.clone())), ..self };
 
-        self.with_context(format_args!("table {table}")).with_summary(summary)
+        error.with_context(format_args!("table {table}")).with_summary(summary)
+    }
+
+    /// Returns the table whose statement has failed, if it is known.
+    pub(crate) fn table(&self) -> Option<&TableName> {
+        self.table.as_deref()
     }
 
     /// Prefixes the message with the operation or object that failed: `table public.orders: ...`.

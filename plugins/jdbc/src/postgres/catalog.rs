@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use futures_util::future::join_all;
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Row, Statement};
 
@@ -95,7 +96,7 @@ impl Connection {
         rows.iter().map(|row| Ok(TableName { schema: Some(get(row, 0)?), name: get(row, 1)? })).collect()
     }
 
-    pub async fn table(&mut self, name: &TableName) -> Result<Option<Table>> {
+    pub async fn table(&self, name: &TableName) -> Result<Option<Table>> {
         let quoted = self.settings.dialect().quote_table(name);
         let params: &[(&(dyn ToSql + Sync), Type)] = &[(&quoted, Type::TEXT)];
         let request = async { self.client.query_typed(COLUMNS, params).await.map_err(|error| to_sql_error(&error)) };
@@ -123,7 +124,7 @@ impl Connection {
         in_transaction(&self.client, &self.settings, request).await?.iter().map(facts).collect()
     }
 
-    pub async fn table_details(&mut self, table: &Table) -> Result<TableDetails> {
+    pub async fn table_details(&self, table: &Table) -> Result<TableDetails> {
         let quoted = self.settings.dialect().quote_table(&table.name);
         let params: &[(&(dyn ToSql + Sync), Type)] = &[(&quoted, Type::TEXT)];
         let request = async { self.client.query_typed(DETAILS, params).await.map_err(|error| to_sql_error(&error)) };
@@ -142,6 +143,18 @@ impl Connection {
             }
         }
         Ok(details)
+    }
+
+    /// Each query sends its whole transaction when it is first polled, so this takes two round trips.
+    pub async fn definitions(&self, names: &[TableName]) -> Vec<Option<(Table, TableDetails)>> {
+        join_all(names.iter().map(|name| self.definition(name))).await
+    }
+
+    async fn definition(&self, name: &TableName) -> Option<(Table, TableDetails)> {
+        let table = self.table(name).await.ok().flatten()?;
+        let details = self.table_details(&table).await.ok()?;
+
+        Some((table, details))
     }
 
     /// Returns whether each result column is nullable. All columns count as nullable if they come from several tables,

@@ -110,13 +110,29 @@ impl SqlStore {
         Ok(regroup(Batch { rows: &rows, records: &work.records }, 0..rows.len()))
     }
 
+    /// Forgets the tables that another task may have altered, and reads the uncached ones together.
+    async fn load_tables(&mut self, works: &[Work<'_>], rows: &[BatchRows]) -> crate::Result<()> {
+        let tables = &mut self.writer.tables;
+        let mut uncached = BTreeSet::new();
+
+        for (work, rows) in works.iter().zip(rows) {
+            if self.tokens.insert(work.row.id.clone(), work.expected_token) != Some(work.expected_token) {
+                work.existing.iter().for_each(|name| tables.forget(&table_name(name)));
+            }
+
+            uncached.extend(rows.tables().filter(|name| tables.resolved_name(name).is_none()).cloned());
+        }
+
+        if uncached.len() > 1 {
+            Box::pin(tables.preload(&self.writer.database, &Vec::from_iter(uncached))).await?;
+        }
+        Ok(())
+    }
+
     async fn prepare<'a>(&mut self, work: &Work<'_>, batch: Batch<'a>, index: usize) -> Result<Prepared<'a>, Stop> {
         let existing: Vec<TableName> = work.existing.iter().map(table_name).collect();
         let tables = &mut self.writer.tables;
 
-        if self.tokens.insert(work.row.id.clone(), work.expected_token) != Some(work.expected_token) {
-            existing.iter().for_each(|name| tables.forget(name));
-        }
         batch.rows.tables().filter(|name| !existing.contains(name)).for_each(|name| tables.forget(name));
 
         tables.required = existing;
@@ -130,6 +146,8 @@ impl SqlStore {
     }
 
     async fn try_commit(&mut self, works: &[Work<'_>], rows: &[BatchRows]) -> Result<(), Stop> {
+        self.load_tables(works, rows).await?;
+
         let mut parts = Vec::new();
         let mut copied = Vec::new();
 
@@ -164,6 +182,14 @@ impl SqlStore {
             Err(error) if is_only_copy && error.is_row_error() => Err(recopy_failure(error).into()),
             result => Ok(result?),
         }
+    }
+
+    /// Returns the index of the work whose table has caused the error, so that the others can still commit together.
+    fn failed_work(&self, error: &SqlError, rows: &[BatchRows]) -> Option<usize> {
+        let table = error.table()?;
+        let has_failed = |name: &TableName| self.writer.tables.resolved_name(name) == Some(table);
+
+        rows.iter().position(|rows| rows.tables().any(has_failed))
     }
 
     /// Returns whether a work may succeed with new definitions of its tables, which the next attempt reads.
@@ -270,7 +296,10 @@ impl Store for SqlStore {
             let mut failure = match (stop, works) {
                 (Stop::Error(error, _), [_]) if self.refresh_tables(&error, &rows[0]) => continue,
                 (Stop::Error(error, _), [work]) => Box::pin(self.explain(error, work, &rows[0])).await.into(),
-                (Stop::Error(error, index), _) => in_work(error.into(), index),
+                (Stop::Error(error, index), _) => {
+                    let index = index.or_else(|| self.failed_work(&error, &rows));
+                    in_work(error.into(), index)
+                }
                 (Stop::Failure(failure), _) => failure,
             };
 

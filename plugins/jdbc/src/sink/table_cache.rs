@@ -140,6 +140,22 @@ impl TableCache {
         self.cached.get(name).and_then(|cached| cached.details.as_ref()).unwrap_or(&UNKNOWN)
     }
 
+    /// Returns the name that the database has resolved for a table, if the table is cached.
+    pub fn resolved_name(&self, name: &TableName) -> Option<&TableName> {
+        self.cached.get(name).map(|cached| &cached.table.name)
+    }
+
+    /// Reads several tables at once, so that a new task does not wait for each in turn.
+    pub async fn preload(&mut self, database: &Database, names: &[TableName]) -> Result<()> {
+        for (name, definition) in names.iter().zip(database.definitions(names).await?) {
+            // `load` reports the triggers.
+            if let Some((table, details)) = definition.filter(|(_, details)| !details.fires_triggers) {
+                self.cached.insert(name.clone(), CachedTable { table: Arc::new(table), details: Some(details) });
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the rows if the cached definition of their table accepts them.
     pub fn ready<'a>(&self, database: &Database, run: Run<'a, '_>) -> Option<ReadyRows<'a>> {
         let cached = self.cached.get(&run.target.table)?;

@@ -8,10 +8,11 @@ use super::values::encode_value;
 use super::{Connection, to_sql_error};
 use crate::dialect::Dialect;
 use crate::error::{Result, SqlError};
+use crate::table::TableName;
 use crate::write::{Prelude, TransactionEnd, Write};
 
 struct PreparedWrite {
-    table: String,
+    table: TableName,
     sql: String,
     rows: Vec<Vec<SqliteValue>>,
 }
@@ -68,7 +69,7 @@ fn run_prelude(conn: &rusqlite::Connection, prelude: &Prelude) -> Result<()> {
 }
 
 fn prepare(write: &Write<'_>, dialect: Dialect) -> Result<PreparedWrite> {
-    let (table, columns) = (write.table.name.to_string(), write.columns()?);
+    let (table, columns) = (write.table.name.clone(), write.columns()?);
     let order = Dialect::param_order(write.action, write.keys.len(), write.non_keys.len());
     let value = |row: &[&Value], index: usize| {
         let add_context =

@@ -304,7 +304,33 @@ async fn check_round_trips(product: Product) {
 
         let columns = "count(*), min(note), min(price), min(seen), (SELECT count(*) FROM t1)";
         replica.assert_equal(columns, &[r"8|é\'?;|19.99|1970-01-01 00:00:00.000001|8"]).await;
+
+        replica.run("ALTER TABLE t1 ADD CHECK (id <> 1001)").await;
+        topics.append((1..table_count).map(|number| {
+            let row = [int("id", 1001), text("note", ""), price(0), micros("seen", 1)];
+            event_of(&format!("t{number}"), "c", &row[..number % 2], &row[number % 2..])
+        }));
+
+        let count = proxy.count(async { _ = consumer.poll(&topics).await }).await;
+        assert!(count < 50, "a rejected row among {table_count} tables took {count} round trips");
+        replica.assert_rows("count(*), (SELECT count(*) FROM t1), (SELECT count(*) FROM t3)", &["8|8|9"]).await;
     }
+}
+
+#[tokio::test]
+#[ignore = "slow: runs in .ci/full"]
+async fn new_task_reads_postgres_tables_together() {
+    let mut replica = Replica::with(Product::Postgres, SETTINGS).await;
+    let proxy = replica.add_proxy().await;
+    let mut topics = Topics::of(mixed_changes(100, 0));
+    Consumer::caught_up(&replica, &topics).await;
+
+    let mut successor = Consumer::caught_up(&replica, &topics).await;
+    topics.append(mixed_changes(100, 1));
+    let count = proxy.count(successor.catch_up(&topics)).await;
+
+    assert!(count < 50, "100 tables took {count} round trips");
+    replica.assert_equal("count(*), (SELECT count(*) FROM t99)", &["4|4"]).await;
 }
 
 #[tokio::test]
