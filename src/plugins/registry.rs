@@ -310,7 +310,8 @@ impl Registry {
     /// 1. Native plugins under their primary class names, without header converters derived from converters.
     /// 2. All native plugins.
     /// 3. Native plugins, programs and Java plugins.
-    /// 4. The built-in classes that give way to JARs, the expressions and the MySQL source, which the others exclude.
+    /// 4. The built-in classes that give way to JARs, the expressions, the MySQL source and the Iceberg sink, which the
+    ///    others exclude.
     ///
     /// A later group therefore cannot shadow a name or make it ambiguous, and adding a JAR affects only the plugins
     /// of the last group.
@@ -428,8 +429,9 @@ fn gives_way_to_jar(class: &str) -> bool {
 
 /// These plugins come last, because existing configurations may use their short names for classes in JARs.
 fn is_searched_last(class: &str) -> bool {
-    gives_way_to_jar(class)
-        || connect_expressions::PLUGINS.iter().chain(MYSQL_CDC_PLUGINS).any(|plugin| plugin.class == class)
+    let mut plugins = connect_expressions::PLUGINS.iter().chain(MYSQL_CDC_PLUGINS).chain(ICEBERG_PLUGINS);
+
+    gives_way_to_jar(class) || plugins.any(|plugin| plugin.class == class)
 }
 
 /// Returns `found`, or searches `plugins` if the name was unknown.

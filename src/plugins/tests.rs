@@ -105,6 +105,16 @@ fn iceberg_copy_sink_takes_no_name_of_apaches_sink() {
     assert_eq!(class(Registry::built_in().find("IcebergCopySink")), Ok(connect_iceberg::PLUGIN.class));
 }
 
+#[cfg(feature = "iceberg")]
+#[test]
+fn iceberg_copy_sink_leaves_its_alias_to_a_users_plugin() {
+    let registry = Registry::new(vec![connect_iceberg::PLUGIN, connector("a.IcebergCopySink")]);
+
+    let found = registry.find_installed(PluginCategory::Connector, "IcebergCopySink");
+
+    assert_eq!(found.map(|plugin| &*plugin.class), Ok("a.IcebergCopySink"));
+}
+
 #[test]
 fn nested_classes_have_no_aliases() {
     let registry = Registry::new(vec![connector("a.Outer$Inner")]);

@@ -82,7 +82,8 @@ pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
 
 fn fetch_copy_age(client: &Client, name: &str) -> Result<Option<CopyAge>> {
     match client.get::<CopyAge>(&["connectors", name, "age"]) {
-        Err(error) if error.status() == Some(404) => Ok(None),
+        // A proxy or a REST extension may also reject a path that it does not know.
+        Err(error) if matches!(error.status(), Some(400..500)) => Ok(None),
         copy => Ok(Some(copy?).filter(|copy| copy.state != CopyState::Unknown)),
     }
 }

@@ -67,6 +67,14 @@ impl MockWorker {
 }
 
 #[test]
+fn describe_works_if_a_proxy_forbids_the_age() {
+    let worker = MockWorker::start().with_sink("out");
+    worker.state.lock().forbidden = Some("GET /connectors/out/age");
+
+    worker.run("describe out").expect(0, &["orders"]);
+}
+
+#[test]
 fn log_levels_are_listed_and_changed_on_all_workers_unless_one_is_meant() {
     let worker = MockWorker::start();
     worker.run("log-level").expect(0, &["LOGGER  LEVEL  CHANGED\nroot    INFO   -\n"]);

@@ -123,9 +123,10 @@ pub fn assess(facts: &ConnectorFacts, criteria: Criteria) -> Assessment {
             (note().or_else(|| Some("it has no tasks".to_owned())), String::new())
         }
         (Health::Quiet, ..) => {
-            (describe_flushes(&facts.tasks).or(quiet_ms.map(describe_quiet)).or(reason), String::new())
+            (describe_flush_failure(&facts.tasks).or(quiet_ms.map(describe_quiet)).or(reason), String::new())
         }
-        (Health::Healthy | Health::Paused | Health::Stopped, ..) => (note(), String::new()),
+        (Health::Healthy, ..) => (note().or_else(|| describe_unconfirmed(&facts.tasks)), String::new()),
+        (Health::Paused | Health::Stopped, ..) => (note(), String::new()),
         _ => {
             let key = grouping_key(reason.as_deref().unwrap_or_default(), &facts.name);
             (reason, key)
@@ -180,7 +181,7 @@ fn with_rate_limit(reason: Option<String>, health: Health, conditions: &[Conditi
 fn overall_health(facts: &ConnectorFacts, findings: &[Finding]) -> Health {
     let health = findings.iter().map(|finding| finding.health).min_by_key(|health| health.precedence());
 
-    // Some tasks of a connector that moves records may have nothing to do. One with unconfirmed records has work.
+    // Some tasks of a connector that moves records may have nothing to do. One whose flush failed has work.
     let mut tasks = facts.units().zip(findings).filter(|(unit, _)| unit.task.is_some());
     let has_working_task = tasks.any(|(_, finding)| finding.health == Health::Healthy);
     let has_all_reports = facts.tasks.iter().all(|task| task.usage_gap.is_none());
@@ -188,7 +189,9 @@ fn overall_health(facts: &ConnectorFacts, findings: &[Finding]) -> Health {
     let is_confirmed = !facts.expects_reports || facts.reports.iter().any(|report| report.is_caught_up);
 
     match health {
-        Some(Health::Quiet) if has_working_task && has_all_reports && describe_flushes(&facts.tasks).is_none() => {
+        Some(Health::Quiet)
+            if has_working_task && has_all_reports && describe_flush_failure(&facts.tasks).is_none() =>
+        {
             Health::Healthy
         }
         Some(Health::Healthy) if facts.tasks.is_empty() && !is_confirmed => Health::Quiet,
@@ -347,7 +350,7 @@ fn assess_progress(
         return Finding::problem(Health::Stalled, reason, Some(restart.since_ms));
     }
 
-    let quiet_reason = describe_flushes(std::slice::from_ref(unit)).or(usage.quiet_ms.map(describe_quiet));
+    let quiet_reason = describe_flush_failure(std::slice::from_ref(unit)).or(usage.quiet_ms.map(describe_quiet));
     let failing_since_ms = usage.flush_failure.as_ref().map(|failure| failure.since_ms);
 
     match (usage.lag_ms, quiet_reason) {
@@ -395,16 +398,15 @@ fn describe_quiet(quiet_ms: u64) -> String {
     format!("no records for {}", describe_minutes(quiet_ms))
 }
 
-/// Says why the flushes of these tasks do not show that they work. A failure is not a problem yet, because the next
-/// flush may succeed. If it lasts, the task reports a stall.
-fn describe_flushes(tasks: &[UnitFacts]) -> Option<String> {
-    let usages = || tasks.iter().filter_map(|task| task.usage.as_ref());
+/// A failed flush is not a problem yet, because the next one may succeed. If it lasts, the task reports a stall.
+fn describe_flush_failure(tasks: &[UnitFacts]) -> Option<String> {
+    let failure = tasks.iter().find_map(|task| task.usage.as_ref()?.flush_failure.as_ref())?;
+    Some(format!("the last flush failed: {}", failure.cause))
+}
 
-    if let Some(failure) = usages().find_map(|usage| usage.flush_failure.as_ref()) {
-        return Some(format!("the last flush failed: {}", failure.cause));
-    }
-
-    let unconfirmed_ms = usages().filter_map(|usage| usage.unconfirmed_ms).max()?;
+/// This does not affect the health, because a sink that fills a large file confirms nothing for hours.
+fn describe_unconfirmed(tasks: &[UnitFacts]) -> Option<String> {
+    let unconfirmed_ms = tasks.iter().filter_map(|task| task.usage.as_ref()?.unconfirmed_ms).max()?;
     Some(format!("no writes confirmed for {}", describe_minutes(unconfirmed_ms)))
 }
 

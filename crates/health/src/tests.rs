@@ -253,11 +253,11 @@ fn connector_is_quiet_if_no_task_shows_that_it_works() {
 }
 
 #[test]
-fn task_that_confirms_nothing_makes_its_sink_quiet() {
+fn sink_that_confirms_nothing_is_healthy_with_a_note() {
     let mut facts = connector("c", &[json!({}), json!({})]);
     usage(&mut facts, 1).unconfirmed_ms = Some(4 * 60_000);
 
-    assert_eq!(verdict(&facts), (Health::Quiet, "no writes confirmed for 4 min".into()));
+    assert_eq!(verdict(&facts), (Health::Healthy, "no writes confirmed for 4 min".into()));
     assert_eq!(problems(&facts), []);
 }
 

@@ -254,7 +254,7 @@ async fn failed_flush_shows_before_the_status_has_a_stall() {
 }
 
 #[tokio::test]
-async fn sink_is_quiet_until_it_confirms_its_records() {
+async fn sink_has_a_backlog_until_it_confirms_its_records() {
     let setup = Setup::memory().with("offset.flush.interval.ms", 100);
     let node = setup.start().await;
     setup.create_topic("feed", 1).await;
@@ -272,7 +272,7 @@ async fn sink_is_quiet_until_it_confirms_its_records() {
 
     let is_shown = |reason: &String| reason.starts_with("no writes confirmed for ");
     let summary = health_when(&node, &name, |it| it.summary.reason.iter().any(is_shown)).await.summary;
-    assert_eq!(summary.health, Health::Quiet);
+    assert_eq!(summary.health, Health::Healthy);
     assert_eq!(summary.backlog.unwrap().records, Some(2));
 
     drop(outage);

@@ -29,6 +29,8 @@ pub struct State {
     pub responses: BTreeMap<&'static str, Value>,
     /// The method and path that get status 503.
     pub unavailable: Option<&'static str>,
+    /// The method and path that get status 403.
+    pub forbidden: Option<&'static str>,
     /// The `ETag` of every connector.
     version: u64,
     requests: Vec<Request>,
@@ -103,6 +105,7 @@ impl State {
 
         let response = match words[..] {
             _ if self.unavailable == Some(path) => return (503, json!({"error_code": 503, "message": "unavailable"})),
+            _ if self.forbidden == Some(path) => return (403, json!({"error_code": 403, "message": "forbidden"})),
             _ if self.responses.contains_key(path) => self.responses[path].clone(),
             ["GET", "connectors"] if query.is_empty() => json!(self.connectors.keys().collect::<Vec<_>>()),
             ["GET", "connectors"] => self.connectors.keys().map(|name| (name.clone(), self.expanded(name))).collect(),

@@ -10,6 +10,8 @@ const SHOWN_FOR: Duration = Duration::from_secs(10 * 60);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IncidentKind {
     Loss,
+    /// A file was replaced while it was not being followed, and nothing shows that it had unread lines.
+    PossibleLoss,
     /// A rotated file matches the pattern of a directory source.
     Repeat,
 }
@@ -25,6 +27,7 @@ impl IncidentKind {
     fn condition_key(self) -> &'static str {
         match self {
             IncidentKind::Loss => "lost-lines",
+            IncidentKind::PossibleLoss => "possibly-lost-lines",
             IncidentKind::Repeat => "repeated-lines",
         }
     }
@@ -38,10 +41,11 @@ impl ShownIncidents {
     /// Shows the new incidents, and stops showing the expired ones.
     pub fn update(&mut self, new: Vec<Incident>, health: &HealthReporter, now: Instant) {
         for incident in new {
-            let warning = Condition::warning(incident.message.as_str());
+            let message = incident.message.as_str();
             let condition = match incident.kind {
-                IncidentKind::Loss => warning,
-                IncidentKind::Repeat => warning.with_setting("file.pattern"),
+                IncidentKind::Loss => Condition::warning(message),
+                IncidentKind::PossibleLoss => Condition::info(message),
+                IncidentKind::Repeat => Condition::warning(message).with_setting("file.pattern"),
             };
             health.set(incident.kind.condition_key(), condition);
 

@@ -145,7 +145,17 @@ impl Siblings {
 
     /// Returns whether the file is named like `app.log.1`, as opposed to `app.1.log` or `app.log.1.gz`.
     pub fn is_plain_with_suffix(&self, file: &Sibling) -> bool {
-        !file.version.is_compressed && file.version.name.starts_with(&self.base_name)
+        !file.version.is_compressed && self.has_suffix(file)
+    }
+
+    /// Returns whether the file's name starts with the whole name of the followed file.
+    pub fn has_suffix(&self, file: &Sibling) -> bool {
+        file.version.name.starts_with(&self.base_name)
+    }
+
+    /// Returns whether `file` starts with the content of `copy` and of every later version, which makes them backups.
+    pub fn is_continued_by(&self, copy: &Sibling, file: &File) -> bool {
+        std::iter::once(copy).chain(self.after(copy)).all(|version| version.is_copy_of(file).unwrap_or(false))
     }
 
     /// Returns whether the checkpoint's file still exists under a new name, or compressed with the same timestamp.

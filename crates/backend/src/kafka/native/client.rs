@@ -384,6 +384,9 @@ impl Client {
         let guard = ClusterGuard::new(settings, login.clone()).map(Arc::new);
         let expiry = ConnectionExpiry::new(kind, settings);
 
+        let extended = guard.as_ref().map(|guard| guard.extend_timeouts(settings));
+        let settings = extended.as_ref().unwrap_or(settings);
+
         Client::create(kind, settings, Diagnostics { login, guard, expiry, ..Diagnostics::default() })
     }
 

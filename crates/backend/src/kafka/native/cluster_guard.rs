@@ -22,8 +22,13 @@ use crate::kafka::login::Login;
 use crate::kafka::{ClusterPin, client_config};
 use crate::{ClientSettings, reports_auth_failure};
 
-/// Below the ten seconds that a client allows for setting up a connection, so that the probe's error is reported.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(9);
+const SETUP_TIMEOUT_SETTING: &str = "socket.connection.setup.timeout.ms";
+/// librdkafka's default for that setting.
+const DEFAULT_SETUP_TIMEOUT: Duration = Duration::from_secs(30);
+/// librdkafka's maximum for `api.version.request.timeout.ms`.
+const MAX_FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
+/// How much earlier than its connection a probe times out, so that the probe's error is reported.
+const PROBE_MARGIN: Duration = Duration::from_secs(1);
 /// How often a probe is checked for failure. A response ends the wait at once.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a rejected connection is held. librdkafka hardly backs off after a connection that was up.
@@ -32,6 +37,8 @@ const REJECTION_DELAY: Duration = Duration::from_millis(500);
 pub(super) struct ClusterGuard {
     pin: Arc<ClusterPin>,
     probe_settings: ClientSettings,
+    /// The time for setting up both a connection and its probe.
+    setup_timeout: Duration,
     login: Option<Arc<Login>>,
     /// Why the last connection was rejected. librdkafka only sees that it was closed.
     rejection: Mutex<Option<String>>,
@@ -57,12 +64,25 @@ impl ConnectionCheck {
 impl ClusterGuard {
     /// Returns `None` unless the client is pinned.
     pub(super) fn new(settings: &ClientSettings, login: Option<Arc<Login>>) -> Option<ClusterGuard> {
+        let configured = settings.get(SETUP_TIMEOUT_SETTING).and_then(|ms| ms.parse().ok());
+
         Some(ClusterGuard {
             pin: ClusterPin::for_client(settings)?,
             probe_settings: client_config::probe(settings),
+            setup_timeout: 2 * configured.map_or(DEFAULT_SETUP_TIMEOUT, Duration::from_millis),
             login,
             rejection: Mutex::default(),
         })
+    }
+
+    /// Returns the client's settings with time for the probe, because librdkafka's timeouts run during a check.
+    pub(super) fn extend_timeouts(&self, settings: &ClientSettings) -> ClientSettings {
+        let response_timeout = self.setup_timeout.min(MAX_FIRST_RESPONSE_TIMEOUT);
+
+        let mut extended = settings.clone();
+        extended.insert(SETUP_TIMEOUT_SETTING.into(), milliseconds(self.setup_timeout).to_string());
+        extended.insert("api.version.request.timeout.ms".into(), milliseconds(response_timeout).to_string());
+        extended
     }
 
     /// Holds a connection that waits for its first response, and checks it in the background. Returns `None` if the
@@ -144,7 +164,7 @@ impl ClusterGuard {
         // This only makes the client connect, after which it asks for the brokers by itself.
         _ = probe.await_brokers_blocking(Duration::ZERO);
 
-        let deadline = Instant::now() + PROBE_TIMEOUT;
+        let deadline = Instant::now() + self.setup_timeout.saturating_sub(PROBE_MARGIN);
         while Instant::now() < deadline && !socket.is_released() {
             let started_at = Instant::now();
             let id = cluster_id_blocking(&probe, POLL_INTERVAL);
@@ -238,6 +258,22 @@ mod tests {
         assert!(std::process::Command::new("ip").args(["link", "set", "lo", "up"]).status().unwrap().success());
 
         pinned_producer_writes_only_to_the_pinned_cluster();
+    }
+
+    #[test]
+    fn pinned_client_has_time_to_set_up_its_probe_too() {
+        for (configured, setup, response) in [("10000", "20000", "20000"), ("2147483647", "2147483647", "300000")] {
+            let mut settings = ClientSettings::from([
+                ("bootstrap.servers".into(), "slow:1".into()),
+                (SETUP_TIMEOUT_SETTING.into(), configured.into()),
+            ]);
+            ClusterPin::enable(&mut settings);
+
+            let extended = ClusterGuard::new(&settings, None).unwrap().extend_timeouts(&settings);
+
+            assert_eq!(extended[SETUP_TIMEOUT_SETTING], setup);
+            assert_eq!(extended["api.version.request.timeout.ms"], response);
+        }
     }
 
     /// Destroying a client waits for its broker threads.

@@ -109,9 +109,10 @@ impl FileFollower {
 
         // If the file at the path has the right content, it is preferred to a backup or a plain copy.
         let renamed = siblings.find_renamed(checkpoint)?.filter(|file| !(has_same_content && siblings.is_backup(file)));
+        let is_continued = |copy: &Sibling| file_at_path.is_some_and(|file| siblings.is_continued_by(copy, file));
         let copy = match siblings.find_copy(checkpoint) {
             Err(RotationInProgress) if renamed.is_some() => None,
-            copy => copy?.filter(|file| !has_same_content || replaces(file, checkpoint)),
+            copy => copy?.filter(|file| !has_same_content || replaces(file, checkpoint) && !is_continued(file)),
         };
 
         // A later version with the same header may have reused the inode of a file that was compressed.
@@ -154,7 +155,16 @@ impl FileFollower {
     /// Like [`FileFollower::resume_elsewhere`], for a file of which nothing has been read.
     fn resume_unread(&mut self, checkpoint: &Checkpoint, file_at_path: Option<&File>, now: Instant) -> Switched {
         let siblings = self.siblings(checkpoint);
-        let later = siblings.since(checkpoint, None)?;
+        let mut later = siblings.since(checkpoint, None)?;
+
+        // If the file was not renamed, `app-2026-12-01.log` is more likely another program's log than a copy.
+        if checkpoint.previous.is_none()
+            && let Some(metadata) = file_at_path.and_then(|file| file.metadata().ok())
+            && checkpoint.fingerprint.is_some_and(|fingerprint| matches_inode(fingerprint, metadata.ino()))
+        {
+            let may_reuse_inode = FileTimes::of(&metadata).created.is_none_or(|time| Some(time) > checkpoint.modified);
+            later.retain(|file| siblings.has_suffix(file) || may_reuse_inode && file.version.is_compressed);
+        }
 
         if let Some(previous) = checkpoint.previous.as_deref()
             && siblings.find_copy(previous)?.is_none()
@@ -211,9 +221,10 @@ impl FileFollower {
         let Ok(rotated) = find_rotated(&siblings, &metadata, &checkpoint) else { return Ok(false) };
 
         // A compressed copy is only a backup if the new file continues the old one.
-        let is_saved = rotated.is_some_and(|copy| copy.version.is_compressed && siblings.after(copy).is_empty())
-            && checkpoint.position > HEAD_BYTES as u64
-            && !checkpoint.tail.is_empty()
+        let is_past_header = checkpoint.position > HEAD_BYTES as u64 && !checkpoint.tail.is_empty();
+        let is_backup =
+            |copy: &Sibling| is_past_header && siblings.after(copy).is_empty() || siblings.is_continued_by(copy, &file);
+        let is_saved = rotated.is_some_and(|copy| copy.version.is_compressed && is_backup(copy))
             && match_checkpoint(&file, &checkpoint).map_err(examine_error)? == ContentMatch::Same;
 
         if !current.is_copy && (rotated.is_none() || is_saved) && current.reader.read_position() > 0 {
@@ -501,7 +512,12 @@ impl FileFollower {
                 self.path.display(),
                 self.position()
             );
-            self.report(IncidentKind::Loss, message, now);
+
+            let checkpoint = self.current_checkpoint();
+            let has_evidence = self.is_behind
+                || checkpoint.modified.is_some_and(|time| self.siblings(&checkpoint).has_rotation_since(time));
+            let kind = if has_evidence { IncidentKind::Loss } else { IncidentKind::PossibleLoss };
+            self.report(kind, message, now);
         }
 
         self.finish_file();

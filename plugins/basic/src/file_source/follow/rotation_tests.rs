@@ -359,6 +359,7 @@ fn expired_file_is_reported_and_its_successors_are_read() {
         log.resume(task);
 
         assert_eq!(log.drain(), ["2", "3", "4"], "{task:?}");
+        assert_eq!(log.follower.incidents[0].kind, IncidentKind::Loss, "{task:?}");
         assert!(log.incidents().contains("after byte 2 may be lost"), "{task:?}");
     }
 }
@@ -417,6 +418,57 @@ fn archives_of_a_replaced_file_are_not_sent() {
         log.rename("next", "app.log");
 
         assert_eq!(log.drain(), ["new"], "{name}");
+    }
+}
+
+#[test]
+fn file_that_continues_its_compressed_backup_is_not_sent_again() {
+    for task in [Task::Running, Task::Paused, Task::Stopped] {
+        for old in [numbered_lines(2), numbered_lines(1000)] {
+            let mut log = LogFixture::new(&old);
+            log.drain();
+
+            fs::write(log.sibling("app.log.1.gz"), gzip(old.as_bytes())).unwrap();
+            log.wait_for_new_timestamp();
+            append(&log.sibling("next"), &format!("{old}new\n"));
+            log.rename("next", "app.log");
+            log.resume(task);
+            assert_eq!(log.drain(), ["new"], "{task:?}");
+
+            log.restart();
+            assert!(log.drain().is_empty(), "{task:?}");
+        }
+    }
+}
+
+#[test]
+fn dated_file_beside_an_empty_log_is_not_sent() {
+    for task in [Task::Running, Task::Stopped] {
+        let mut log = LogFixture::new("");
+        log.drain();
+        log.wait_for_new_timestamp();
+
+        append(&log.sibling("app-2026-12-01.log"), "unrelated\n");
+        log.append("own\n");
+        log.resume(task);
+
+        assert_eq!(log.drain(), ["own"], "{task:?}");
+    }
+}
+
+#[test]
+fn replacement_of_a_fully_read_file_is_only_a_possible_loss() {
+    for task in [Task::Paused, Task::Stopped] {
+        let mut log = LogFixture::new("1\n");
+        log.drain();
+
+        append(&log.sibling("next"), "2\n3\n");
+        log.rename("next", "app.log");
+        log.resume(task);
+        assert_eq!(log.drain(), ["2", "3"], "{task:?}");
+
+        let kinds: Vec<_> = log.follower.incidents.iter().map(|incident| incident.kind).collect();
+        assert_eq!(kinds, [IncidentKind::PossibleLoss], "{task:?}");
     }
 }
 
