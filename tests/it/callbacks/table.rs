@@ -1,6 +1,8 @@
 //! Lists the expected outcome of each fault in each plugin callback. The list drives both the tests and the table in
 //! docs/internals/callbacks.md.
 
+use std::collections::BTreeMap;
+
 use super::subject::Component;
 use crate::support::faulty::FaultKind;
 
@@ -224,15 +226,32 @@ fn heading(kind: FaultKind) -> &'static str {
     }
 }
 
-/// Renders the table as Markdown, followed by footnotes for the cells that do not apply.
+/// Lists the callbacks that have these outcomes, each with its components.
+fn callbacks_with(cells: &Cells) -> String {
+    let mut components: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for row in TABLE.iter().filter(|row| row.cells == *cells) {
+        let callback = format!("`{}`{}", row.callback, row.context.text());
+        components.entry(callback).or_default().push(row.component.title());
+    }
+
+    let entries = components.iter().map(|(callback, titles)| format!("{callback} ({})", titles.join(", ")));
+    entries.collect::<Vec<_>>().join("; ")
+}
+
+/// Renders one Markdown row for each set of outcomes, followed by footnotes for the cells that do not apply.
 pub fn render_markdown() -> String {
     let mut reasons: Vec<&str> = Vec::new();
     let headings: Vec<&str> = FaultKind::ALL.iter().map(|(kind, _)| heading(*kind)).collect();
     let mut lines = vec![
-        format!("| Component | Callback | {} |", headings.join(" | ")),
-        format!("| --- | --- |{}", " --- |".repeat(headings.len())),
+        format!("| Callback (component) | {} |", headings.join(" | ")),
+        format!("| --- |{}", " --- |".repeat(headings.len())),
     ];
-    for Row { component, callback, context, cells } in TABLE {
+    for (position, Row { cells, .. }) in TABLE.iter().enumerate() {
+        if TABLE[..position].iter().any(|earlier| earlier.cells == *cells) {
+            continue;
+        }
+
+        let callbacks = callbacks_with(cells);
         let cells = cells.iter().map(|cell| match cell {
             Expected(outcome) => outcome.text(),
             NotApplicable(reason) => {
@@ -244,8 +263,7 @@ pub fn render_markdown() -> String {
             }
         });
         let cells: Vec<String> = cells.collect();
-        let (title, context) = (component.title(), context.text());
-        lines.push(format!("| {title} | `{callback}`{context} | {} |", cells.join(" | ")));
+        lines.push(format!("| {callbacks} | {} |", cells.join(" | ")));
     }
     lines.push(String::new());
     lines.extend(reasons.iter().zip(1..).map(|(reason, number)| format!("{number}. {reason}")));
