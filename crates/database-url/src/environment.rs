@@ -62,7 +62,7 @@ pub fn complete(
         let is_given = parameters.iter().any(|it| parts.get(it).is_some() || parts.parameters.get(it).is_some());
         let Some(value) = variable(name).filter(|_| !is_given) else { continue };
 
-        if is_full_url && redirects_or_weakens(name, &value) {
+        if is_full_url && !applies_to_full_url(name, &value, &parts) {
             ignored_variables.push(*name);
         } else {
             text += &parts.append(parameters[0], &value);
@@ -81,11 +81,16 @@ pub fn complete(
     Some(CompletedUrl { text, variables, ignored_variables, password_file })
 }
 
-/// Version 0.4 accepted a full URL and read no variables. Its scripts must reach the same server, and keep their TLS.
-fn redirects_or_weakens(variable: &str, value: &str) -> bool {
+/// Version 0.4 accepted a full URL and read no variables, so only a demand for encryption may change such a URL.
+fn applies_to_full_url(variable: &str, value: &str, parts: &UrlParts) -> bool {
     match variable {
-        "PGPORT" => value != "5432",
-        "PGSSLMODE" => TlsMode::parse(value) == Some(TlsMode::Disabled),
+        "PGPORT" => value == "5432",
+        "PGSSLMODE" => TlsMode::parse(value) != Some(TlsMode::Disabled),
+        "PGREQUIRESSL" | "PGSSLROOTCERT" | "PGCHANNELBINDING" | "PGGSSENCMODE" => true,
+        // A revocation list demands nothing unless the server is verified.
+        "PGSSLCRL" | "PGSSLCRLDIR" => {
+            parts.get("sslrootcert").is_some() || parts.get("sslmode").is_some_and(|mode| mode.starts_with("verify"))
+        }
         _ => false,
     }
 }

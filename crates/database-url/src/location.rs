@@ -138,6 +138,6 @@ fn path(parts: &UrlParts) -> Result<String, String> {
     let default = || parts.get("user").filter(|_| parts.product == Product::Postgres);
     let name = parts.get("dbname").or_else(default).ok_or_else(|| format!("has no database; {FORMS}"))?;
 
-    // The spelling identifies an existing copy. Java's driver would read a plus sign as a space.
-    Ok(if name == decode(&parts.path) { parts.path.replace('+', "%2B") } else { encode(&name) })
+    // The spelling identifies an existing copy.
+    Ok(if name == decode(&parts.path) { parts.path.clone() } else { encode(&name) })
 }

@@ -26,9 +26,9 @@ impl Parameters {
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
 
-            // A plus sign is a space only to Java's driver, whose users write `options=-c+name=value`.
-            let plus = if name == "options" && value.starts_with("-c+") { "%20" } else { "%2B" };
-            parameters.set_encoded(name, value.replace('+', plus));
+            // Other plus signs stay as written. A PostgreSQL sink reads them as spaces, and a source does not.
+            let has_spaces = name == "options" && (value.starts_with("-c+") || value.contains("+-"));
+            parameters.set_encoded(name, if has_spaces { value.replace('+', "%20") } else { value.to_owned() });
         }
         parameters
     }

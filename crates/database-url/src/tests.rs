@@ -7,7 +7,7 @@ const LOCATIONS: [(&str, &str); 16] = [
     ("mysql+pymysql://app@db/shop", "app mysql://db:3306/shop"),
     ("postgres://app@db:1/shop?host=::1", "app postgresql://[::1]:1/shop"),
     ("postgres://app@db:1/shop?port=2&dbname=a%3Fb", "app postgresql://db:2/a%3Fb"),
-    ("postgres://app@a:1,[::1]/a+b", "app postgresql://a:1,[::1]:5432/a%2Bb"),
+    ("postgres://app@a:1,[::1]/a+b", "app postgresql://a:1,[::1]:5432/a+b"),
     ("postgres://app@db", "app postgresql://db:5432/app"),
     ("postgres://db:1/shop?user=a@b&sslrootcert=/c@d/e", "a@b postgresql://db:1/shop"),
     ("postgres://app:a/b?c=d@db/shop", "app postgresql://db:5432/shop"),
@@ -64,7 +64,8 @@ fn known_parameters_are_translated() {
         ("postgres?sslmode=no-verify", "?sslmode=require"),
         ("postgres?requiressl=1", "?sslmode=require"),
         ("postgres?ssl=true&sslmode=require", "?sslmode=require"),
-        ("postgres?sslmode=require&sslrootcert=/a+b", "?sslrootcert=/a%2Bb&sslmode=verify-ca"),
+        ("postgres?sslmode=require&sslrootcert=/a+b", "?sslrootcert=/a+b&sslmode=verify-ca"),
+        ("postgres?options=-ca=0+-cb=%2B1", "?options=-ca=0%20-cb=%2B1"),
         ("postgres?sslrootcert=system", "?sslrootcert=system&sslmode=verify-full"),
         ("postgres?sslmode=${env:A}&sslrootcert=${env:B}", "?sslmode=${env:A}&sslrootcert=${env:B}"),
         ("postgres?application_name=a&connect_timeout=3", "?ApplicationName=a&connectTimeout=3"),
@@ -141,13 +142,14 @@ fn variables_fill_in_only_what_is_missing() {
 
 #[test]
 fn variables_neither_redirect_nor_weaken_a_full_url() {
-    let variables = [("PGPORT", "1"), ("PGSSLMODE", "disable")];
+    let variables =
+        [("PGHOSTADDR", "::1"), ("PGPORT", "1"), ("PGSSLMODE", "disable"), ("PGSSLCERT", "a"), ("PGSSLCRL", "b")];
     let variable = |name: &str| variables.iter().find(|it| it.0 == name).map(|it| it.1.to_owned());
 
     let completed = complete("postgres://app@db/shop", variable, |_| None).unwrap();
 
     assert_eq!(completed.text, "postgres://app@db/shop");
-    assert_eq!(completed.ignored_variables, ["PGPORT", "PGSSLMODE"]);
+    assert_eq!(completed.ignored_variables, variables.map(|it| it.0));
 }
 
 #[test]

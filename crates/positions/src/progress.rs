@@ -12,6 +12,7 @@ use crate::store::Row;
 const MISSED_RECORDS: &str = "the sink may have missed records, because of retention, a new topic or a changed offset";
 const LOST_TABLE: &str = "the target's table was dropped or replaced";
 const NEW_NAME: &str = "its earlier rows were written to a table with another name";
+pub(crate) const REPLAYED: &str = "its topic is written again over its existing rows";
 pub(crate) const HAD_ROWS: &str = "it had rows before this copy began, which the next repeated copy removes. If they \
     are intended, set delete.stale.rows=false and dismiss this mark";
 pub(crate) const SHARED: &str = "another sink writes to it too. If that is intended, set delete.stale.rows=false. If \
@@ -282,7 +283,8 @@ impl Progress {
 
         let route = record.topic.to_string();
         let mut table = Table { source: SourceName::new(source), route, target, exists, facts, ..Table::default() };
-        table.stream.expects_gap = is_known_source || matches!(history, History::Adopted | History::Incomplete);
+        table.stream.expects_gap = is_known_source || !matches!(history, History::New | History::Replayed);
+        table.is_rewound = *history == History::Rewound && (has_rows || is_merged);
         table.shape = predecessor.as_ref().and_then(|predecessor| predecessor.shape.clone());
         table.is_foreign = is_merged || (has_rows && predecessor.is_none() && *history == History::New);
         tables.push(table);
@@ -301,10 +303,11 @@ impl Progress {
             History::Incomplete if is_copy_on_its_way => self.doubt_with(index, MISSED_RECORDS, Wish::Nothing),
             History::Incomplete => self.doubt(index, MISSED_RECORDS),
             History::Adopted if !exists => self.doubt(index, LOST_TABLE),
-            History::Replayed if has_rows => self.doubt(index, "its topic is written again over its existing rows"),
+            History::Rewound if !exists && record.original_offset > 0 => self.doubt(index, LOST_TABLE),
+            History::Replayed if has_rows => self.doubt(index, REPLAYED),
             History::New if predecessor.is_some() => self.doubt(index, "it has the rows of an ended copy"),
             History::New if has_rows => self.mark(index, Difference::ExtraRows, HAD_ROWS.to_owned()),
-            History::New | History::Replayed | History::Adopted => {}
+            History::New | History::Replayed | History::Rewound | History::Adopted => {}
         }
     }
 

@@ -44,6 +44,8 @@ pub struct Settings {
     pub may_miss_records: bool,
     /// Whether it alters, renames and drops its tables as the source states.
     pub follows_shapes: bool,
+    /// Whether an emptied row causes no doubt, unless the consumer group is ahead of the row's offset.
+    pub allows_rewinds: bool,
     pub checks_while_idle: bool,
     pub placeholder: Placeholder,
     /// The shortest delay before a retry.
@@ -59,6 +61,7 @@ impl Settings {
             deletes_stale_rows: true,
             may_miss_records: false,
             follows_shapes: false,
+            allows_rewinds: false,
             checks_while_idle: true,
             placeholder: Placeholder::new(Placeholder::DEFAULT),
             backoff: Duration::from_secs(1),

@@ -12,7 +12,7 @@ use twox_hash::XxHash3_64;
 
 pub(crate) use self::shapes::Handover;
 use crate::conflicts::supersede;
-use crate::progress::{Progress, SHARED, Wish};
+use crate::progress::{Progress, REPLAYED, SHARED, Wish};
 use crate::replica::Settings;
 use crate::rule::Rule;
 use crate::state::{Recopy, Table, TargetName};
@@ -212,6 +212,12 @@ impl Planner<'_> {
 
         if std::mem::take(&mut table.is_absent) {
             step.progress.doubt(event.table, "it has changed after the source had dropped or renamed it");
+        }
+
+        // Without a key, a repeated change duplicates its row.
+        let is_rewound = std::mem::take(&mut step.progress.state.tables[event.table].is_rewound);
+        if is_rewound && event.record.key.value.is_null() && event.change.operation != Operation::Truncate {
+            step.progress.doubt(event.table, REPLAYED);
         }
 
         let table = &step.progress.state.tables[event.table];

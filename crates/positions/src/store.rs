@@ -9,7 +9,7 @@ use connect_change_events::SourceTable;
 use serde::{Deserialize, Serialize};
 
 use crate::alteration::Alteration;
-use crate::state::{Facts, Recopy, TargetName};
+use crate::state::{Facts, Recopy, State, TargetName};
 
 /// The stored position of one sink in one partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,8 +21,17 @@ pub struct Row {
     /// Each transaction replaces it.
     pub token: i64,
     pub next_offset: i64,
-    /// JSON. If it is empty, the sink continues at the offset of its consumer group, and has doubt.
+    /// JSON. If it is empty, the sink continues at the offset of its consumer group.
     pub state: String,
+}
+
+impl Row {
+    /// Returns the offset before which every record is in the target.
+    pub fn written_until(&self) -> i64 {
+        let tables = State::decode(&self.state).into_iter().flat_map(|state| state.tables);
+
+        tables.filter_map(|table| table.unwritten.first()).min().unwrap_or(self.next_offset)
+    }
 }
 
 /// What a transaction does for one partition. Its numbers are indexes of `records`.

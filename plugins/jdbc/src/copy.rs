@@ -135,23 +135,26 @@ impl CopyTarget for JdbcTarget {
         Ok(())
     }
 
-    /// Withdraws the schema of the URL if it would merge several schemas, or become a part of each name.
+    /// Withdraws the schema of the URL if it would merge several schemas, or become a part of each name. Only a managed
+    /// copy keeps it, because version 0.4 ignored it.
     fn fit_to_tables(&self, sink: &mut PlannedConnector, requested: &Props, source: &CapturedTables) {
         if requested.contains_key(TABLE_NAME_FORMAT) {
             return;
         }
 
-        let reason = if source.tables.windows(2).any(|pair| pair[0].0 != pair[1].0) {
-            "the source's tables are in several schemas"
+        let by_hand = "Choose the names with the sink setting table.name.format.";
+        let (reason, remedy) = if source.tables.windows(2).any(|pair| pair[0].0 != pair[1].0) {
+            ("the source's tables are in several schemas", by_hand)
         } else if is_enabled(requested, NORMALIZE) {
-            "table.name.normalize is set"
+            ("table.name.normalize is set", by_hand)
+        } else if !self.is_managed(&sink.config) {
+            ("the copy is not managed", "Choose the schema with --target-schema.")
         } else {
             return;
         };
 
         if sink.config.remove(TABLE_NAME_FORMAT).is_some() {
             let message = format!("the schema in the URL is not applied, because {reason}");
-            let remedy = "Choose the names with the sink setting table.name.format.";
             sink.checks.push(check(CheckOutcome::Warning, URL_CHECK, &message, remedy));
         }
     }

@@ -140,7 +140,11 @@ impl PositionTable {
     /// Empties the state of a connector's rows for these topics, so that it follows its consumer group.
     pub async fn invalidate(&self, database: &Database, connector: &str, topics: &[&str]) -> Result<()> {
         let table = database.dialect().quote_table(&self.name);
-        let update = |row: &Row| format!("UPDATE {table} SET token = -1, state = '' WHERE id = {}", literal(&row.id));
+        let update = |row: &Row| {
+            let offset = row.written_until();
+
+            format!("UPDATE {table} SET token = -1, next_offset = {offset}, state = '' WHERE id = {}", literal(&row.id))
+        };
 
         // Without the primary key, MySQL would lock the rows of all other connectors too.
         let rows = self.select(database, &format!("WHERE connector = {}", literal(connector))).await?;

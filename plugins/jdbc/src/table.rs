@@ -55,7 +55,7 @@ pub(crate) struct TableFacts {
     pub name: TableName,
     /// PostgreSQL's OID. Empty for other databases.
     pub identity: String,
-    /// Whether row security applies to the user.
+    /// Whether row security may hide rows from the user.
     pub has_row_security: bool,
     pub is_partition: bool,
 }

@@ -34,8 +34,12 @@ async fn copy_uses_a_socket_a_schema_and_the_environment_of_the_command() {
     let source = format!("host={socket} port={} dbname={name} application_name={name}", server.port);
     let target = format!("postgresql+psycopg2:///{name}_copy?host={socket}&port={}&schema=Reports", server.port);
 
+    let mut plain = command(&node.url, &["replicate", &source, &target, "--print"]);
+    plain.env("HOME", home.path()).env("PGUSER", "postgres");
+    Finished::of(&mut plain).await.expect(0, &["--target-schema", "public.people"]);
+
     let mut replicate = command(&node.url, &["replicate", &source, &target, "--name=shop", "--yes", "--wait=0"]);
-    replicate.env("HOME", home.path()).env("PGUSER", "postgres").env_remove("PGPASSWORD");
+    replicate.arg("--managed").env("HOME", home.path()).env("PGUSER", "postgres").env_remove("PGPASSWORD");
     Finished::of(&mut replicate).await.expect(0, &["Using PGUSER", "Created"]);
 
     let tables = "SELECT schemaname FROM pg_tables WHERE tablename = 'people'";

@@ -108,7 +108,8 @@ impl<S: Store> Replica<S> {
             let row = rows.get(&partition.id).ok_or(Failure::new(FailureKind::Blocked, hidden))?;
 
             let has_written = self.store.has_written(&name.topic);
-            let mut progress = restore(row, memo.map(String::as_str), partition.fallback_offset, has_written);
+            let memo = memo.map(String::as_str);
+            let mut progress = restore(row, memo, partition.fallback_offset, has_written, self.settings.allows_rewinds);
 
             for index in 0..progress.state.tables.len() {
                 let table = &mut progress.state.tables[index];
@@ -208,19 +209,22 @@ impl<S: Store> Replica<S> {
 }
 
 /// Decides where a partition continues. `opened_at` is the offset of the consumer group.
-fn restore(row: &Row, memo: Option<&str>, opened_at: i64, has_written: bool) -> Progress {
+fn restore(row: &Row, memo: Option<&str>, opened_at: i64, has_written: bool, allows_rewinds: bool) -> Progress {
     if let Some(state) = State::decode(&row.state).filter(|_| memo != Some(OFF)) {
         return Progress::new(row, state);
     }
 
     let is_unused = row.state == UNUSED;
+    let may_rewind = allows_rewinds && row.state.is_empty();
     let (history, next_offset) = match memo {
         // The target has lost the row.
         Some(id) if id == row.id && is_unused => (History::Replayed, 0),
         // The topic is another one.
         Some(id) if id != row.id && id != OFF => (History::Incomplete, opened_at),
         None if opened_at == 0 && is_unused && !has_written => (History::New, 0),
+        _ if may_rewind && opened_at < row.next_offset => (History::Rewound, opened_at),
         _ if opened_at == 0 => (History::Replayed, 0),
+        _ if may_rewind && opened_at == row.next_offset => (History::Adopted, opened_at),
         Some(OFF) => (History::Adopted, opened_at),
         None if is_unused && has_written => (History::Adopted, opened_at),
         _ => (History::Incomplete, opened_at),

@@ -61,9 +61,14 @@ impl ColumnSize {
     }
 }
 
+/// Returns whether the columns stay within the limit that applies to every storage engine.
+pub(crate) fn definition_fits(columns: &[ColumnSize]) -> bool {
+    total(columns, |size| size.row) <= ROW_BYTES
+}
+
 /// Returns whether a table with these columns can store any row.
 pub(crate) fn row_fits(columns: &[ColumnSize]) -> bool {
-    total(columns, |size| size.row) <= ROW_BYTES && total(columns, |size| size.page) <= PAGE_BYTES
+    definition_fits(columns) && total(columns, |size| size.page) <= PAGE_BYTES
 }
 
 pub(crate) fn table_fits(table: &Table) -> bool {

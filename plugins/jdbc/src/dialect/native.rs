@@ -48,17 +48,31 @@ impl<'a> NativeTypes<'a> {
         // Equal shares leave space for later key columns. A string gets more when a value needs it.
         let key_count = columns.iter().filter(|column| column.is_key).count();
         let key_chars = MYSQL_KEY_CHARS / key_count.max(1) as u32;
-        let mut types = NativeTypes { product, origin, key_collation, key_chars, varchar_chars: MYSQL_VARCHAR_CHARS };
+        let types = NativeTypes { product, origin, key_collation, key_chars, varchar_chars: MYSQL_VARCHAR_CHARS };
 
-        if product == Product::MySql {
-            let sizes: Vec<ColumnSize> = columns.iter().map(|column| types.mysql_size(column)).collect();
+        // Only MariaDB, which has this collation, rejects a table whose longest rows would exceed a page. On MySQL, the
+        // sink shortens the rows once such a row arrives.
+        match key_collation.ends_with("_nopad_bin") {
+            true => types.with_full_rows(columns),
+            false => types.limit_varchars(columns, mysql_size::definition_fits),
+        }
+    }
 
-            if !mysql_size::row_fits(&sizes) {
-                types.varchar_chars = SHORT_VARCHAR_CHARS;
+    /// Returns types with which a MySQL table can store any row without being altered.
+    pub fn with_full_rows(self, columns: &[NewColumn]) -> Self {
+        self.limit_varchars(columns, mysql_size::row_fits)
+    }
+
+    fn limit_varchars(mut self, columns: &[NewColumn], fits: fn(&[ColumnSize]) -> bool) -> Self {
+        if self.product == Product::MySql {
+            let sizes: Vec<ColumnSize> = columns.iter().map(|column| self.mysql_size(column)).collect();
+
+            if !fits(&sizes) {
+                self.varchar_chars = SHORT_VARCHAR_CHARS;
             }
         }
 
-        types
+        self
     }
 
     /// Divides all bytes that the other columns of a MySQL key leave among its long strings.

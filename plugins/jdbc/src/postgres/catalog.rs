@@ -69,11 +69,22 @@ const DETAILS: &str = "\
 /// Returns a row of [`TableFacts`] for each quoted name in `$1`, with nulls if there is no such table. `to_regclass`
 /// alone would fail for a schema that the user may not use, or skip it in the search path. The subquery around `$1`
 /// hides its length from the planner, which would otherwise spend time on JIT compilation.
+///
+/// Row security is harmless if the policies for reading, updating and deleting amount to `USING (true)`. `pg_get_expr`
+/// gets no table, because it would wait for that table's lock.
 const FACTS: &str = "\
     WITH path AS (SELECT n.oid, p.rank \
     FROM unnest(string_to_array(current_setting('search_path'), ',')) WITH ORDINALITY p(name, rank) \
     JOIN pg_catalog.pg_namespace n ON n.nspname = replace(btrim(p.name, ' \"'), '$user', current_user::text)::name) \
-    SELECT n.nspname::text, c.relname::text, c.oid::text, pg_catalog.row_security_active(c.oid), c.relispartition \
+    SELECT n.nspname::text, c.relname::text, c.oid::text, CASE WHEN pg_catalog.row_security_active(c.oid) \
+    THEN EXISTS (SELECT FROM unnest(ARRAY['r', 'w', 'd']) commands(code) WHERE (\
+    SELECT bool_or(polpermissive AND allows_all) AND bool_and(polpermissive OR allows_all) \
+    FROM (SELECT polpermissive, CASE WHEN polqual::text LIKE '{CONST %' \
+    THEN pg_catalog.pg_get_expr(polqual, 0::oid) = 'true' ELSE false END AS allows_all \
+    FROM pg_catalog.pg_policy WHERE polrelid = c.oid AND polcmd::text IN ('*', code) AND polqual IS NOT NULL \
+    AND EXISTS (SELECT FROM unnest(polroles) roles(id) \
+    WHERE CASE WHEN id = 0::oid THEN true ELSE pg_catalog.pg_has_role(id, 'USAGE') END)) policies\
+    ) IS NOT TRUE) ELSE false END, c.relispartition \
     FROM unnest((SELECT $1)) WITH ORDINALITY t(name, rank) CROSS JOIN pg_catalog.parse_ident(t.name) parts \
     LEFT JOIN pg_catalog.pg_class c ON c.oid = CASE WHEN parts[2] IS NULL \
     THEN coalesce(pg_catalog.to_regclass(t.name)::oid, (SELECT r.oid FROM pg_catalog.pg_class r \

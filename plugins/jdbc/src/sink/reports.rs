@@ -59,7 +59,7 @@ impl Reports {
 
         Reports {
             tables: health.tables(),
-            types: TypeDrift::new(health.clone()),
+            types: TypeDrift::new(health.clone(), settings.follows_shapes),
             health,
             generated: GeneratedColumns::new(settings),
             null_replacing_setting: settings.null_replacing_setting,

@@ -21,6 +21,8 @@ const NAMED_COLUMNS_MAX: usize = 20;
 
 pub(super) struct TypeDrift {
     health: HealthReporter,
+    /// Without `schema.follow`, the user may have chosen the types.
+    follows_shapes: bool,
     tables: BTreeMap<TableName, Vec<Drift>>,
     /// What was last compared for each table.
     checked: HashMap<TableName, (Arc<SinkTarget>, Arc<Table>)>,
@@ -33,8 +35,8 @@ struct Drift {
 }
 
 impl TypeDrift {
-    pub fn new(health: HealthReporter) -> Self {
-        TypeDrift { health, tables: BTreeMap::new(), checked: HashMap::new() }
+    pub fn new(health: HealthReporter, follows_shapes: bool) -> Self {
+        TypeDrift { health, follows_shapes, tables: BTreeMap::new(), checked: HashMap::new() }
     }
 
     pub fn check(&mut self, target: &Arc<SinkTarget>, rows: &StatementRows<'_>) {
@@ -76,7 +78,8 @@ impl TypeDrift {
             named.join(", ")
         );
 
-        let condition = if worst.shifts_times { Condition::warning(message) } else { Condition::info(message) };
+        let is_at_risk = worst.shifts_times && self.follows_shapes;
+        let condition = if is_at_risk { Condition::warning(message) } else { Condition::info(message) };
         self.health.set(CONDITION, condition.with_setting(SCHEMA_FOLLOW));
     }
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use connect_api::sink::Offsets;
-use connect_api::{Condition, ConnectionTest, Severity};
+use connect_api::{Condition, ConnectionTest, Severity, SinkConnector};
 use connect_change_events::{Phase, Position, Stamper};
 use connect_node::jdbc::{JdbcSinkConnector, TableName};
 
@@ -220,6 +220,25 @@ async fn turning_positions_on_marks_nothing(product: Product) {
     assert_eq!(next.offsets, topics.ends());
 }
 
+#[tokio::test]
+async fn changed_offset_marks_a_table_only_if_rows_are_skipped_or_duplicated() {
+    for (has_key, offset, is_marked) in
+        [(true, 0, false), (true, 1, false), (true, 3, true), (false, 1, true), (false, 2, false)]
+    {
+        let row = |id| if has_key { event("c", id, &[]) } else { keyless(id) };
+        let replica = Replica::with(Product::Postgres, SETTINGS).await;
+        let mut topics = Topics::of([1, 2].map(row));
+        Consumer::caught_up(&replica, &topics).await;
+
+        let offsets = BTreeMap::from([(TopicPartition::new("t", 0), Some(offset))]);
+        JdbcSinkConnector::default().alter_offsets(&replica.config, &offsets).await.unwrap();
+        topics.append([3, 4].map(row));
+        Consumer::start(&replica.config, &replica.context, &topics, offset).await.catch_up(&topics).await;
+
+        assert_eq!(!replica.tables().marks().is_empty(), is_marked, "key: {has_key}, offset: {offset}");
+    }
+}
+
 async fn rejected_row_holds_up_only_its_table(product: Product) {
     let replica = Replica::with(product, SETTINGS).await;
     replica.run("CREATE TABLE u (id int PRIMARY KEY, CONSTRAINT small CHECK (id < 2))").await;
@@ -415,6 +434,16 @@ async fn postgres_connection_test_warns_about_row_security() {
 
     let findings = test().await;
     assert_eq!(summarize(&findings), ["Warning connection.user"], "{findings:?}");
+
+    for (policy, hides_rows) in [
+        ("reads ON t FOR SELECT USING (true)", true),
+        ("others ON t TO pg_monitor USING (true)", true),
+        ("own ON t TO USER_NAME USING (true)", false),
+        ("small ON t AS RESTRICTIVE FOR DELETE USING (id < 5)", true),
+    ] {
+        shop.run(&format!("CREATE POLICY {policy}"));
+        assert_eq!(test().await.len(), usize::from(hides_rows), "{policy}");
+    }
 
     shop.run(&administrator_sql(&findings));
     assert_eq!(test().await, []);

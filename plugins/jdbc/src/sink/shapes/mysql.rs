@@ -14,7 +14,7 @@ impl ShapeChange<'_> {
     /// Returns the type for each field, by name. A field without a usable stated type gets a derived one.
     pub(super) fn field_types(&self) -> HashMap<&str, String> {
         let fields = &self.evolution.target.layout.fields;
-        let derived = self.evolution.types();
+        let derived = self.evolution.types().with_full_rows(&self.evolution.target.layout.new_columns());
 
         let choose = |field: &ColumnField, allows_lengths: bool| {
             let has_length = |stated: &str| ["char(", "binary("].iter().any(|part| stated.contains(part));
