@@ -65,9 +65,11 @@ pub(super) const RENAMED: &[(&str, &str)] = &[
     ("connect_verify", "connect_copy"),
 ];
 
-/// Modules that still exist, each paired with a module that took over some of its log lines.
+/// Modules that still exist, under each of their names, paired with a module that took over some of their log lines.
 pub(super) const SPLIT: &[(&str, &str)] = &[
+    ("connect_changes::connector::opening", "connect_postgres_cdc::connector::failover"),
     ("connect_node::actors::supervision", "connect_node::runtime::panics"),
+    ("connect_postgres_cdc::connector::startup", "connect_postgres_cdc::connector::failover"),
     ("connect_storage::config_store", "connect_storage::delegated_writes::requester"),
 ];
 

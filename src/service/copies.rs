@@ -54,6 +54,16 @@ enum CopyRole {
     Sink,
 }
 
+impl CopyRole {
+    /// A copy without positions works without followers, so it stays healthy. Its sink has none.
+    fn follower_failure(self, message: String) -> Condition {
+        match self {
+            CopyRole::Source { states_positions: false, .. } => Condition::info(message),
+            _ => Condition::warning(message),
+        }
+    }
+}
+
 /// The connectors that can be the sink of a copy, with the offsets of their configurations.
 type Targets = BTreeMap<String, i64>;
 
@@ -107,7 +117,7 @@ impl ConnectService {
         }
     }
 
-    async fn keep_following(self, task: LocalTask, mut follower: impl Follower) {
+    async fn keep_following(self, task: LocalTask, role: CopyRole, mut follower: impl Follower) {
         let mut warning = FailureWarning::new(&task, "follower", FAILURE_TOLERANCE);
 
         loop {
@@ -117,7 +127,7 @@ impl ConnectService {
             };
 
             if let Err(error) = &result {
-                warning.fail(Condition::warning(format!(
+                warning.fail(role.follower_failure(format!(
                     "cannot follow the progress of the copy, so its age and automatic copies are delayed: {error}"
                 )));
                 sleep(RETRY_INTERVAL).await;
@@ -192,13 +202,13 @@ impl Followers {
         let following = match role {
             _ if duty == Duty::Verify => checker(service).run().boxed(),
             _ if duty == Duty::CheckWanted => checker(service).run_wanted(self.wanting_sources.subscribe()).boxed(),
-            CopyRole::Sink => service.keep_following(task.clone(), SinkFollower::new(task.clone())).boxed(),
+            CopyRole::Sink => service.keep_following(task.clone(), role, SinkFollower::new(task.clone())).boxed(),
             CopyRole::Source { states_positions, copies_automatically } => {
                 let forwarder =
                     forwarding::Forwarder::new(task.clone(), copies_automatically, self.targets.subscribe());
                 let follower = SourceFollower::new(task.clone(), states_positions, forwarder);
 
-                service.keep_following(task.clone(), follower).boxed()
+                service.keep_following(task.clone(), role, follower).boxed()
             }
         };
 

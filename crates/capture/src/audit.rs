@@ -1,5 +1,7 @@
 //! Finds out what the column rules do to the captured tables, and which of their entries have no effect.
 
+use std::collections::BTreeSet;
+
 use connect_api::{ConnectionTest, SchemaType};
 
 use crate::definition::{COLUMN_EXCLUDE_LIST, MESSAGE_KEY_COLUMNS, TABLE_EXCLUDE_LIST};
@@ -86,7 +88,7 @@ impl RuleAudit {
         }
 
         for (setting, patterns, kind) in rules.lists() {
-            let list = AuditedList { setting, patterns, kind, is_for_copy: rules.is_for_copy() };
+            let list = AuditedList { setting, patterns, kind, rules };
             audit.problems.extend(list.problems(columns));
         }
         audit
@@ -151,7 +153,7 @@ struct AuditedList<'a> {
     setting: &'a str,
     patterns: &'a NamePatterns,
     kind: RuleKind<'a>,
-    is_for_copy: bool,
+    rules: &'a ColumnRules,
 }
 
 type Columns<'a> = Vec<&'a AuditedColumn<'a>>;
@@ -161,12 +163,20 @@ impl AuditedList<'_> {
         let follows_renames = !matches!(self.kind, RuleKind::Selection);
         let mut matched: Vec<Columns<'_>> = vec![vec![]; self.patterns.texts().len()];
         let mut renamed = matched.clone();
+        let mut released = matched.clone();
         let mut meant = matched.clone();
 
         for column in columns {
             let current = self.patterns.matching_entries(&column.names[..1]);
-            let former = self.patterns.matching_entries(column.origins.iter().filter(|_| follows_renames));
+            let origins = column.origins.iter().filter(|_| follows_renames);
+            let applying = |origin: &String| self.rules.applying_entries(self.patterns, origin, &column.names[2]);
+            let former: BTreeSet<usize> = origins.clone().flat_map(applying).collect();
 
+            if current.is_empty() && former.is_empty() && !column.is_hidden() {
+                for entry in self.patterns.matching_entries(origins) {
+                    released[entry].push(column);
+                }
+            }
             for entry in current.union(&former) {
                 matched[*entry].push(column);
             }
@@ -180,7 +190,10 @@ impl AuditedList<'_> {
 
         let mut problems = vec![];
         for (index, entry) in self.patterns.texts().iter().enumerate() {
-            if matched[index].is_empty() {
+            if !released[index].is_empty() {
+                let finding = format!("no longer applies to {} after a rename", names(&released[index]));
+                problems.push(self.problem(entry, &finding, "To hide the values, add the new name.".to_owned()));
+            } else if matched[index].is_empty() {
                 problems.push(self.unmatched(entry, &meant[index]));
             }
 
@@ -231,7 +244,7 @@ impl AuditedList<'_> {
         // A broad pattern may match such columns by the way, and a key may be omitted from the value only to save space.
         let is_exposing = self.kind.is_for_privacy()
             && matched.iter().all(|column| column.obstacle(self.kind).is_some())
-            && (self.is_for_copy || obstacle != Obstacle::Key);
+            && (self.rules.is_for_copy() || obstacle != Obstacle::Key);
         Some(RuleProblem { is_exposing, ..self.problem(entry, &finding, remedy) })
     }
 }

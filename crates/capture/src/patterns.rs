@@ -69,7 +69,17 @@ impl NamePatterns {
         self.matches(name).any(|position| self.expressions[position].is_none())
     }
 
-    fn matches(&self, name: &str) -> impl Iterator<Item = usize> {
+    /// Returns whether an expression that matches `SCHEMA.TABLE.COLUMN` names that column: it contains the column's
+    /// name, or has no wildcard after its last escaped dot.
+    pub(crate) fn names_column(&self, position: usize, name: &str) -> bool {
+        let text = self.texts[position].to_lowercase();
+        let column = name.rsplit('.').next().unwrap_or(name).to_lowercase();
+        let last_part = text.rsplit(r"\.").next().unwrap_or_default();
+
+        text.replace('\\', "").contains(&column) || !last_part.contains(['*', '+'])
+    }
+
+    pub(crate) fn matches(&self, name: &str) -> impl Iterator<Item = usize> {
         let matches = move |(position, covers_whole_name): &(usize, bool)| match &self.expressions[*position] {
             // Matching fails if the expression exceeds its backtracking limit on this name.
             Some(expression) => expression.is_match(name).unwrap_or(false),

@@ -55,6 +55,7 @@ pub struct ColumnRules {
     keys: NamePatterns,
     transforms: Vec<TransformRule>,
     is_for_copy: bool,
+    wildcards_follow_renames: bool,
 }
 
 /// What a setting does to the columns that it matches.
@@ -131,6 +132,7 @@ impl ColumnRules {
             keys: key_patterns(config.opt_string(MESSAGE_KEY_COLUMNS).unwrap_or_default())?,
             transforms,
             is_for_copy: false,
+            wildcards_follow_renames: true,
         })
     }
 
@@ -143,6 +145,24 @@ impl ColumnRules {
     /// Gives hashes precedence over the propagation of source types.
     pub fn prefer_hiding(&mut self) {
         self.transforms.sort_by_key(|rule| rule.transform.strength() == 0);
+    }
+
+    /// Makes an entry such as `.*_new` release a column that is renamed, as in Debezium.
+    pub fn follow_only_named_columns(&mut self) {
+        self.wildcards_follow_renames = false;
+    }
+
+    /// Returns the entries that apply to `column` because it has, or has had, the qualified name `origin`.
+    pub(crate) fn applying_entries(&self, patterns: &NamePatterns, origin: &str, column: &str) -> Vec<usize> {
+        let has_same_name = origin.strip_suffix(column).is_some_and(|table| table.ends_with('.'));
+        let all_apply = has_same_name || self.wildcards_follow_renames;
+
+        patterns.matches(origin).filter(|entry| all_apply || patterns.names_column(*entry, origin)).collect()
+    }
+
+    /// Returns whether a list applies to `column` through the qualified name `origin`.
+    pub fn applies(&self, patterns: &NamePatterns, origin: &str, column: &str) -> bool {
+        !self.applying_entries(patterns, origin, column).is_empty()
     }
 
     pub fn is_for_copy(&self) -> bool {
@@ -182,7 +202,7 @@ impl ColumnRules {
             return self.included.is_match(&name);
         }
 
-        !column.origins.into_iter().flatten().chain([&name]).any(|name| self.excluded.is_match(name))
+        !column.origins.into_iter().flatten().chain([&name]).any(|name| self.applies(&self.excluded, name, column.name))
     }
 
     pub fn transform(&self, column: ColumnName<'_>) -> Option<&ColumnTransform> {
@@ -194,9 +214,10 @@ impl ColumnRules {
         let name = column.qualified();
         let type_name = format!("{}.{}", column.table, column.type_name);
         let first_rule = |name: &String| {
-            self.transforms
-                .iter()
-                .find(|rule| rule.patterns.is_match(if rule.is_for_types { &type_name } else { name }))
+            self.transforms.iter().find(|rule| match rule.is_for_types {
+                true => rule.patterns.is_match(&type_name),
+                false => self.applies(&rule.patterns, name, column.name),
+            })
         };
 
         let names = column.origins.into_iter().flatten().chain([&name]);
@@ -395,6 +416,30 @@ mod tests {
         assert!(without.includes(column("name")) && !without.includes(column("Salt")));
         let only = rules([("column.include.list", "public.users.name")]).unwrap();
         assert!(only.includes(column("name")) && !only.includes(column("salt")));
+    }
+
+    #[test]
+    fn only_a_wildcard_releases_a_renamed_column() {
+        let origins = Origins::from(["public.old.pay_new".to_owned()]);
+        let renamed = |name: &'static str| ColumnName { origins: Some(&origins), ..column(name) };
+
+        for (entry, follows) in [
+            (".*_new", false),
+            (r"public\.old\.pay_\w+", false),
+            ("public.old.pay_new", true),
+            (r".*\.PAY_NEW", true),
+            (".*.(pay_new|ssn)", true),
+            (r".*\.pay_(old|new)", true),
+            (".*_new,public.old.pay_new", true),
+        ] {
+            let mut rules = rules([("column.exclude.list", entry), ("column.mask.with.3.chars", entry)]).unwrap();
+            assert!(!rules.includes(renamed("pay")), "{entry}");
+
+            rules.follow_only_named_columns();
+            assert_eq!(rules.includes(renamed("pay")), !follows, "{entry}");
+            assert_eq!(rules.transform(renamed("pay")).is_some(), follows, "{entry}");
+            assert!(!rules.includes(renamed("pay_new")), "{entry} must follow a renamed table");
+        }
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use connect_api::Props;
 use connect_config::WorkerConfig;
-use connect_copy::settings::set;
+use connect_copy::settings::{DEFINITIONS, POSITIONS, is_enabled, set};
 use connect_copy::table_list::ListKind;
 use connect_copy::{
     CopyConnector, CopySource, CopyTarget, Endpoint, NewCopy, TopicStorage, URL_CHECK, check, topic_name,
@@ -140,6 +140,14 @@ impl<'a> Planner<'a> {
         set(&mut source.config, &[(TOPIC_PREFIX, name)]);
         source.config.extend(self.chosen.source.clone());
 
+        let requested = &self.request.source.settings;
+        let omits_definitions = requested.contains_key(DEFINITIONS) && !is_enabled(requested, DEFINITIONS);
+        if omits_definitions && !self.request.managed && source.config.remove(POSITIONS).is_some() {
+            let message =
+                format!("without {DEFINITIONS}, the source sends no positions, so a change can be applied twice");
+            source.checks.push(check(CheckOutcome::Warning, "positions", &message, "Omit that source setting."));
+        }
+
         if self.target.requires_topic_per_table() && self.source.jar().is_none() {
             set(&mut source.config, &[(topic_name::HASH_SETTING, "true")]);
         }
@@ -149,7 +157,7 @@ impl<'a> Planner<'a> {
             name,
             id: XxHash3_64::oneshot(identity.join(" ").as_bytes()) as u32,
             source: &self.source_endpoint,
-            requested: &self.request.source.settings,
+            requested,
             topics: topic_storage(self.worker),
         };
         self.source.plan(&copy, &mut source);

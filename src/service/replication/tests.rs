@@ -12,6 +12,17 @@ const SHOP: &str = "postgres://app@db/shop";
 const FILE: &str = "sqlite:/copy.db";
 
 fn plan(source: &str, target: &str, worker_settings: &[(&str, &str)]) -> Result<ReplicationPlan, String> {
+    plan_request(&request(source, target), worker_settings)
+}
+
+fn request(source: &str, target: &str) -> ReplicationRequest {
+    let mut request = ReplicationRequest::default();
+    request.source.url = source.to_owned();
+    request.target.url = target.to_owned();
+    request
+}
+
+fn plan_request(request: &ReplicationRequest, worker_settings: &[(&str, &str)]) -> Result<ReplicationPlan, String> {
     let mut settings = props([
         ("bootstrap.servers", "kafka:9092"),
         ("group.id", "connect"),
@@ -24,16 +35,24 @@ fn plan(source: &str, target: &str, worker_settings: &[(&str, &str)]) -> Result<
     settings.extend(worker_settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
     let worker = WorkerConfig::from_props(settings).unwrap();
 
-    let mut request = ReplicationRequest::default();
-    request.source.url = source.to_owned();
-    request.target.url = target.to_owned();
-
     // For MySQL, this is Debezium's connector.
     let registry = Registry::built_in();
-    let source = source_of_class(&registry, source, &request.source.settings)?;
+    let source = source_of_class(&registry, &request.source.url, &request.source.settings)?;
 
-    let planner = Planner::new(&request, source, &registry, &worker)?.with_options()?;
+    let planner = Planner::new(request, source, &registry, &worker)?.with_options()?;
     Ok(planner.plan(&planner.names()[0]))
+}
+
+#[test]
+fn source_without_definitions_gets_no_positions() {
+    for has_definitions in [false, true] {
+        let mut request = request(SHOP, FILE);
+        request.source.settings.insert("provide.table.definitions".to_owned(), has_definitions.to_string());
+        let source = plan_request(&request, &[]).unwrap().source;
+
+        assert_eq!(source.config.contains_key("provide.positions"), has_definitions);
+        assert_eq!(source.checks.iter().any(|check| check.name == "positions"), !has_definitions);
+    }
 }
 
 #[test]

@@ -1,9 +1,12 @@
-//! Tests that a copy's publication holds exactly the selected tables that are safe to publish.
+//! Tests which tables a copy adds to its publication, and which it removes.
 
+use connect_api::Severity;
 use connect_api::tables::TableState;
 use connect_api::testing::MemoryOffsets;
 
 use super::copies::{is_streaming, poll_until, tables};
+use super::rules::severity_of;
+use super::shapes::SHAPES;
 use super::{CdcDatabase, ORDERS, Runner};
 
 const USERS: &str = "CREATE TABLE users (id int PRIMARY KEY)";
@@ -17,10 +20,10 @@ pub(super) async fn await_state(source: &mut Runner, table: &str, state: TableSt
 async fn deselected_table_is_unpublished_unless_another_slot_may_read_it() {
     let db = CdcDatabase::new(&[ORDERS, USERS]).await;
     let offsets = MemoryOffsets::default();
-    let mut source = db.start_source(&db.copy_settings(&[]), &offsets).await;
+    let mut source = db.start_source(&db.copy_settings(&SHAPES), &offsets).await;
     poll_until(&mut source, is_streaming).await;
 
-    let only_orders = db.copy_settings(&[("table.include.list", "public.orders")]);
+    let only_orders = db.copy_settings(&[SHAPES[0], SHAPES[1], ("table.include.list", "public.orders")]);
     for (call, expected) in [
         (format!("pg_create_logical_replication_slot('{}_2', 'pgoutput')", db.name), "orders users"),
         (format!("pg_drop_replication_slot('{}_2')", db.name), "orders"),
@@ -35,11 +38,33 @@ async fn deselected_table_is_unpublished_unless_another_slot_may_read_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unmanaged_copy_keeps_a_deselected_table_and_does_not_publish_a_removed_one() {
+    let db = CdcDatabase::new(&[ORDERS, USERS]).await;
+    let offsets = MemoryOffsets::default();
+    let mut source = db.start_source(&db.copy_settings(&[]), &offsets).await;
+    poll_until(&mut source, is_streaming).await;
+
+    source = db.reconfigure(source, &db.copy_settings(&[("table.include.list", "public.orders")]), &offsets).await;
+    poll_until(&mut source, is_streaming).await;
+
+    db.run(&[&format!("ALTER PUBLICATION {} DROP TABLE orders", db.name)]).await;
+    await_state(&mut source, "public.orders", TableState::NotCaptured).await;
+    assert_eq!(db.query_string(MEMBERS).await, "users");
+
+    let statement = tables(&source).status("public.orders").unwrap().statement.unwrap();
+    db.run(&["ALTER TABLE users DROP CONSTRAINT users_pkey", &statement]).await;
+    await_state(&mut source, "public.orders", TableState::Streaming).await;
+
+    assert_eq!(db.query_string(MEMBERS).await, "orders");
+    db.tear_down(source).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn publication_of_a_user_keeps_unselected_tables() {
     let db = CdcDatabase::new(&[ORDERS, USERS]).await;
     db.run(&[&format!("CREATE PUBLICATION {} FOR TABLE users", db.name)]).await;
 
-    let settings = db.copy_settings(&[("table.include.list", "public.orders")]);
+    let settings = db.copy_settings(&[SHAPES[0], SHAPES[1], ("table.include.list", "public.orders")]);
     let mut source = db.start_source(&settings, &MemoryOffsets::default()).await;
     poll_until(&mut source, is_streaming).await;
 
@@ -50,7 +75,7 @@ async fn publication_of_a_user_keeps_unselected_tables() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn removed_table_is_published_again_while_a_migration_drops_another() {
     let db = CdcDatabase::new(&[ORDERS, USERS]).await;
-    let mut source = db.start_source(&db.copy_settings(&[]), &MemoryOffsets::default()).await;
+    let mut source = db.start_source(&db.copy_settings(&SHAPES), &MemoryOffsets::default()).await;
     poll_until(&mut source, is_streaming).await;
 
     db.run(&[&format!("ALTER PUBLICATION {} DROP TABLE orders", db.name)]).await;
@@ -115,7 +140,7 @@ async fn table_does_not_lose_its_column_list_from_postgres_15() {
     poll_until(&mut source, is_streaming).await;
 
     db.run(&[&format!("ALTER PUBLICATION {} SET TABLE orders, users (id)", db.name)]).await;
-    poll_until(&mut source, |it| format!("{:?}", tables(it).status("public.users")).contains("does not cover")).await;
+    poll_until(&mut source, |it| severity_of(it, "does not cover") == Some(Severity::Info)).await;
     assert_eq!(db.query_string(MEMBERS).await, "orders users");
 
     db.run(&[&format!("ALTER PUBLICATION {} DROP TABLE users", db.name)]).await;

@@ -19,7 +19,7 @@ const VIA_ROOT: (&str, &str) = ("publish.via.partition.root", "true");
 const EXCLUDE_SSN: (&str, &str) = ("column.exclude.list", "public.people.ssn");
 const MASK: &str = "column.mask.with.3.chars";
 
-fn severity_of(source: &Runner, text: &str) -> Option<Severity> {
+pub(super) fn severity_of(source: &Runner, text: &str) -> Option<Severity> {
     let conditions = source.context().health().report().conditions;
 
     conditions.iter().find(|(condition, _)| condition.message.contains(text)).map(|(condition, _)| condition.severity)
@@ -82,6 +82,18 @@ async fn rule_without_an_effect_is_named_by_the_test_and_the_task() {
         assert_eq!(severity_of(&source, text), Some(severity), "{rule:?}");
         source.stop().await.unwrap();
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn wildcard_releases_a_renamed_column_with_a_note() {
+    let db = CdcDatabase::new(&[ORDERS, "ALTER TABLE orders ADD price_new int"]).await;
+    let mut source = db.start_source(&[("column.exclude.list", ".*_new")], &MemoryOffsets::default()).await;
+    poll_until(&mut source, is_streaming).await;
+
+    db.run(&["ALTER TABLE orders RENAME price_new TO price"]).await;
+    let note = "no longer applies to public.orders.price";
+    poll_until(&mut source, |it| severity_of(it, note) == Some(Severity::Info)).await;
+    db.tear_down(source).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

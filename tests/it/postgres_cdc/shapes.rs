@@ -9,7 +9,7 @@ use connect_node::postgres_cdc::connector::PostgresConnectorTask;
 use super::{CdcDatabase, ORDERS, Runner};
 use crate::support::node::WAIT_TIMEOUT;
 
-const SHAPES: [(&str, &str); 2] = [("provide.positions", "true"), ("provide.table.shapes", "true")];
+pub(super) const SHAPES: [(&str, &str); 2] = [("provide.positions", "true"), ("provide.table.shapes", "true")];
 
 /// Polls until an event has the description `last`. Returns the descriptions, and the shape events among them.
 async fn read_until(source: &mut Runner, last: &str) -> (Vec<String>, Vec<ShapeEvent>) {

@@ -187,6 +187,10 @@ impl TableLedger {
         self.state.lock().tables.keys().cloned().collect()
     }
 
+    pub fn health(&self) -> &HealthReporter {
+        &self.health
+    }
+
     /// Returns whether a table of this name has been captured.
     pub fn has_captured(&self, name: &str) -> bool {
         self.state.lock().tables.get(name).is_some_and(|table| table.needs_memo() || table.was_vacated)

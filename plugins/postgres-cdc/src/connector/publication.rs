@@ -100,6 +100,8 @@ pub(super) struct Publication {
     pub is_named_after_slot: bool,
     /// Whether the connector feeds a copy of the database, which `provide.table.definitions` indicates.
     pub is_for_copy: bool,
+    /// Whether that copy is managed, which `provide.table.shapes` indicates.
+    pub is_managed: bool,
     /// Whether a new publication includes stored generated columns. Set by [`Publication::as_created`].
     pub has_generated_columns: bool,
 }
@@ -165,6 +167,7 @@ impl Publication {
             sets_identities: false,
             is_named_after_slot: false,
             is_for_copy: false,
+            is_managed: false,
             has_generated_columns: false,
         }
     }
@@ -187,7 +190,7 @@ impl Publication {
         }))
     }
 
-    /// Returns whether the settings ask for a publication that holds exactly the selected, safe tables of a copy.
+    /// Returns whether the settings ask for a publication that belongs to one copy and holds only safe tables.
     pub fn is_dedicated(&self) -> bool {
         self.is_for_copy
             && self.is_named_after_slot

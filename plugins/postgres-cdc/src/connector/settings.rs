@@ -142,6 +142,9 @@ impl ConnectorSettings {
         if settings.provides_definitions {
             record_settings.adapt_to_copy();
         }
+        if !settings.provides_shapes {
+            record_settings.follow_only_named_columns();
+        }
         Ok((settings, record_settings))
     }
 
@@ -165,6 +168,7 @@ impl ConnectorSettings {
             || stream_options.options.iter().any(|(name, _)| name == "origin");
 
         let provides_positions = provides_positions(config)?;
+        let provides_shapes = provides_shapes(config, &[SIGNAL_DATA_COLLECTION])?;
 
         Ok(ConnectorSettings {
             name: props.get("name").cloned().unwrap_or_default(),
@@ -193,6 +197,7 @@ impl ConnectorSettings {
                 sets_identities: config.bool(REPLICA_IDENTITY_AUTOMATIC),
                 is_named_after_slot: config.string(PUBLICATION_NAME) == config.string(SLOT_NAME),
                 is_for_copy: config.bool(PROVIDE_TABLE_DEFINITIONS),
+                is_managed: provides_shapes,
                 has_generated_columns: false,
             },
             identities: ReplicaIdentityRules::new(config)?,
@@ -216,7 +221,7 @@ impl ConnectorSettings {
             provides_definitions: config.bool(PROVIDE_TABLE_DEFINITIONS),
             provides_positions,
             // The rows of an incremental snapshot would not match the shapes.
-            provides_shapes: provides_shapes(config, &[SIGNAL_DATA_COLLECTION])?,
+            provides_shapes,
             is_filtered: may_drop_records(props),
             reselection: Reselection::new(config, props)?,
             null_remedy: props.get(NULL_REMEDY).cloned(),

@@ -3,6 +3,8 @@
 use std::collections::HashMap;
 
 use connect_api::tables::{TableState, TableStatus};
+use connect_api::{Condition, HealthReporter};
+use connect_capture::first_names;
 use connect_jdbc::Result;
 
 use super::catalog::CatalogTable;
@@ -11,22 +13,23 @@ use super::incremental::qualified;
 use super::publication::TableName;
 use super::session::{SqlSession, get};
 use super::settings::ConnectorSettings;
+use super::startup::SourceOpener;
 use super::watch::PublicationState;
-use crate::records::RecordFactory;
+use super::write_safety::WriteHazard;
 
 const UNPUBLISHABLE_TABLES: &str = "\
     SELECT n.nspname::text, c.relname::text, c.relkind = 'f', c.relispartition FROM pg_catalog.pg_class c \
     JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
     WHERE c.relkind = 'f' OR c.relkind = 'r' AND c.relpersistence = 'u' ORDER BY 1, 2";
 
-/// Returns the statuses by `schema.table`.
+/// Returns the statuses by `schema.table`, and updates the note about tables that accept only inserts.
 pub(super) async fn statuses(
     session: &SqlSession,
-    settings: &ConnectorSettings,
-    records: &RecordFactory,
+    opener: &SourceOpener,
     captured: &[&CatalogTable],
     state: &PublicationState,
 ) -> Result<HashMap<String, TableStatus>> {
+    let SourceOpener { settings, records, ledger, .. } = opener;
     let ConnectorSettings { publication, tables: filter, .. } = settings;
     let mut statuses: Vec<(TableName, TableStatus)> = state.unpublished.clone();
 
@@ -45,12 +48,18 @@ pub(super) async fn statuses(
         statuses.push(((table.schema.clone(), table.name.clone()), status));
     }
 
+    let mut insert_only = vec![];
     if state.operations.needs_replica_identity() {
         for (table, hazard) in publication.unsafe_tables(session).await? {
-            let status = hazard.status(TableState::Streaming, &table, &publication.name);
-            statuses.push((table, status));
+            if publication.is_managed || !matches!(hazard, WriteHazard::ColumnList | WriteHazard::RowFilter) {
+                let status = hazard.status(TableState::Streaming, &table, &publication.name);
+                statuses.push((table, status));
+            } else if filter.includes(&table.0, &table.1) {
+                insert_only.push(format!("{}.{} ({})", table.0, table.1, hazard.cause()));
+            }
         }
     }
+    report_insert_only(ledger.health(), insert_only);
 
     statuses.extend(unpublishable_tables(session, settings).await?);
 
@@ -59,6 +68,18 @@ pub(super) async fn statuses(
         (format!("{schema}.{name}"), status.with_topic(records.topic(&schema, &name)))
     };
     Ok(statuses.into_iter().map(with_topic).collect())
+}
+
+/// This is only a note, because an administrator has chosen the restriction, and the table may never be updated.
+fn report_insert_only(health: &HealthReporter, tables: Vec<String>) {
+    const KEY: &str = "insert-only";
+
+    if tables.is_empty() {
+        return health.clear(KEY);
+    }
+
+    let message = format!("the server rejects every UPDATE and DELETE on {}", first_names(tables.into_iter()));
+    health.set(KEY, Condition::info(message).with_setting(PUBLICATION_NAME));
 }
 
 /// Returns the selected tables whose changes are not in the WAL. Foreign tables are listed only with automatic replica

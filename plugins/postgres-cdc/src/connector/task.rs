@@ -472,7 +472,7 @@ async fn check_tables(
         published.iter().filter(|table| settings.tables.should_snapshot(&table.schema, &table.name)).collect();
 
     let offset = streaming.offset();
-    let mut statuses = statuses(session, settings, records, &captured, publication).await?;
+    let mut statuses = statuses(session, opener, &captured, publication).await?;
     let mut copied: HashSet<String> = offset.incremental.remaining().iter().map(|it| it.0.to_owned()).collect();
 
     for table in &captured {

@@ -153,6 +153,8 @@ pub(super) struct PublicationWatcher {
     awaiting_backfill: HashSet<u32>,
     /// The tables that had a column list or a row filter when they were last published.
     restricted: HashSet<u32>,
+    /// The tables that an administrator has removed. Only a managed copy publishes them again before a restart.
+    removed: HashSet<u32>,
     identities: IdentitySetter,
 }
 
@@ -217,6 +219,8 @@ impl PublicationWatcher {
         }
 
         for table in all_tables.iter().filter(|table| table.is_published) {
+            self.removed.remove(&table.oid);
+
             if table.is_restricted {
                 self.restricted.insert(table.oid);
             } else {
@@ -228,11 +232,18 @@ impl PublicationWatcher {
             all_tables.into_iter().partition(|table| filter.includes(&table.name.0, &table.name.1));
         self.compare(publication, filter, &existing, &tables)?;
 
-        // Without an excluded table, its partitions would be sent under their own names, which the filter accepts.
         let above_selected: HashSet<u32> = tables.iter().flat_map(|table| &table.ancestors).copied().collect();
         unselected.retain(|table| {
+            if !table.is_safe() {
+                return true;
+            }
+            if !above_selected.contains(&table.oid) {
+                return publication.is_managed;
+            }
+
+            // Without an excluded table, its partitions would be sent under their own names, which the filter accepts.
             let is_excluded = !filter.has_include_list() || filter.excluded_tables().is_match(&table.qualified_name());
-            !(is_excluded && table.is_safe() && above_selected.contains(&table.oid))
+            !is_excluded
         });
 
         if self.unpublish(session, publication, &existing, &tables, &unselected).await {
@@ -286,6 +297,11 @@ impl PublicationWatcher {
                                    publication. Add it again or exclude it: a restart publishes the whole table";
                     Some(TableStatus::new(TableState::NotCaptured).with_problem(problem))
                 }
+                None if !publication.is_managed && table.with_ancestors().any(|oid| self.removed.contains(&oid)) => {
+                    let reason =
+                        "it was removed from the publication. Add it again or exclude it: a restart publishes it";
+                    Some(table.not_captured(publication, reason))
+                }
                 None if committed_backfill.contains(&name) => publish(session, publication, table).await,
                 None => Some(TableStatus::new(TableState::Pending)),
                 obstacle => obstacle,
@@ -305,7 +321,7 @@ impl PublicationWatcher {
         table.with_ancestors().any(|oid| self.restricted.contains(&oid))
     }
 
-    /// Removes the unsafe tables from the connector's own publication, and the tables that a copy no longer selects.
+    /// Removes the unsafe tables from the connector's own publication, and the `unselected` tables of a copy.
     /// Returns whether any was removed.
     async fn unpublish(
         &mut self,
@@ -380,10 +396,13 @@ impl PublicationWatcher {
         }
         let was_published =
             |table: &SelectedTable| self.had_all_tables || self.published.contains(&(table.oid, table.name.clone()));
-        let removed = tables.iter().filter(|table| !table.is_published && !table.is_partition && was_published(table));
+        let removed: Vec<&SelectedTable> =
+            tables.iter().filter(|table| !table.is_published && !table.is_partition && was_published(table)).collect();
+        self.removed.extend(removed.iter().map(|table| table.oid));
+
         let is_required = |name: &TableName| !publication.is_for_copy && publication.must_contain(name, filter);
         let (required, others): (Vec<TableName>, Vec<TableName>) =
-            removed.map(|table| table.name.clone()).partition(is_required);
+            removed.iter().map(|table| table.name.clone()).partition(is_required);
         if !required.is_empty() {
             return Err(publication_changed_error(
                 publication,

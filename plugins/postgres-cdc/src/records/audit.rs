@@ -15,9 +15,11 @@ impl RecordFactory {
     /// Returns whether an exclusion or a mask is meant for a column that the history has observed.
     pub(crate) fn is_private(&self, oid: u32, column: &str) -> bool {
         let origins = self.history().origins(oid, column).cloned().unwrap_or_default();
-        let mut lists = self.0.settings.rules.lists();
+        let rules = &self.0.settings.rules;
 
-        lists.any(|(_, patterns, kind)| kind.is_for_privacy() && origins.iter().any(|name| patterns.is_match(name)))
+        rules.lists().any(|(_, patterns, kind)| {
+            kind.is_for_privacy() && origins.iter().any(|name| rules.applies(patterns, name, column))
+        })
     }
 
     fn audited_columns(&self, relation: &Relation, types: &TypeCatalog) -> Vec<AuditedColumn<'_>> {
