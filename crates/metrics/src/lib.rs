@@ -265,11 +265,6 @@ impl TaskMetrics {
         self.kind
     }
 
-    /// Returns the records that were skipped after an error, including in the task's earlier runs on this worker.
-    pub fn records_skipped(&self) -> u64 {
-        self.errors.skipped.load(Relaxed)
-    }
-
     /// Records the duration of a `poll` (source) or `put` (sink) call.
     pub fn record_batch_duration(&self, duration: Duration) {
         self.batch_durations.add(duration, Instant::now());

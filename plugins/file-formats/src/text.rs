@@ -16,4 +16,4 @@ pub use csv::{CsvHeader, CsvOptions, CsvReadOptions, csv_reader, csv_writers};
 pub use file::Framing;
 pub use json::{JsonLayout, JsonOptions, json_writers};
 pub use json_reader::{JsonReadOptions, json_reader};
-pub use raw::{BytesOptions, BytesReadOptions, bytes_reader, bytes_writers, framed_writers};
+pub use raw::{BytesOptions, BytesReadOptions, bytes_reader, bytes_writers};

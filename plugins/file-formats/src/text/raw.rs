@@ -46,11 +46,6 @@ pub fn bytes_writers(options: BytesOptions) -> Box<dyn WriterFactory> {
     file::writers(encoder, framing, options.compression)
 }
 
-/// Returns a factory of files whose rows are bytes or strings that the caller has already encoded.
-pub fn framed_writers(framing: Framing, compression: Compression) -> Box<dyn WriterFactory> {
-    file::writers(RawEncoder { forbidden: None }, framing, compression)
-}
-
 #[derive(Clone)]
 struct RawEncoder {
     forbidden: Option<Arc<Finder<'static>>>,

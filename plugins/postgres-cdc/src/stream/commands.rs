@@ -6,8 +6,6 @@ use super::StreamOptions;
 pub(super) const IDENTIFY: &str = "IDENTIFY_SYSTEM";
 /// Returns whether the server is read-only.
 pub(super) const IS_READ_ONLY: &str = "SHOW transaction_read_only";
-/// Returns whether the server is a standby.
-pub(super) const IS_STANDBY: &str = "SELECT pg_catalog.pg_is_in_recovery()";
 /// Sets the text formats that the value parsers rely on, overriding any server, user or URL settings. This is a single
 /// statement because older servers accept only one statement per request on a replication connection.
 ///

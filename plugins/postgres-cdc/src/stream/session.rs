@@ -154,20 +154,13 @@ impl ReplicationSession {
         Ok(text(&row, 1)?.lines().filter_map(parse_fork).collect())
     }
 
-    /// Returns whether the server can create failover slots.
-    pub async fn has_failover(&mut self) -> Result<bool> {
-        Ok(self.version >= commands::FAILOVER_MIN_VERSION
-            && text(&self.command(commands::IS_STANDBY).await?, 0)? == "f")
-    }
-
     /// Creates a pgoutput slot. The server waits, without a timeout, for all open write transactions to finish.
     pub async fn create_slot(&mut self, name: &str) -> Result<CreatedSlot> {
         let is_failover = false;
         self.create_slot_with(name, is_failover).await
     }
 
-    /// Creates a slot that is synchronized to standbys. The server must [support failover
-    /// slots](ReplicationSession::has_failover).
+    /// Creates a slot that is synchronized to standbys. The server must be a primary of version 17 or later.
     pub async fn create_failover_slot(&mut self, name: &str) -> Result<CreatedSlot> {
         let is_failover = true;
         self.create_slot_with(name, is_failover).await

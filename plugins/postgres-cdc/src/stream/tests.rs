@@ -177,22 +177,6 @@ async fn session_stays_usable_after_command_error() {
 }
 
 #[tokio::test]
-async fn failover_slots_require_recent_primary() {
-    for (version, is_standby, has_failover) in
-        [("17.2", Some("f"), true), ("18.0", Some("t"), false), (VERSION, None, false)]
-    {
-        let (mut session, mut peer) = session_with(version).await;
-        let (found, ()) = tokio::join!(session.has_failover(), async {
-            if let Some(is_standby) = is_standby {
-                assert_eq!(peer.receive(b'Q').await, b"SELECT pg_catalog.pg_is_in_recovery()\0");
-                peer.send(&[response(&[is_standby])]).await;
-            }
-        });
-        assert_eq!(found, Ok(has_failover), "{version} {is_standby:?}");
-    }
-}
-
-#[tokio::test]
 async fn forks_are_read_from_timeline_history() {
     let (mut session, mut peer) = session().await;
     let history = "1\t0/3000000\tno recovery target specified\n\n# by hand\n2\t1/5000158\tbefore 2000-01-01\n";
