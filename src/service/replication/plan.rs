@@ -23,6 +23,10 @@ const NAME_BYTES_MAX: usize = 40;
 /// The number of copies of one database that get a name by default.
 const DEFAULT_NAMES_MAX: usize = 100;
 
+/// librdkafka sends a request for each table's batch. With the default of 5 ms, a backlog of small transactions over
+/// 100 tables costs the broker more than twice the CPU time.
+const MANAGED_LINGER: (&str, &str) = ("producer.override.linger.ms", "50");
+
 /// A valid request.
 pub(super) struct Planner<'a> {
     pub request: &'a ReplicationRequest,
@@ -150,6 +154,10 @@ impl<'a> Planner<'a> {
 
         if self.target.requires_topic_per_table() && self.source.jar().is_none() {
             set(&mut source.config, &[(topic_name::HASH_SETTING, "true")]);
+        }
+
+        if self.request.managed {
+            set(&mut source.config, &[MANAGED_LINGER]);
         }
 
         let identity = [&self.worker.group_id, name, &self.source_endpoint.location, &self.target_endpoint.location];

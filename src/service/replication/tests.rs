@@ -56,6 +56,17 @@ fn source_without_definitions_gets_no_positions() {
 }
 
 #[test]
+fn only_a_managed_source_lingers() {
+    for managed in [false, true] {
+        let mut request = request(SHOP, FILE);
+        request.managed = managed;
+        let source = plan_request(&request, &[]).unwrap().source;
+
+        assert_eq!(source.config.contains_key("producer.override.linger.ms"), managed);
+    }
+}
+
+#[test]
 fn passwords_move_from_the_url_to_their_setting() {
     for (url, password) in [
         ("postgres://app:p%40ss@[::1]/copy?ssl=true", "p@ss"),
