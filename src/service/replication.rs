@@ -194,11 +194,13 @@ impl RequestContext {
         let source_test = ConnectionTest::default().with_offsets(has_offsets);
         self.test_planned(&mut plan.source, planner.source, &source_test, slots).await?;
 
+        if !plan.sink.exists && planner.request.target_schema.as_deref().is_none_or(str::is_empty) {
+            let tables = source_test.captured_tables().unwrap_or_default();
+            planner.target.fit_to_tables(&mut plan.sink, &planner.request.target.settings, &tables);
+        }
+
         let sink_test = ConnectionTest::default().with_offsets(has_offsets);
         if let Some(tables) = source_test.captured_tables().filter(|_| !plan.source.exists) {
-            if !plan.sink.exists && planner.request.target_schema.as_deref().is_none_or(str::is_empty) {
-                planner.target.fit_to_tables(&mut plan.sink, &planner.request.target.settings, &tables);
-            }
             sink_test.set_captured_tables(tables);
         }
         self.test_sink(&mut plan.sink, planner.target, &sink_test, slots).await?;
