@@ -23,7 +23,7 @@ pub struct ServerInfo {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct HealthResponse {
-    /// `healthy`, `starting` or `unhealthy`.
+    /// `healthy`, `starting`, `suspended` or `unhealthy`.
     pub status: String,
     pub message: String,
 }

@@ -66,7 +66,7 @@ pub const TAGS: &[Tag] = &[
     },
     Tag {
         name: "Verification",
-        description: "Compare a JDBC sink's tables with their PostgreSQL source, and repair them.",
+        description: "Compare a copy's tables with their source, and repair them.",
         sources: &[crate::rest::verification::openapi::verification, crate::rest::promotion::openapi::promotion],
     },
     Tag {
