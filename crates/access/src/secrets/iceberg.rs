@@ -18,7 +18,7 @@ pub(super) fn is_sink(class: &str) -> bool {
 
 /// Returns `None` if the general rules apply.
 pub(super) fn secret_spans(name: &str, value: &str) -> Option<Vec<Range<usize>>> {
-    // A gateway before a catalog may expect its key under any name.
+    // An API gateway may expect its key under any name.
     if let Some(header) = name.strip_prefix(HEADER_PREFIX) {
         return (!header.eq_ignore_ascii_case(PUBLIC_HEADER)).then(|| whole_value(value));
     }
