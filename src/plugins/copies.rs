@@ -8,6 +8,8 @@ use super::{InstalledPlugin, Registry, debezium};
 pub(super) const SOURCES: &[&dyn CopySource] = &[
     #[cfg(feature = "changes")]
     &connect_postgres_cdc::PostgresSource,
+    #[cfg(not(feature = "changes"))]
+    &debezium::postgres::PostgresJar,
     &debezium::MYSQL,
     &debezium::MARIADB,
     #[cfg(feature = "mysql-changes")]

@@ -1,4 +1,7 @@
-//! Makes Debezium's JARs for MySQL and MariaDB sources of a database copy.
+//! Makes Debezium's JARs sources of a database copy.
+
+#[cfg(any(test, not(feature = "changes")))]
+pub(super) mod postgres;
 
 use connect_api::Props;
 use connect_copy::settings::{Recommended, Settings, set};

@@ -25,6 +25,7 @@ pub mod moving;
 pub mod name_format;
 mod normal_form;
 mod plan;
+pub mod postgres;
 mod reader;
 mod rows;
 mod run;

@@ -3,17 +3,15 @@
 use connect_api::Props;
 use connect_copy::moving::OpenMover;
 use connect_copy::settings::{
-    AUTOMATIC_COPIES, DEFINITIONS, ManagedSettings, POSITIONS, Recommended, SHAPES, Settings, is_enabled, set,
+    AUTOMATIC_COPIES, DEFINITIONS, ManagedSettings, POSITIONS, Recommended, SHAPES, Settings, is_enabled,
 };
 use connect_copy::{
     CopyConnector, CopySource, Endpoint, NewCopy, OpenSource, PlannedConnector, ReplicationDatabase, Unapplied,
-    UrlForm, server,
+    UrlForm, postgres, server,
 };
-use connect_database_url::{Client, DatabaseUrl, DriverOptions, Product, TlsMode, UrlProblem};
+use connect_database_url::{DatabaseUrl, Product, TlsMode};
 
 use crate::connector::{NULL_REMEDY, PLUGIN, open_mover, verification_source};
-
-const DEFAULT_SCHEMA: &str = "public";
 
 const SOCKET: &str = "database.unix.socket";
 const AUTOMATIC_IDENTITIES: &str = "replica.identity.automatic";
@@ -23,25 +21,7 @@ const SKIP_NULLABLE_KEYS: &str = "message.key.skip.nullable.indexes";
 /// Precedes a table's OID. The ledger ignores memos that begin with `__names:`.
 pub(crate) const IDENTITY_MEMO_PREFIX: &str = "__names:identity:";
 
-const GENERAL: Settings = &[
-    ("plugin.name", "pgoutput"),
-    ("publication.autocreate.mode", "filtered"),
-    ("publication.skip.keyless.tables", "true"),
-    (SKIP_NULLABLE_KEYS, "true"),
-    ("publish.via.partition.root", "true"),
-    ("include.unknown.datatypes", "true"),
-    // The default converts months to an average number of days.
-    ("interval.handling.mode", "string"),
-    ("status.update.interval.ms", "2000"),
-    ("post.processors", "reselect"),
-    ("post.processors.reselect.type", "io.debezium.processors.reselect.ReselectColumnsPostProcessor"),
-    ("post.processors.reselect.reselect.null.values", "false"),
-    ("snapshot.max.threads", "4"),
-    ("slot.failover.automatic", "true"),
-];
-
-/// An unconvertible value marks its table. By default, it would stop all tables.
-const MARK_ON_FAILURE: Settings = &[("event.converting.failure.handling.mode", "warn")];
+const GENERAL: Settings = &[(SKIP_NULLABLE_KEYS, "true"), ("slot.failover.automatic", "true")];
 
 /// PostgreSQL as the source of a copy.
 pub struct PostgresSource;
@@ -64,7 +44,7 @@ impl CopyConnector for PostgresSource {
     }
 
     fn recommended(&self) -> Recommended {
-        Recommended::built_in_source().with_general(GENERAL).with_copy_only(MARK_ON_FAILURE)
+        postgres::recommended().with_general(GENERAL)
     }
 
     fn managed_settings(&self, is_same_product: bool) -> Option<ManagedSettings> {
@@ -94,7 +74,7 @@ impl CopyConnector for PostgresSource {
     }
 
     fn location(&self, config: &Props) -> String {
-        server::source_location(Product::Postgres, config, config.get("database.dbname").map_or("", String::as_str))
+        postgres::location(config)
     }
 
     fn password_setting(&self) -> Option<&'static str> {
@@ -117,20 +97,11 @@ impl CopySource for PostgresSource {
     }
 
     fn default_schema(&self) -> Option<&'static str> {
-        Some(DEFAULT_SCHEMA)
+        Some(postgres::DEFAULT_SCHEMA)
     }
 
     fn plan(&self, copy: &NewCopy<'_>, source: &mut PlannedConnector) {
-        let default_slot = format!("copy_{}_{:08x}", copy.name.to_ascii_lowercase().replace('-', "_"), copy.id);
-        let slot = copy.requested.get("slot.name").unwrap_or(&default_slot);
-        let publication = copy.requested.get("publication.name").unwrap_or(slot);
-
-        set(&mut source.config, &[("database.dbname", &copy.source.database)]);
-        set(&mut source.config, &[("slot.name", slot), ("publication.name", publication)]);
-
-        source.creates.push(format!("the replication slot {slot}, which retains WAL until it is read or dropped"));
-        let condition = if publication == slot { "" } else { ", unless it exists" };
-        source.creates.push(format!("the publication {publication}{condition}"));
+        postgres::plan(copy, source);
     }
 
     fn checks_rules(&self) -> bool {
@@ -170,15 +141,6 @@ impl CopySource for PostgresSource {
 }
 
 fn configure(url: &DatabaseUrl, endpoint: &mut Endpoint) {
-    let DriverOptions { parameters, schema, problems, .. } = DriverOptions::new(url, Client::BuiltIn);
-
-    endpoint.settings.extend(parameters.iter().map(|(name, value)| (format!("database.{name}"), value)));
-    endpoint.settings.extend(server::source_connection(url));
+    postgres::configure(url, endpoint);
     endpoint.settings.extend(url.location.socket.clone().map(|socket| (SOCKET.to_owned(), socket)));
-
-    endpoint.problems = problems;
-    if schema.is_some_and(|schema| schema != DEFAULT_SCHEMA) {
-        let message = "the parameter schema does not select the source's tables".to_owned();
-        endpoint.problems.push(UrlProblem { is_fatal: false, message, remedy: "List the tables as SCHEMA.* instead." });
-    }
 }
