@@ -3,6 +3,8 @@ CREATE TABLE again (id int PRIMARY KEY, a text, b varchar(3));
 CREATE TABLE rekeyed (id int PRIMARY KEY, a text, b text);
 CREATE TABLE retyped (id int PRIMARY KEY, a text, b int);
 CREATE TABLE keyless (id int, a text, b json);
+CREATE TABLE epoch_date (id int PRIMARY KEY);
+CREATE TABLE zero_uuid (id int PRIMARY KEY);
 CREATE TABLE dropped (id int PRIMARY KEY);
 CREATE TABLE parts (id int PRIMARY KEY, a text, b text) PARTITION BY RANGE (id);
 CREATE TABLE parts1 PARTITION OF parts FOR VALUES FROM (1) TO (2);
@@ -12,6 +14,8 @@ INSERT INTO swapped VALUES (1, 'a1', 'b1'), (2, 'a2', 'b2');
 INSERT INTO again TABLE swapped;
 INSERT INTO rekeyed TABLE swapped;
 INSERT INTO parts TABLE swapped;
+INSERT INTO epoch_date VALUES (1);
+INSERT INTO zero_uuid VALUES (1);
 INSERT INTO retyped VALUES (1, 'one', 1);
 INSERT INTO keyless VALUES (1, NULL, '[1]'), (1, NULL, '[1]'), (1, NULL, '[1]');
 
@@ -43,4 +47,12 @@ ALTER TABLE swapped RENAME TO spare;
 ALTER TABLE again RENAME TO swapped;
 ALTER TABLE spare RENAME TO again;
 ALTER TABLE retyped DROP id;
+COMMIT;
+
+-- Step: constant defaults equal the substitutes for computed ones.
+BEGIN;
+ALTER TABLE epoch_date ADD a date DEFAULT '1970-01-01';
+ALTER TABLE zero_uuid ADD a uuid DEFAULT '00000000-0000-0000-0000-000000000000';
+INSERT INTO epoch_date VALUES (2);
+INSERT INTO zero_uuid VALUES (2);
 COMMIT;

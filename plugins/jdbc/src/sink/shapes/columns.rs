@@ -1,5 +1,6 @@
 //! Matches the columns and the key of a shape with the target's table.
 
+use connect_change_events::has_computed_default;
 use connect_change_events::shape::{ColumnShape, Generation};
 
 use super::{Conversion, Script, ShapeChange};
@@ -110,7 +111,11 @@ impl<'a> ShapeChange<'a> {
             None => None,
         };
 
-        if column.previous.is_some() || column.generation().is_some() || (column.is_key() && default.is_none()) {
+        // A default that looks computed may be a real constant, for which the source does not mark the table.
+        let omits_default = column.field.is_some_and(|field| has_computed_default(&field.schema));
+        let lacks_key = column.is_key() && default.is_none();
+
+        if column.previous.is_some() || column.generation().is_some() || lacks_key || omits_default {
             script.doubt(format!("its rows lack the values of the column {}", column.name));
         }
         Ok(default)
