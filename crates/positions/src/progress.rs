@@ -284,7 +284,7 @@ impl Progress {
         let route = record.topic.to_string();
         let mut table = Table { source: SourceName::new(source), route, target, exists, facts, ..Table::default() };
         table.stream.expects_gap = is_known_source || !matches!(history, History::New | History::Replayed);
-        table.is_rewound = *history == History::Rewound && (has_rows || is_merged);
+        table.is_rewound = *history == History::Rewound && exists;
         table.shape = predecessor.as_ref().and_then(|predecessor| predecessor.shape.clone());
         table.is_foreign = is_merged || (has_rows && predecessor.is_none() && *history == History::New);
         tables.push(table);
@@ -303,7 +303,7 @@ impl Progress {
             History::Incomplete if is_copy_on_its_way => self.doubt_with(index, MISSED_RECORDS, Wish::Nothing),
             History::Incomplete => self.doubt(index, MISSED_RECORDS),
             History::Adopted if !exists => self.doubt(index, LOST_TABLE),
-            History::Rewound if !exists && record.original_offset > 0 => self.doubt(index, LOST_TABLE),
+            History::Rewound if !(has_rows || is_merged) && record.original_offset > 0 => self.doubt(index, LOST_TABLE),
             History::Replayed if has_rows => self.doubt(index, REPLAYED),
             History::New if predecessor.is_some() => self.doubt(index, "it has the rows of an ended copy"),
             History::New if has_rows => self.mark(index, Difference::ExtraRows, HAD_ROWS.to_owned()),

@@ -64,7 +64,7 @@ pub(crate) enum History {
     Replayed,
     /// A user has moved the sink back among the records that it had written.
     Rewound,
-    /// The sink has written the earlier records, but has no state for them.
+    /// The sink has written the earlier records without storing positions.
     Adopted,
     /// Some records may never have been written.
     Incomplete,
@@ -96,7 +96,7 @@ pub(crate) struct Table {
     pub other_offsets: Option<i64>,
     /// Whether that sum has grown.
     pub is_shared: bool,
-    /// Whether its next change may be in its rows already, because a user has moved the sink back.
+    /// Whether its changes may be in its rows already, because a user has moved the sink back.
     #[serde(skip_serializing_if = "Not::not")]
     pub is_rewound: bool,
     /// Whether it has rows that this copy has not written.

@@ -215,8 +215,8 @@ impl Planner<'_> {
         }
 
         // Without a key, a repeated change duplicates its row.
-        let is_rewound = std::mem::take(&mut step.progress.state.tables[event.table].is_rewound);
-        if is_rewound && event.record.key.value.is_null() && event.change.operation != Operation::Truncate {
+        let is_keyless = event.record.key.value.is_null() && event.change.operation != Operation::Truncate;
+        if is_keyless && std::mem::take(&mut step.progress.state.tables[event.table].is_rewound) {
             step.progress.doubt(event.table, REPLAYED);
         }
 

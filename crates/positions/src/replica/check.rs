@@ -222,9 +222,8 @@ fn restore(row: &Row, memo: Option<&str>, opened_at: i64, has_written: bool, all
         // The topic is another one.
         Some(id) if id != row.id && id != OFF => (History::Incomplete, opened_at),
         None if opened_at == 0 && is_unused && !has_written => (History::New, 0),
-        _ if may_rewind && opened_at < row.next_offset => (History::Rewound, opened_at),
+        _ if may_rewind && opened_at <= row.next_offset => (History::Rewound, opened_at),
         _ if opened_at == 0 => (History::Replayed, 0),
-        _ if may_rewind && opened_at == row.next_offset => (History::Adopted, opened_at),
         Some(OFF) => (History::Adopted, opened_at),
         None if is_unused && has_written => (History::Adopted, opened_at),
         _ => (History::Incomplete, opened_at),

@@ -120,7 +120,8 @@ impl SqlStore {
                 work.existing.iter().for_each(|name| tables.forget(&table_name(name)));
             }
 
-            uncached.extend(rows.tables().filter(|name| tables.resolved_name(name).is_none()).cloned());
+            let exists = |name: &&TableName| work.existing.iter().any(|it| table_name(it) == **name);
+            uncached.extend(rows.tables().filter(|name| tables.resolved_name(name).is_none()).filter(exists).cloned());
         }
 
         if uncached.len() > 1 {

@@ -221,9 +221,9 @@ async fn turning_positions_on_marks_nothing(product: Product) {
 }
 
 #[tokio::test]
-async fn changed_offset_marks_a_table_only_if_rows_are_skipped_or_duplicated() {
+async fn changed_offset_marks_a_table_only_if_rows_may_be_skipped_or_duplicated() {
     for (has_key, offset, is_marked) in
-        [(true, 0, false), (true, 1, false), (true, 3, true), (false, 1, true), (false, 2, false)]
+        [(true, 0, false), (true, 1, false), (true, 3, true), (false, 1, true), (false, 2, true)]
     {
         let row = |id| if has_key { event("c", id, &[]) } else { keyless(id) };
         let replica = Replica::with(Product::Postgres, SETTINGS).await;
