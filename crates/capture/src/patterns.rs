@@ -70,11 +70,13 @@ impl NamePatterns {
     }
 
     /// Returns whether an expression that matches `SCHEMA.TABLE.COLUMN` names that column: it contains the column's
-    /// name, or has no wildcard after its last escaped dot.
+    /// name, or has no wildcard after its last separating dot.
     pub(crate) fn names_column(&self, position: usize, name: &str) -> bool {
         let text = self.texts[position].to_lowercase();
         let column = name.rsplit('.').next().unwrap_or(name).to_lowercase();
-        let last_part = text.rsplit(r"\.").next().unwrap_or_default();
+
+        let mut after_dots = text.rmatch_indices('.').map(|(index, _)| &text[index + 1..]);
+        let last_part = after_dots.find(|rest| !rest.starts_with(['*', '+', '?', '{'])).unwrap_or(&text);
 
         text.replace('\\', "").contains(&column) || !last_part.contains(['*', '+'])
     }

@@ -430,6 +430,7 @@ mod tests {
             (r".*\.PAY_NEW", true),
             (".*.(pay_new|ssn)", true),
             (r".*\.pay_(old|new)", true),
+            (".*.pay_(old|new)", true),
             (".*_new,public.old.pay_new", true),
         ] {
             let mut rules = rules([("column.exclude.list", entry), ("column.mask.with.3.chars", entry)]).unwrap();
