@@ -109,7 +109,9 @@ impl FileFollower {
 
         // If the file at the path has the right content, it is preferred to a backup or a plain copy.
         let renamed = siblings.find_renamed(checkpoint)?.filter(|file| !(has_same_content && siblings.is_backup(file)));
-        let is_continued = |copy: &Sibling| file_at_path.is_some_and(|file| siblings.is_continued_by(copy, file));
+        // Two short logs may well have the same lines.
+        let long_file = file_at_path.filter(|_| checkpoint.position > HEAD_BYTES as u64);
+        let is_continued = |copy: &Sibling| long_file.is_some_and(|file| siblings.is_continued_by(copy, file));
         let copy = match siblings.find_copy(checkpoint) {
             Err(RotationInProgress) if renamed.is_some() => None,
             copy => copy?.filter(|file| !has_same_content || replaces(file, checkpoint) && !is_continued(file)),
@@ -222,8 +224,9 @@ impl FileFollower {
 
         // A compressed copy is only a backup if the new file continues the old one.
         let is_past_header = checkpoint.position > HEAD_BYTES as u64 && !checkpoint.tail.is_empty();
-        let is_backup =
-            |copy: &Sibling| is_past_header && siblings.after(copy).is_empty() || siblings.is_continued_by(copy, &file);
+        let is_backup = |copy: &Sibling| {
+            is_past_header && (siblings.after(copy).is_empty() || siblings.is_continued_by(copy, &file))
+        };
         let is_saved = rotated.is_some_and(|copy| copy.version.is_compressed && is_backup(copy))
             && match_checkpoint(&file, &checkpoint).map_err(examine_error)? == ContentMatch::Same;
 

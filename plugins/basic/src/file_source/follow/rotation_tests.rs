@@ -422,9 +422,9 @@ fn archives_of_a_replaced_file_are_not_sent() {
 }
 
 #[test]
-fn file_that_continues_its_compressed_backup_is_not_sent_again() {
+fn compressed_copy_is_a_backup_if_the_file_continues_it_and_is_long() {
     for task in [Task::Running, Task::Paused, Task::Stopped] {
-        for old in [numbered_lines(2), numbered_lines(1000)] {
+        for (old, expected) in [("ok\n".to_owned(), &["ok", "new"][..]), (numbered_lines(1000), &["new"])] {
             let mut log = LogFixture::new(&old);
             log.drain();
 
@@ -433,7 +433,7 @@ fn file_that_continues_its_compressed_backup_is_not_sent_again() {
             append(&log.sibling("next"), &format!("{old}new\n"));
             log.rename("next", "app.log");
             log.resume(task);
-            assert_eq!(log.drain(), ["new"], "{task:?}");
+            assert_eq!(log.drain(), expected, "{task:?}");
 
             log.restart();
             assert!(log.drain().is_empty(), "{task:?}");
