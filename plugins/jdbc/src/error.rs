@@ -44,7 +44,7 @@ pub enum ErrorReason {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SqlError {
     reason: ErrorReason,
-    message: String,
+    message: Box<str>,
     setting: Option<&'static str>,
     /// Empty unless the error comes from a server, or stands for one that does.
     sqlstate: Box<str>,
@@ -66,7 +66,7 @@ impl SqlError {
     pub fn new(reason: ErrorReason, message: impl Into<String>) -> Self {
         SqlError {
             reason,
-            message: message.into(),
+            message: message.into().into_boxed_str(),
             setting: None,
             sqlstate: Box::default(),
             number: None,
@@ -199,7 +199,7 @@ impl SqlError {
     /// Adds text to the end of the message.
     #[must_use]
     pub(crate) fn with_suffix(self, suffix: impl fmt::Display) -> Self {
-        SqlError { message: format!("{}{suffix}", self.message), ..self }
+        SqlError { message: format!("{}{suffix}", self.message).into(), ..self }
     }
 
     /// Names the connector setting to change.
@@ -251,7 +251,7 @@ impl SqlError {
     pub(crate) fn message_with_statement(&self) -> String {
         match &self.statement {
             Some(statement) => format!("{}. To fix it, run: {statement};", self.message),
-            None => self.message.clone(),
+            None => self.message.to_string(),
         }
     }
 
@@ -284,7 +284,7 @@ impl SqlError {
     pub fn with_context(self, context: impl fmt::Display) -> Self {
         let summary = self.summary.as_ref().map(|summary| format!("{context}: {summary}").into());
 
-        SqlError { message: format!("{context}: {}", self.message), summary, ..self }
+        SqlError { message: format!("{context}: {}", self.message).into(), summary, ..self }
     }
 }
 
