@@ -261,15 +261,8 @@ impl Database {
         let statements = self.dialect().add_columns(table, columns, &self.settings.zone);
         let add_context = |error: SqlError| error.with_context(format_args!("table {table}"));
 
-        for statement in statements.map_err(add_context)? {
-            let result = Box::pin(self.execute_ddl(statement.clone())).await;
-            let result = result.map_err(|error| match error.is_retriable() {
-                true => error.with_statement(statement),
-                false => ddl_error(error),
-            });
-
-            result.map_err(add_context)?;
-        }
+        // With a lock timeout, overlapping readers would keep the sink from ever writing the new field.
+        self.execute(&statements.map_err(add_context)?).await.map_err(ddl_error).map_err(add_context)?;
 
         tracing::info!(target: DDL_LOGGER, %table, "added columns to the table");
         Ok(())

@@ -54,8 +54,6 @@ async fn alteration_gives_way_to_a_long_query_without_using_up_retries() {
     let (widened, ..) = tokio::join!(
         Box::pin(check_blocked_alteration(Product::Postgres, price(1999), "19.99")),
         Box::pin(check_blocked_alteration(Product::MySql, price(1999), "19.99")),
-        Box::pin(check_blocked_alteration(Product::Postgres, text("region", "eu"), "eu")),
-        Box::pin(check_blocked_alteration(Product::MySql, text("region", "eu"), "eu")),
     );
 
     assert!(notes(&widened).contains("column price from numeric(5,1) to numeric(20,2)"));
