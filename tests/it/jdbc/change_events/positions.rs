@@ -324,7 +324,7 @@ async fn check_round_trips(product: Product) {
         let columns = "count(*), min(note), min(price), min(seen), (SELECT count(*) FROM t1)";
         replica.assert_equal(columns, &[r"8|é\'?;|19.99|1970-01-01 00:00:00.000001|8"]).await;
 
-        replica.run("ALTER TABLE t1 ADD CHECK (id <> 1001)").await;
+        replica.run("ALTER TABLE t1 ADD CONSTRAINT blocked CHECK (id <> 1001)").await;
         topics.append((1..table_count).map(|number| {
             let row = [int("id", 1001), text("note", ""), price(0), micros("seen", 1)];
             event_of(&format!("t{number}"), "c", &row[..number % 2], &row[number % 2..])
@@ -332,7 +332,11 @@ async fn check_round_trips(product: Product) {
 
         let count = proxy.count(async { _ = consumer.poll(&topics).await }).await;
         assert!(count < 50, "a rejected row among {table_count} tables took {count} round trips");
-        replica.assert_rows("count(*), (SELECT count(*) FROM t1), (SELECT count(*) FROM t3)", &["8|8|9"]).await;
+        assert_eq!(consumer.paused, [TopicPartition::new("t1", 0)].into());
+
+        replica.run("ALTER TABLE t1 DROP CONSTRAINT blocked").await;
+        consumer.catch_up(&topics).await;
+        replica.assert_equal("count(*), (SELECT count(*) FROM t1), (SELECT count(*) FROM t2)", &["8|9|9"]).await;
     }
 }
 
