@@ -740,12 +740,21 @@ fn added_status_partitions_are_read_after_restart() {
         fixture.wait_joined().await;
         fixture.create("a").await;
         fixture.wait_running(TASK).await;
+
+        // A periodic check must not stop the worker before the new connectors run.
+        let faults = memory::faults(&fixture.cluster);
+        faults.fail_requests(memory::Request::Topics, usize::MAX, BackendError::Retriable("no response".into()));
         memory::hooks(&fixture.cluster).add_partitions_up_to("statuses", 8);
+
         for number in 0..6 {
             fixture.create(&format!("g{number}")).await;
         }
         fixture.wait_until("all connectors are running", |herder| all_running(herder, 6)).await;
-        run_in_actor(&fixture.herder().await, |herder, _| {
+
+        run_in_actor(&fixture.herder().await, move |herder, _| {
+            // From here on, the herder may stop at any time.
+            faults.fail_requests(memory::Request::Topics, 0, BackendError::Purged);
+
             // The periodic check would take several seconds.
             herder.stores.as_ref().expect("the internal topics are open").status.log().request_partition_check();
         })
