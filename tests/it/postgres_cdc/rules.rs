@@ -7,6 +7,7 @@ use connect_node::postgres_cdc::connector::PostgresConnectorTask;
 
 use super::copies::{is_streaming, marked_tables, poll_until};
 use super::own_publication::{MEMBERS, await_state};
+use super::shapes::SHAPES;
 use super::{CdcDatabase, ORDERS, Runner, next_events};
 
 const PEOPLE: &str = "\
@@ -61,7 +62,7 @@ async fn rule_without_an_effect_is_named_by_the_test_and_the_task() {
     let db = CdcDatabase::new(&[PEOPLE]).await;
     assert_eq!(db.problems(&[EXCLUDE_SSN, (MASK, "public.people.pin")]).await, []);
 
-    for (rule, text, severity) in [
+    for (rule, text, managed_severity) in [
         (("column.exclude.list", "people.ssn"), "people.ssn", Severity::Warning),
         (("column.exclude.list", "public.people.snn"), "snn", Severity::Info),
         (("column.exclude", "public.people.ssn"), "not a setting", Severity::Info),
@@ -79,8 +80,16 @@ async fn rule_without_an_effect_is_named_by_the_test_and_the_task() {
 
         let mut source = db.start_source(&settings, &MemoryOffsets::default()).await;
         next_events(&mut source, 1).await;
-        assert_eq!(severity_of(&source, text), Some(severity), "{rule:?}");
+        assert_eq!(severity_of(&source, text), Some(Severity::Info), "{rule:?}");
         source.stop().await.unwrap();
+
+        let managed = CdcDatabase::new(&[PEOPLE]).await;
+        let settings = managed.copy_settings(&[SHAPES[0], SHAPES[1], rule]);
+        let mut source = managed.start_source(&settings, &MemoryOffsets::default()).await;
+        poll_until(&mut source, is_streaming).await;
+
+        assert_eq!(severity_of(&source, text), Some(managed_severity), "managed, {rule:?}");
+        managed.tear_down(source).await;
     }
 }
 
@@ -154,6 +163,6 @@ async fn column_that_is_generated_from_a_hidden_one_is_named_from_postgres_18() 
 
     let mut source = db.start_source(&settings, &MemoryOffsets::default()).await;
     poll_until(&mut source, is_streaming).await;
-    assert_eq!(severity_of(&source, "public.people.digits"), Some(Severity::Warning));
+    assert_eq!(severity_of(&source, "public.people.digits"), Some(Severity::Info));
     db.tear_down(source).await;
 }

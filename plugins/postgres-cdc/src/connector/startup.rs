@@ -233,7 +233,12 @@ impl SourceOpener {
     }
 
     pub async fn check_rules(&self, session: &SqlSession, candidates: Candidates) -> connect_jdbc::Result<()> {
-        let audit = Box::pin(rule_check::check(session, &self.settings, &self.records, candidates)).await?;
+        let mut audit = Box::pin(rule_check::check(session, &self.settings, &self.records, candidates)).await?;
+
+        // Other connectors were healthy with such rules in version 0.4, so they get only a note.
+        for problem in &mut audit.problems {
+            problem.is_exposing &= self.settings.provides_shapes;
+        }
 
         self.health.set_rule_problems(audit.problems);
         Ok(())
