@@ -51,6 +51,11 @@ export function toApiError(error: unknown): ApiError {
   return error instanceof ApiError ? error : new ApiError(0, errorMessage(error));
 }
 
+/** Returns whether an older worker, a proxy or a REST extension may have rejected a path that it does not know. */
+export function isUnknownPath(error: unknown): boolean {
+  return [400, 403, 404, 405].includes(toApiError(error).status);
+}
+
 export interface Authenticator {
   /** Returns the `Authorization` header. */
   header(): string | null;

@@ -1,6 +1,6 @@
 // The form's requests. None of them asks for a stored secret.
 
-import { ApiError, api, path, request } from '../api/client';
+import { ApiError, api, isUnknownPath, path, request } from '../api/client';
 import { parseRecordsBody } from '../api/json';
 import type {
   ActiveTopics,
@@ -19,6 +19,7 @@ import type {
   TrialResponse,
   ValidationResponse,
 } from '../api/types';
+import { FALLBACK_COPY_PLUGINS } from '../plugins/fallback-copies';
 import { type Draft, toDraft, toPatch } from './draft';
 import { convertersWithSchemas, initialSettings, type Writer } from './suggestions';
 import { isSubscribed, readsTablesOf, type Subscription } from './topics';
@@ -51,10 +52,9 @@ export function loadPlugins(signal: AbortSignal): Promise<PluginInfo[]> {
   return api.get('connector-plugins', { query: { connectorsOnly: false }, signal });
 }
 
-/** During an upgrade, the request may reach a worker that does not have this endpoint. */
 export function loadCopyPlugins(signal: AbortSignal): Promise<CopyPlugins> {
   return api.get<CopyPlugins>('replications/plugins', { signal }).catch((error) => {
-    if (error instanceof ApiError && error.status === 404) return { sources: [], targets: [] };
+    if (isUnknownPath(error)) return FALLBACK_COPY_PLUGINS;
     throw error;
   });
 }

@@ -1,7 +1,7 @@
 // Leads to the pages of copies from the overview, and from their connectors.
 
 import { useEffect, useState } from 'preact/hooks';
-import { api, toApiError } from '../api/client';
+import { api, isUnknownPath } from '../api/client';
 import { usePoll } from '../api/hooks';
 import type { ConnectorSummary, CopySummary, Health } from '../api/types';
 import { Button, Card, type Column, HealthBadge, Status, Table } from '../components';
@@ -40,8 +40,7 @@ const COLUMNS: Column<CopySummary & { health: Health }>[] = [
 
 function loadCopies(signal: AbortSignal): Promise<CopySummary[]> {
   return api.get<CopySummary[]>('replications', { signal }).catch((error) => {
-    // A worker of an earlier release has no list.
-    if ([404, 405].includes(toApiError(error).status)) return [];
+    if (isUnknownPath(error)) return [];
     throw error;
   });
 }

@@ -120,3 +120,15 @@ browserTest('an expression is validated and tried', async ({ tab, page, cluster 
   await page.getByRole('region', { name: 'Trial' }).getByText('APPLE!').waitFor();
   await tab.screenshot('form expression');
 });
+
+browserTest('the form keeps the settings of a CDC source if a proxy forbids the copy plugins', async (fixture) => {
+  const { tab, page } = fixture;
+  tab.allowStatus(403);
+  await page.route(/replications\/plugins/, (route) => route.fulfill({ status: 403 }));
+
+  await tab.open('#/new?class=io.debezium.connector.postgresql.PostgresConnector');
+  await page.getByRole('group', { name: 'View' }).getByRole('button', { name: 'Properties' }).click();
+
+  const properties = await page.getByLabel('Configuration as Properties').inputValue();
+  assert.match(properties, /^publication\.skip\.keyless\.tables=true$/m);
+});
