@@ -3,7 +3,7 @@
 
 use crate::location::{DEFAULT_SOCKET_DIRECTORY, LOCALHOST};
 use crate::syntax::{UrlParts, unescape_until};
-use crate::{DatabaseUrl, Host, Product, TlsMode};
+use crate::{DatabaseUrl, Host, Product};
 
 /// Each variable of `psql`, with its parameter and then the other parameters that override it.
 const POSTGRES_VARIABLES: [(&str, &[&str]); 17] = [
@@ -55,6 +55,7 @@ pub fn complete(
     let mut variables = Vec::new();
     let mut ignored_variables = Vec::new();
 
+    // Version 0.4 accepted a full URL and read no variables, so none may change such a URL.
     let is_full_url = parts.get("user").is_some() && !parts.hosts.is_empty() && !parts.path.is_empty();
 
     let of_client = if parts.product == Product::Postgres { &POSTGRES_VARIABLES[..] } else { &[] };
@@ -62,7 +63,9 @@ pub fn complete(
         let is_given = parameters.iter().any(|it| parts.get(it).is_some() || parts.parameters.get(it).is_some());
         let Some(value) = variable(name).filter(|_| !is_given) else { continue };
 
-        if is_full_url && !applies_to_full_url(name, &value, &parts) {
+        let is_default = *name == "PGPORT" && value == "5432";
+
+        if is_full_url && !is_default {
             ignored_variables.push(*name);
         } else {
             text += &parts.append(parameters[0], &value);
@@ -79,20 +82,6 @@ pub fn complete(
 
     let password_file = parts.get("passfile").or_else(|| variable("PGPASSFILE"));
     Some(CompletedUrl { text, variables, ignored_variables, password_file })
-}
-
-/// Version 0.4 accepted a full URL and read no variables, so only a demand for encryption may change such a URL.
-fn applies_to_full_url(variable: &str, value: &str, parts: &UrlParts) -> bool {
-    match variable {
-        "PGPORT" => value == "5432",
-        "PGSSLMODE" => TlsMode::parse(value) != Some(TlsMode::Disabled),
-        "PGREQUIRESSL" | "PGSSLROOTCERT" | "PGCHANNELBINDING" | "PGGSSENCMODE" => true,
-        // A revocation list demands nothing unless the server is verified.
-        "PGSSLCRL" | "PGSSLCRLDIR" => {
-            parts.get("sslrootcert").is_some() || parts.get("sslmode").is_some_and(|mode| mode.starts_with("verify"))
-        }
-        _ => false,
-    }
 }
 
 /// Finds the password in the content of a `.pgpass` file. A connector sends one password to all of its hosts, so they
