@@ -175,6 +175,36 @@ impl Store for MemoryStore {
         self.lock().tables.remove(&work_table.name);
         Ok(())
     }
+
+    fn matches_keys(&self) -> bool {
+        true
+    }
+
+    async fn list_keys(
+        &mut self,
+        table: &TargetName,
+        work_table: &TargetName,
+        _record: &SinkRecord,
+    ) -> Result<(), Failure> {
+        let mut contents = self.lock();
+        let listed = contents.tables.get(&table.name).cloned().unwrap_or_default();
+
+        contents.tables.insert(work_table.name.clone(), listed);
+        Ok(())
+    }
+
+    async fn match_keys(
+        &mut self,
+        work_table: &TargetName,
+        records: &[SinkRecord],
+        indexes: &[usize],
+    ) -> Result<bool, Failure> {
+        let mut contents = self.lock();
+        let rows = &mut contents.work_table(work_table)?.rows;
+
+        rows.retain(|(key, _)| indexes.iter().all(|index| records[*index].key.value != *key));
+        Ok(rows.is_empty())
+    }
 }
 
 fn read(record: &SinkRecord) -> Result<ChangeEvent<'_>, Failure> {

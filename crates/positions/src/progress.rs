@@ -6,12 +6,13 @@ use connect_change_events::{ChangeEvent, CopyMarker, SourceTable};
 
 use crate::offset_set::OffsetSet;
 use crate::rule::Rule;
-use crate::state::{Facts, History, SourceName, State, Table, TargetName};
+use crate::state::{EarlierRows, Facts, History, SourceName, State, Table, TargetName};
 use crate::store::Row;
 
 const MISSED_RECORDS: &str = "the sink may have missed records, because of retention, a new topic or a changed offset";
 const LOST_TABLE: &str = "the target's table was dropped or replaced";
 const NEW_NAME: &str = "its earlier rows were written to a table with another name";
+const DEFERRED_COPY: &str = "it may have missed changes while it had rows from before this copy";
 pub(crate) const REPLAYED: &str = "its topic is written again over its existing rows";
 pub(crate) const HAD_ROWS: &str = "it had rows before this copy began, which the next repeated copy removes. If they \
     are intended, set delete.stale.rows=false and dismiss this mark";
@@ -47,6 +48,8 @@ pub(crate) struct Found {
     pub is_merged: bool,
     /// What an ended copy of the same name knew about these rows.
     pub predecessor: Option<Table>,
+    /// Whether the sink compares the keys of these rows with those that the source sends.
+    pub matches_keys: bool,
 }
 
 #[derive(Clone)]
@@ -123,6 +126,15 @@ impl Progress {
     }
 
     pub fn keep_mark(&mut self, table: &str, difference: Difference) {
+        // The mark now has another cause too, so it must outlast the earlier rows.
+        for index in 0..self.state.tables.len() {
+            let known = &self.state.tables[index];
+
+            if difference == Difference::ExtraRows && known.has_unmatched_rows() && known.target.to_string() == table {
+                self.keep_earlier_rows(index);
+            }
+        }
+
         for known in self.state.tables.iter_mut().filter(|it| it.shape.is_some() && it.target.to_string() == table) {
             self.is_dirty |= !std::mem::replace(&mut known.is_marked, true);
         }
@@ -157,6 +169,9 @@ impl Progress {
         let table = &mut self.state.tables[index];
         table.is_doubted = true;
 
+        // A copy would delete the earlier rows, which only a user may decide.
+        let wish = if table.earlier_rows.is_some() { Wish::Nothing } else { wish };
+
         let name = table.target.to_string();
         self.add_mark(name, Difference::MissingRows, format!("{cause}. It has to be copied again"), wish);
     }
@@ -171,6 +186,44 @@ impl Progress {
 
     pub fn end_recopy(&mut self, index: usize) {
         self.state.leftovers.extend(self.state.tables[index].recopy.take().map(|recopy| recopy.work_table));
+    }
+
+    /// Also has the work table of the previous state dropped.
+    pub fn set_earlier_rows(&mut self, index: usize, rows: Option<EarlierRows>) {
+        let known = &mut self.state.tables[index].earlier_rows;
+        self.is_dirty |= *known != rows;
+
+        if let Some(EarlierRows::Listed(work_table)) = std::mem::replace(known, rows) {
+            self.state.leftovers.push(work_table);
+        }
+    }
+
+    pub fn keep_earlier_rows(&mut self, index: usize) {
+        self.set_earlier_rows(index, Some(EarlierRows::Kept));
+    }
+
+    /// Notes that the source's events replace or delete all rows from before the copy.
+    pub fn on_earlier_rows_gone(&mut self, index: usize) {
+        self.state.tables[index].is_foreign = false;
+
+        self.unmark_extra_rows(index);
+    }
+
+    /// Removes the mark for rows from elsewhere, and asks for the copy that had to wait because of them.
+    fn unmark_extra_rows(&mut self, index: usize) {
+        let table = &self.state.tables[index];
+        let needs_copy = table.is_doubted && table.earlier_rows.is_some();
+
+        let others = [Difference::MissingRows, Difference::WrongValues].map(|other| other.name().to_owned());
+        let remaining = self.state.repaired.entry(table.target.to_string()).or_insert_with(|| others.into());
+        remaining.remove(Difference::ExtraRows.name());
+
+        self.is_dirty = true;
+        self.set_earlier_rows(index, None);
+
+        if needs_copy {
+            self.doubt(index, DEFERRED_COPY);
+        }
     }
 
     /// Gives up the work that has the table's former columns.
@@ -194,6 +247,7 @@ impl Progress {
     pub fn on_departure(&mut self, index: usize) {
         self.end_recopy(index);
         self.forget_unwritten(index);
+        self.set_earlier_rows(index, None);
 
         let table = &mut self.state.tables[index];
         table.is_absent = true;
@@ -273,7 +327,7 @@ impl Progress {
 
     /// Adds the table of a record.
     pub fn add_table(&mut self, record: &SinkRecord, source: SourceTable<'_>, found: Found) {
-        let Found { target, facts, has_rows, is_merged, predecessor } = found;
+        let Found { target, facts, has_rows, is_merged, predecessor, matches_keys } = found;
         let State { history, tables, .. } = &mut self.state;
 
         let index = tables.len();
@@ -306,7 +360,10 @@ impl Progress {
             History::Rewound if !(has_rows || is_merged) && record.original_offset > 0 => self.doubt(index, LOST_TABLE),
             History::Replayed if has_rows => self.doubt(index, REPLAYED),
             History::New if predecessor.is_some() => self.doubt(index, "it has the rows of an ended copy"),
-            History::New if has_rows => self.mark(index, Difference::ExtraRows, HAD_ROWS.to_owned()),
+            History::New if has_rows => {
+                self.mark(index, Difference::ExtraRows, HAD_ROWS.to_owned());
+                self.set_earlier_rows(index, matches_keys.then_some(EarlierRows::Unlisted));
+            }
             History::New | History::Replayed | History::Rewound | History::Adopted => {}
         }
     }
@@ -326,6 +383,7 @@ impl Progress {
         table.shape = None;
         table.shaped_run = None;
 
+        self.set_earlier_rows(index, None);
         self.doubt(index, NEW_NAME);
     }
 
@@ -342,6 +400,7 @@ impl Progress {
         table.shaped_run.take_if(|_| is_lost);
 
         if is_lost && Rule::DoubtAfterLostTable.applies() {
+            self.set_earlier_rows(index, None);
             self.doubt(index, LOST_TABLE);
         }
     }

@@ -4,6 +4,7 @@
 //! other tables continue. It later reads the stored position, and seeks to it.
 
 mod check;
+mod earlier_rows;
 mod handover;
 mod partition;
 mod write;

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use connect_api::tables::{TableState, WANTED_COPY_PREFIX};
 use connect_api::{HealthReporter, Record, SinkRecord, TopicPartition};
+use connect_change_events::{ChangeEvent, is_own_table};
 use fastrand::Rng;
 
 use self::sink::{Log, Topics};
@@ -318,6 +319,21 @@ impl World {
         }
     }
 
+    /// Gives the target the rows of the keyed table, as a restored dump does.
+    fn restore_dump(&mut self, has_other_row: bool) {
+        let mut contents = self.target.lock();
+        let rows = &mut contents.tables.entry(KEYED.to_owned()).or_default().rows;
+
+        for cells in self.database.rows(KEYED).into_iter().chain(has_other_row.then_some(SECOND_COPY_ROW)) {
+            let record = source::event(KEYED, "r", None, Some(cells));
+            let row = ChangeEvent::read(&record).unwrap().unwrap().after.unwrap().clone();
+
+            rows.push((record.key.value.clone(), row));
+        }
+
+        self.has_second_copy = has_other_row;
+    }
+
     async fn add_second_copy(&mut self) {
         let records = vec![source::event(KEYED, "r", None, Some(SECOND_COPY_ROW))];
         let topics = Topics::from([(TopicPartition::new("other", 0), Log { records, ..Log::default() })]);
@@ -326,6 +342,9 @@ impl World {
         let mut second = sink::Task::start(&Settings::new("second"), &topics, &self.target, &health).await;
         let batch = second.read(&topics, 1);
         second.put(&batch, i64::MAX).await;
+
+        // The second sink does not run long enough to drop its work table.
+        self.target.lock().tables.retain(|name, _| !is_own_table(name));
 
         self.has_second_copy = true;
     }
@@ -379,6 +398,40 @@ async fn share_table(seed: u64) -> Result<(), String> {
 async fn shared_table_is_marked_and_keeps_the_other_rows() {
     for seed in 0..seeds() / 4 {
         assert_eq!(share_table(seed).await, Ok(()), "seed {seed}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn earlier_rows_that_the_source_has_leave_no_mark() {
+    for seed in 0..seeds() / 4 {
+        let mut world = World::new(seed, &[KillSource, KillSink, FreezeSink, BreakConnection, RepeatRecord]).await;
+        world.restore_dump(false);
+
+        assert_eq!(world.run().await, Ok(()), "seed {seed}");
+    }
+}
+
+/// The source starts over, which would have any other table copied again.
+#[tokio::test(start_paused = true)]
+async fn earlier_row_that_the_source_lacks_stays_and_is_marked() {
+    for seed in 0..seeds() / 4 {
+        let mut world = World::new(seed, &[EarlyStart]).await;
+        world.restore_dump(true);
+
+        world.deliver(usize::MAX);
+        world.replace_source();
+        world.commit_source();
+
+        for _ in 0..100 {
+            world.run_source();
+            world.commit_source();
+            world.run_sink(i64::MAX).await;
+            world.observe(Duration::from_millis(400)).await.unwrap();
+        }
+
+        // The work table expires.
+        world.observe(Duration::from_secs(4000)).await.unwrap();
+        assert_eq!(world.settle().await, Ok(()), "seed {seed}");
     }
 }
 

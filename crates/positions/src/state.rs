@@ -102,6 +102,9 @@ pub(crate) struct Table {
     /// Whether it has rows that this copy has not written.
     #[serde(skip_serializing_if = "Not::not")]
     pub is_foreign: bool,
+    /// Set while a table of an unmanaged copy may have rows from before the copy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub earlier_rows: Option<EarlierRows>,
     /// Whether it has a mark other than doubt, and no repeated copy has begun since.
     #[serde(skip_serializing_if = "Not::not")]
     pub is_marked: bool,
@@ -130,6 +133,11 @@ impl Table {
         self.is_doubted || self.is_marked || self.recopy.is_some() || self.unwritten.first().is_some()
     }
 
+    /// Returns whether its events may still replace all of its earlier rows.
+    pub fn has_unmatched_rows(&self) -> bool {
+        matches!(self.earlier_rows, Some(EarlierRows::Unlisted | EarlierRows::Listed(_)))
+    }
+
     pub fn remember_rename(&mut self, id: String) {
         if !self.renames.contains(&id) {
             self.renames.push(id);
@@ -139,6 +147,18 @@ impl Table {
             self.renames.remove(0);
         }
     }
+}
+
+/// What is known about the rows that a table had before its first event.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum EarlierRows {
+    /// No row has been written yet.
+    Unlisted,
+    /// This work table has their keys, except those that the source has sent.
+    Listed(TargetName),
+    /// They are not compared any more, so the table stays marked.
+    Kept,
 }
 
 /// A renamed table under a temporary name, until the topic of its new name takes it.

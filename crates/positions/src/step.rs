@@ -264,6 +264,10 @@ impl Planner<'_> {
             _ if step.progress.is_deferring => {}
             Treatment::Write => {
                 table.exists |= event.change.after.is_some();
+                if event.change.operation == Operation::Truncate && table.earlier_rows.is_some() {
+                    step.progress.on_earlier_rows_gone(event.table);
+                }
+
                 self.resolve_conflicts(step, event);
                 step.work.writes.push(event.index);
             }
@@ -366,6 +370,7 @@ impl Planner<'_> {
         } else {
             progress.state.tables[event.table].unwritten.remove(0..recopy.begin);
             progress.state.tables[event.table].is_foreign = false;
+            progress.set_earlier_rows(event.table, None);
         }
 
         progress.end_recopy(event.table);

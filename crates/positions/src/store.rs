@@ -144,6 +144,32 @@ pub trait Store: Send {
     /// Drops a work table if it exists.
     async fn discard(&mut self, work_table: &TargetName) -> Result<(), Failure>;
 
+    /// Returns whether it implements [`Store::list_keys`] and [`Store::match_keys`].
+    fn matches_keys(&self) -> bool {
+        false
+    }
+
+    /// Makes a work table have exactly the keys of a table. The record names the key columns. After a
+    /// [`FailureKind::Recopy`] of this method or the next, the table stays marked.
+    async fn list_keys(
+        &mut self,
+        _table: &TargetName,
+        _work_table: &TargetName,
+        _record: &SinkRecord,
+    ) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    /// Removes the keys of the records at these indexes from such a work table, and returns whether it is empty.
+    async fn match_keys(
+        &mut self,
+        _work_table: &TargetName,
+        _records: &[SinkRecord],
+        _indexes: &[usize],
+    ) -> Result<bool, Failure> {
+        Ok(false)
+    }
+
     /// Returns whether one transaction can do the work of several partitions.
     fn shares_transactions(&self) -> bool {
         true

@@ -138,6 +138,28 @@ async fn managed_copy_that_keeps_other_rows_is_announced_and_healthy() {
     copy.run("delete @ --yes --drop-resources").await.expect(0, &[]);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn table_with_rows_is_named_only_if_it_keeps_some_that_the_source_lacks() {
+    let copy = Fixture::start("memory:a", &[]).await;
+    for (target, last_id) in [("a", 9), ("b", 10)] {
+        copy.sql(target, "CREATE TABLE orders (id int PRIMARY KEY, note text)");
+        copy.sql(target, &format!("INSERT INTO orders SELECT generate_series(1, {last_id}), 'old'"));
+    }
+
+    for name in ["first", "again"] {
+        copy.replicate("a", &format!("--name=@{name}")).await.expect(0, &["has caught up"]);
+        assert_eq!(copy.sql("a", ROWS), copy.sql("", ROWS));
+
+        copy.run(&format!("delete @{name} --yes --drop-resources")).await.expect(0, &[]);
+    }
+
+    copy.replicate("b", "--name=@").await.expect(3, &["it had rows before"]);
+    assert_eq!(copy.sql("b", "SELECT note FROM orders WHERE id = 10"), "old");
+
+    copy.run("delete @ --yes --drop-resources").await.expect(0, &[]);
+}
+
 async fn check_reuse(bootstrap: &str) {
     let copy = Fixture::start(bootstrap, &[]).await;
     copy.copy_anew("a", "--name=@").await;
@@ -165,6 +187,7 @@ async fn check_reuse(bootstrap: &str) {
     copy.replicate("b", "--name=@").await.expect(1, &["end that copy"]);
     copy.run("delete @ --yes").await.expect(0, &["Deleted 2 topics"]);
 
+    copy.sql("b", "INSERT INTO orders VALUES (100, 'x')");
     copy.replicate("b", "--name=@ --wait=0").await.expect(0, &["the others stay"]);
     let is_marked = async || copy.run("tables @ --json").await.stdout.contains("it had rows before");
     copy.worker.eventually("the table is marked", is_marked).await;

@@ -184,6 +184,8 @@ impl<S: Store> Replica<S> {
             let offsets =
                 facts.as_ref().filter(|_| is_sole_writer).map(|it| other_offsets.get(it).copied().unwrap_or(0));
 
+            self.expire_earlier_rows(name, index);
+
             let progress = self.progress(name);
             progress.check_facts(index, facts);
             progress.check_other_writers(index, offsets);

@@ -78,7 +78,8 @@ impl<S: Store> Replica<S> {
     }
 
     async fn write_together(&mut self, pending: &mut [Pending<'_>]) -> Result<(), Failure> {
-        let mut members: Vec<_> = pending.iter_mut().filter(|one| !self.partitions[one.name].is_waiting()).collect();
+        let may_join = |name: &TopicPartition| !self.partitions[name].is_waiting() && !self.has_unmatched_rows(name);
+        let mut members: Vec<_> = pending.iter_mut().filter(|one| may_join(one.name)).collect();
 
         let mut attempts = 0..ATTEMPTS_MAX;
         while members.len() > 1 && attempts.next().is_some() {
@@ -110,6 +111,7 @@ impl<S: Store> Replica<S> {
         let mut treatment = Treatment::Write;
 
         Box::pin(self.apply_new_names(name)).await?;
+        self.match_earlier_rows(name, pending.records).await?;
 
         loop {
             self.clean_up(name).await?;
@@ -136,6 +138,7 @@ impl<S: Store> Replica<S> {
             let count = step.count;
             if count == 0 && !records.is_empty() {
                 self.add_table(name, &records[0]).await?;
+                self.match_earlier_rows(name, pending.records).await?;
                 continue;
             }
 
@@ -279,7 +282,11 @@ impl<S: Store> Replica<S> {
                 .find(|it| it.facts == facts && it.source.as_table() == source && !it.is_foreign && !it.is_shared);
         }
 
-        self.progress(name).add_table(record, source, Found { target, facts, has_rows, is_merged, predecessor });
+        // A managed copy must not come to own, and later drop, a table because its keys happen to match.
+        let matches_keys = self.store.matches_keys() && !self.settings.follows_shapes;
+
+        let found = Found { target, facts, has_rows, is_merged, predecessor, matches_keys };
+        self.progress(name).add_table(record, source, found);
         Ok(())
     }
 

@@ -133,4 +133,28 @@ impl Store for Connection {
     async fn discard(&mut self, work_table: &TargetName) -> Result<(), Failure> {
         self.pass()?.discard(work_table).await
     }
+
+    fn matches_keys(&self) -> bool {
+        self.store.matches_keys()
+    }
+
+    async fn list_keys(
+        &mut self,
+        table: &TargetName,
+        work_table: &TargetName,
+        record: &SinkRecord,
+    ) -> Result<(), Failure> {
+        self.pass()?.list_keys(table, work_table, record).await?;
+        self.pass().map(drop)
+    }
+
+    async fn match_keys(
+        &mut self,
+        work_table: &TargetName,
+        records: &[SinkRecord],
+        indexes: &[usize],
+    ) -> Result<bool, Failure> {
+        let is_empty = self.pass()?.match_keys(work_table, records, indexes).await?;
+        self.pass().map(|_| is_empty)
+    }
 }

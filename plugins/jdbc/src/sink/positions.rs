@@ -1,6 +1,7 @@
 //! Implements the [`Store`] of a sink that keeps its positions in the target.
 
 mod alter;
+mod earlier_rows;
 mod recopy;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -10,6 +11,7 @@ use connect_api::{Condition, Props, SinkRecord, TopicPartition, async_trait};
 use connect_change_events::{Operation, SourceTable};
 use connect_positions::{Facts, Failure, FailureKind, Marker, Row, Store, TargetName, Work};
 
+use self::earlier_rows::match_failure;
 use self::recopy::{CopiedRows, recopy_failure};
 use super::batch::{Batch, BatchRows};
 use super::claims::Claims;
@@ -333,6 +335,28 @@ impl Store for SqlStore {
             result => result?,
         }
         Ok(())
+    }
+
+    fn matches_keys(&self) -> bool {
+        true
+    }
+
+    async fn list_keys(
+        &mut self,
+        table: &TargetName,
+        work_table: &TargetName,
+        record: &SinkRecord,
+    ) -> Result<(), Failure> {
+        self.fill_keys(&table_name(table), &table_name(work_table), record).await.map_err(match_failure)
+    }
+
+    async fn match_keys(
+        &mut self,
+        work_table: &TargetName,
+        records: &[SinkRecord],
+        indexes: &[usize],
+    ) -> Result<bool, Failure> {
+        self.delete_keys(&table_name(work_table), records, indexes).await.map_err(match_failure)
     }
 
     fn has_written(&self, topic: &str) -> bool {

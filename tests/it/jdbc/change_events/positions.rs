@@ -257,7 +257,30 @@ async fn rejected_row_holds_up_only_its_table(product: Product) {
     replica.assert_equal("n", &["1", "2"]).await;
 }
 
+/// Each record gets a new task, and the source repeats a row, as both do after a kill.
+async fn earlier_rows_are_marked_until_the_source_has_sent_them(product: Product) {
+    let replica = Replica::with(product, SETTINGS).await;
+    replica.run("CREATE TABLE t (id int PRIMARY KEY, n int)").await;
+    replica.run("INSERT INTO t VALUES (1, 0), (2, 0), (3, 0)").await;
+
+    let mut topics = Topics::of([]);
+    for (op, id) in [("r", 1), ("r", 1), ("r", 4), ("d", 3)] {
+        topics.append([event(op, id, &[int("n", 7)])]);
+        Consumer::caught_up(&replica, &topics).await;
+
+        assert_eq!(replica.tables().marks()[0].1, Difference::ExtraRows, "{product:?}");
+    }
+    replica.assert_rows("id, n", &["1|7", "2|0", "4|7"]).await;
+
+    topics.append([event("r", 2, &[int("n", 7)])]);
+    Consumer::caught_up(&replica, &topics).await;
+
+    replica.assert_equal("id, n", &["1|7", "2|7", "4|7"]).await;
+    assert_eq!(replica.work_tables().await, []);
+}
+
 async fn check_positions(product: Product) {
+    Box::pin(earlier_rows_are_marked_until_the_source_has_sent_them(product)).await;
     Box::pin(two_tasks_write_each_row_once(product)).await;
     Box::pin(target_that_goes_back_is_replayed(product)).await;
     Box::pin(dropped_table_is_marked(product, &[])).await;
