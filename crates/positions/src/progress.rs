@@ -209,6 +209,15 @@ impl Progress {
         self.unmark_extra_rows(index);
     }
 
+    /// Follows the settings, which say that the table is meant to have rows from elsewhere.
+    pub fn accept_other_rows(&mut self, index: usize) {
+        let table = &mut self.state.tables[index];
+
+        if std::mem::take(&mut table.is_shared) || table.earlier_rows.is_some() {
+            self.unmark_extra_rows(index);
+        }
+    }
+
     /// Removes the mark for rows from elsewhere, and asks for the copy that had to wait because of them.
     fn unmark_extra_rows(&mut self, index: usize) {
         let table = &self.state.tables[index];

@@ -402,6 +402,31 @@ async fn shared_table_is_marked_and_keeps_the_other_rows() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn declaring_a_merge_removes_the_marks_for_other_rows() {
+    for has_earlier_row in [false, true] {
+        let mut world = World::new(0, &[KillSink]).await;
+        world.restore_dump(has_earlier_row);
+        world.commit().await;
+
+        for round in 0..100 {
+            if round == 50 && !has_earlier_row {
+                world.add_second_copy().await;
+            }
+
+            world.run_sink(i64::MAX).await;
+            world.observe(Duration::from_secs(1)).await.unwrap();
+        }
+        assert_eq!(world.health.tables().marks().len(), 1);
+
+        world.settings.deletes_stale_rows = false;
+        world.replace_sink().await;
+
+        assert_eq!(world.health.tables().marks(), []);
+        assert!(world.rows(KEYED).contains(&SECOND_COPY_ROW));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn earlier_rows_that_the_source_has_leave_no_mark() {
     for seed in 0..seeds() / 4 {
         let mut world = World::new(seed, &[KillSource, KillSink, FreezeSink, BreakConnection, RepeatRecord]).await;

@@ -184,6 +184,10 @@ impl<S: Store> Replica<S> {
             let offsets =
                 facts.as_ref().filter(|_| is_sole_writer).map(|it| other_offsets.get(it).copied().unwrap_or(0));
 
+            if !self.settings.deletes_stale_rows {
+                self.progress(name).accept_other_rows(index);
+            }
+
             self.expire_earlier_rows(name, index);
 
             let progress = self.progress(name);
