@@ -6,7 +6,6 @@ use super::Connection;
 use super::errors::{to_sql_error, to_write_error};
 use super::literals::inline;
 use super::write::{PreparedWrite, row_size};
-use crate::dialect::Dialect;
 use crate::error::{ErrorReason, Result};
 use crate::write::{FROZEN_CLIENT_TIMEOUT, Prelude, Write};
 
@@ -14,6 +13,8 @@ use crate::write::{FROZEN_CLIENT_TIMEOUT, Prelude, Write};
 const INLINED_BYTES_MAX: usize = 64 << 10;
 /// The maximum size of a request with several statements. A small `max_allowed_packet` lowers the limit.
 const SCRIPT_BYTES_MAX: usize = 1 << 20;
+/// The number of statements that [`inexact_delete`] returns.
+const INEXACT_STATEMENTS: usize = 2;
 
 /// Statements that are sent in one request. The server stops at the first one that fails.
 #[derive(Default)]
@@ -50,8 +51,12 @@ impl Connection {
                 continue;
             };
 
-            for statement in statements {
-                self.append(&mut script, &statement, Some(write)).await?;
+            for sql in statements {
+                self.append(&mut script, &sql, Some(write)).await?;
+
+                if statement.inexact_sql.is_some() {
+                    script.writes.extend([Some(write); INEXACT_STATEMENTS]);
+                }
             }
         }
 
@@ -118,8 +123,7 @@ impl Connection {
 /// Returns each execution of a statement as plain SQL, or `None` if one is too large or needs its parameters.
 fn without_params(statement: &PreparedWrite, write: &Write<'_>, max_bytes: usize) -> Option<Vec<String>> {
     let columns = write.columns().ok()?;
-    let order = Dialect::param_order(write.action, write.keys.len(), write.non_keys.len());
-    let params: Vec<_> = order.map(|index| columns[index]).collect();
+    let params: Vec<_> = statement.order.iter().map(|index| columns[*index]).collect();
 
     let rows_per_execution = if statement.is_per_row { 1 } else { statement.rows.len() };
     let executions = statement.rows.chunks(rows_per_execution).map(|rows| {
@@ -127,7 +131,20 @@ fn without_params(statement: &PreparedWrite, write: &Write<'_>, max_bytes: usize
             return None;
         }
 
-        inline(&statement.sql, &params, rows).filter(|sql| sql.len() <= max_bytes)
+        let mut sql = inline(&statement.sql, &params, rows)?;
+        if let Some(inexact_sql) = &statement.inexact_sql {
+            sql = format!("{sql}; {}", inexact_delete(&inline(inexact_sql, &params, rows)?)?);
+        }
+
+        (sql.len() <= max_bytes).then_some(sql)
     });
     executions.collect()
+}
+
+/// Makes a delete depend on the previous statement having found no row. The server skips the search otherwise, whereas
+/// one statement that sorted the exact match first would always read the whole table.
+fn inexact_delete(sql: &str) -> Option<String> {
+    let search = sql.strip_suffix(" LIMIT 1")?;
+
+    Some(format!("SET @connect_deleted = ROW_COUNT(); {search} AND @connect_deleted = 0 LIMIT 1"))
 }

@@ -28,10 +28,16 @@ const MAX_ROWS_PER_DELETE: usize = 500;
 /// than 81 digits, even if they are zeros. No column has more than 38 decimal places, so digits after the 39th cannot
 /// affect how the server rounds.
 const DECIMAL_PLACES_MAX: i32 = 39;
+const JSON_PARAM: &str = "CAST(? AS JSON)";
 
 /// A statement and the values for its rows.
 pub(super) struct PreparedWrite {
     pub sql: String,
+    /// A delete with the same parameters that compares by collation. It runs for each row that `sql` does not find,
+    /// because a trigger may have changed the case of a value.
+    pub inexact_sql: Option<String>,
+    /// The index of the write's column for each value of a row.
+    pub order: Vec<usize>,
     pub rows: Vec<Vec<MySqlValue>>,
     /// Whether the statement is executed once per row, which updates require.
     pub is_per_row: bool,
@@ -76,8 +82,10 @@ impl Connection {
     }
 
     pub(super) async fn send(&mut self, statement: PreparedWrite, write: &Write<'_>) -> Result<()> {
-        let PreparedWrite { sql, rows, is_per_row } = statement;
-        let result = if is_per_row {
+        let PreparedWrite { sql, inexact_sql, rows, is_per_row, .. } = statement;
+        let result = if let Some(inexact_sql) = inexact_sql {
+            self.delete_each(&sql, &inexact_sql, rows).await
+        } else if is_per_row {
             self.conn.exec_batch(sql, rows.into_iter().map(Params::Positional)).await
         } else {
             let is_ordered_delete = write.action == WriteAction::Delete && rows.len() > 1;
@@ -89,6 +97,22 @@ impl Connection {
             self.conn.exec_drop(sql, Params::Positional(values)).await
         };
         result.map_err(|error| to_write_error(write, &error))
+    }
+
+    async fn delete_each(
+        &mut self,
+        sql: &str,
+        inexact_sql: &str,
+        rows: Vec<Vec<MySqlValue>>,
+    ) -> mysql_async::Result<()> {
+        for row in rows {
+            self.conn.exec_drop(sql, Params::Positional(row.clone())).await?;
+
+            if self.conn.affected_rows() == 0 {
+                self.conn.exec_drop(inexact_sql, Params::Positional(row)).await?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -128,13 +152,17 @@ fn prepare(write: &Write<'_>, settings: &Settings, max_packet: usize) -> Result<
         chunk.push(values);
     }
     chunks.extend((!chunk.is_empty()).then_some(chunk));
-    let prepared = |rows: Vec<Vec<MySqlValue>>| PreparedWrite {
-        sql: match write.action {
+    let prepared = |rows: Vec<Vec<MySqlValue>>| {
+        let sql = match write.action {
             WriteAction::DeleteOne => dialect.delete_one(write.target(), |name| compared_params(write, name)),
             action => dialect.write_rows(action, write.target(), if is_per_row { 1 } else { rows.len() }),
-        },
-        rows,
-        is_per_row,
+        };
+
+        let inexact_sql = (write.action == WriteAction::DeleteOne)
+            .then(|| dialect.delete_one(write.target(), |name| collated_params(write, name)))
+            .filter(|inexact_sql| *inexact_sql != sql);
+
+        PreparedWrite { sql, inexact_sql, order: order.clone(), rows, is_per_row }
     };
     Ok(chunks.into_iter().map(prepared).collect())
 }
@@ -147,7 +175,7 @@ fn compared_params(write: &Write<'_>, name: &str) -> &'static [&'static str] {
 
     match (column.type_word(), &column.collation) {
         // MySQL would take the text for a JSON string. In MariaDB, the type is `LONGTEXT`.
-        ("json", _) => &["CAST(? AS JSON)"],
+        ("json", _) => &[JSON_PARAM],
         ("enum" | "set", _) | (_, None) => &["?"],
         // Trailing spaces count too, except in a `CHAR`.
         (word, Some(collation)) if word != "char" && collation.starts_with("utf8") => &["CAST(? AS BINARY)"],
@@ -155,6 +183,15 @@ fn compared_params(write: &Write<'_>, name: &str) -> &'static [&'static str] {
         ("mediumtext" | "longtext", _) => &[CONVERTED],
         // Only the plain comparison can use an index.
         _ => &["?", CONVERTED],
+    }
+}
+
+/// Returns as many expressions as [`compared_params`], which leave the comparison to the column's collation.
+fn collated_params(write: &Write<'_>, name: &str) -> &'static [&'static str] {
+    match compared_params(write, name) {
+        [JSON_PARAM] => &[JSON_PARAM],
+        [_] => &["?"],
+        _ => &["?", "?"],
     }
 }
 
@@ -317,6 +354,11 @@ mod tests {
             "DELETE FROM `t` WHERE `json` <=> CAST(? AS JSON) AND `bit` <=> ? AND `char` <=> ? \
              AND `char` <=> CONVERT(? USING utf8mb4) COLLATE utf8mb4_bin LIMIT 1"
         );
+        assert_eq!(
+            statement.inexact_sql.unwrap(),
+            "DELETE FROM `t` WHERE `json` <=> CAST(? AS JSON) AND `bit` <=> ? AND `char` <=> ? AND `char` <=> ? LIMIT 1"
+        );
+        assert_eq!(statement.order, [0, 1, 2, 2]);
         assert_eq!(statement.rows[0][1..], [MySqlValue::UInt(258), MySqlValue::from("a"), MySqlValue::from("a")]);
     }
 

@@ -307,6 +307,30 @@ async fn mariadb_stores_positions() {
     rejected_row_holds_up_only_its_table(Product::MySql).await;
 }
 
+/// A `CHAR` is compared twice. The sink sends literals with positions, and parameters without.
+#[tokio::test]
+async fn mariadb_delete_without_a_key_prefers_the_exact_row_to_a_similar_one() {
+    let row = |op, n, name| event_of("t", op, &[], &[int("n", n), text("name", name)]);
+    let inserts = [row("c", 1, "a"), row("c", 1, "A"), row("c", 2, "b"), row("c", 3, "c")];
+
+    for (stores_positions, column_type) in [("true", "varchar(9)"), ("true", "char(9)"), ("false", "varchar(9)")] {
+        let settings = [("name", "copy"), ("insert.mode", "replicate"), ("positions.enable", stores_positions)];
+        let replica = Replica::with(Product::MySql, settings).await;
+
+        replica.run(&format!("CREATE TABLE t (n int, name {column_type} COLLATE utf8mb4_general_ci)")).await;
+        replica
+            .run("CREATE TRIGGER up BEFORE INSERT ON t FOR EACH ROW SET NEW.name = IF(NEW.n = 2, 'B', NEW.name)")
+            .await;
+
+        let mut topics = Topics::of(inserts.clone());
+        let mut consumer = Consumer::caught_up(&replica, &topics).await;
+
+        topics.append([row("d", 1, "A"), row("d", 2, "b")]);
+        consumer.catch_up(&topics).await;
+        replica.assert_rows("n, name", &["1|a", "3|c"]).await;
+    }
+}
+
 /// Returns a batch that leaves two more rows in each table. Every other table has no key, starting with `t`.
 fn mixed_changes(table_count: usize, batch: i32) -> Vec<SinkRecord> {
     let mut events = vec![];
