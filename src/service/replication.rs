@@ -194,6 +194,10 @@ impl RequestContext {
         let source_test = ConnectionTest::default().with_offsets(has_offsets);
         self.test_planned(&mut plan.source, planner.source, &source_test, slots).await?;
 
+        if !plan.source.exists {
+            planner.source.fit_to_checks(&mut plan.source, &planner.request.source.settings);
+        }
+
         if !plan.sink.exists && planner.request.target_schema.as_deref().is_none_or(str::is_empty) {
             let tables = source_test.captured_tables().unwrap_or_default();
             planner.target.fit_to_tables(&mut plan.sink, &planner.request.target.settings, &tables);

@@ -95,6 +95,9 @@ pub trait CopySource: CopyConnector {
     /// Adds the settings that differ between copies of one database, and lists what the connector will create.
     fn plan(&self, _copy: &NewCopy<'_>, _source: &mut PlannedConnector) {}
 
+    /// Adjusts a new source to the checks of its connection test. `requested` has the user's settings.
+    fn fit_to_checks(&self, _source: &mut PlannedConnector, _requested: &Props) {}
+
     /// Says in whole sentences what its copies lack, and how to get that.
     fn limitations(&self) -> Option<&'static str> {
         None

@@ -16,12 +16,12 @@ use crate::connector::{NULL_REMEDY, PLUGIN, open_mover, verification_source};
 const SOCKET: &str = "database.unix.socket";
 const AUTOMATIC_IDENTITIES: &str = "replica.identity.automatic";
 const REPLACE_SLOT: &str = "slot.replace.automatic";
-const SKIP_NULLABLE_KEYS: &str = "message.key.skip.nullable.indexes";
+pub(crate) const SKIP_NULLABLE_KEYS: &str = "message.key.skip.nullable.indexes";
 
 /// Precedes a table's OID. The ledger ignores memos that begin with `__names:`.
 pub(crate) const IDENTITY_MEMO_PREFIX: &str = "__names:identity:";
 
-const GENERAL: Settings = &[(SKIP_NULLABLE_KEYS, "true"), ("slot.failover.automatic", "true")];
+const GENERAL: Settings = &[("slot.failover.automatic", "true")];
 
 /// PostgreSQL as the source of a copy.
 pub struct PostgresSource;
@@ -102,6 +102,16 @@ impl CopySource for PostgresSource {
 
     fn plan(&self, copy: &NewCopy<'_>, source: &mut PlannedConnector) {
         postgres::plan(copy, source);
+    }
+
+    /// Other copies keep a unique index as the key. Without one, the target gets no primary key, and a row that it
+    /// already has is added again.
+    fn fit_to_checks(&self, source: &mut PlannedConnector, requested: &Props) {
+        let warning = source.checks.iter().position(|check| check.setting.as_deref() == Some(SKIP_NULLABLE_KEYS));
+        let Some(warning) = warning.filter(|_| !requested.contains_key(SKIP_NULLABLE_KEYS)) else { return };
+
+        source.checks.remove(warning);
+        source.config.insert(SKIP_NULLABLE_KEYS.to_owned(), "true".to_owned());
     }
 
     fn checks_rules(&self) -> bool {

@@ -160,6 +160,24 @@ async fn table_with_rows_is_named_only_if_it_keeps_some_that_the_source_lacks() 
     copy.run("delete @ --yes --drop-resources").await.expect(0, &[]);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn nullable_unique_index_is_the_key_unless_it_has_a_null() {
+    let copy = Fixture::start("memory:a", &[]).await;
+    copy.sql("", "CREATE TABLE seats (n int UNIQUE); ALTER TABLE seats REPLICA IDENTITY FULL");
+
+    let keys = "SELECT count(*) FROM pg_index WHERE indrelid = 'seats'::regclass AND indisprimary";
+    for (target, values, key_count) in [("a", "(1), (2)", "1"), ("b", "(NULL), (NULL)", "0")] {
+        copy.sql("", &format!("INSERT INTO seats VALUES {values}"));
+        copy.replicate(target, &format!("--name=@{target}")).await.expect(0, &["has caught up"]);
+
+        assert_eq!(copy.sql(target, keys), key_count);
+        assert_eq!(copy.sql(target, "SELECT count(*) FROM seats"), copy.sql("", "SELECT count(*) FROM seats"));
+
+        copy.run(&format!("delete @{target} --yes --drop-resources")).await.expect(0, &[]);
+    }
+}
+
 async fn check_reuse(bootstrap: &str) {
     let copy = Fixture::start(bootstrap, &[]).await;
     copy.copy_anew("a", "--name=@").await;

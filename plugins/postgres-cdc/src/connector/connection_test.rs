@@ -1,7 +1,8 @@
-//! Implements the connection test, which checks everything that the task's startup needs. It only reads the catalog,
-//! and opens a replication connection that runs no command on a slot.
+//! Implements the connection test, which checks everything that the task's startup needs. It only reads, and opens a
+//! replication connection that runs no command on a slot.
 
 mod identities;
+mod keys;
 mod publication;
 mod replication;
 mod rules;
@@ -85,6 +86,7 @@ async fn check_all(
     checks.check_snapshot_privileges(&tables, is_publication_final).await?;
 
     test.begin("checking the columns", TABLE_INCLUDE_LIST);
+    checks.check_keys(&tables, records).await?;
     checks.check_rules(records, is_publication_final).await?;
     checks.check_values(&tables, records, streams).await
 }

@@ -1,0 +1,76 @@
+//! Warns if a new copy would take a unique index as a key that does not identify each row.
+
+use std::time::{Duration, Instant};
+
+use connect_api::Result;
+use tokio_postgres::types::Type;
+
+use super::Checks;
+use super::tables::Tables;
+use crate::connector::catalog::key_query;
+use crate::connector::session::get;
+use crate::copy::SKIP_NULLABLE_KEYS;
+use crate::records::RecordFactory;
+
+/// Large tables must not make the test time out. A NULL that it does not find makes its table wait in the sink.
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(3);
+const BEGIN_SEARCH: &str = "SAVEPOINT before_search; SET LOCAL statement_timeout = '1s'";
+const END_SEARCH: &str = "ROLLBACK TO SAVEPOINT before_search; RELEASE SAVEPOINT before_search";
+
+impl Checks<'_> {
+    pub(super) async fn check_keys(&self, tables: &Tables, records: &RecordFactory) -> Result<()> {
+        let is_new_copy = self.settings.publication.is_for_copy && self.slot.is_none();
+        if !is_new_copy || records.skips_nullable_indexes() {
+            return Ok(());
+        }
+
+        let oids: Vec<u32> = tables.intended().map(|table| table.oid).collect();
+        let rows =
+            self.session.query(&doubtful_keys_query(self.session.version()), &[(&oids, Type::OID_ARRAY)]).await?;
+        let started = Instant::now();
+
+        for row in &rows {
+            let table: String = get(row, 0)?;
+            let null_condition: Option<String> = get(row, 1)?;
+
+            let is_unfit = match null_condition {
+                Some(condition) => started.elapsed() < SEARCH_TIME_MAX && self.has_row(&table, &condition).await?,
+                None => true,
+            };
+
+            if is_unfit {
+                let message = format!("the first unique index of {table} has a NULL, or cannot be its key otherwise");
+                self.test.warning("keys", SKIP_NULLABLE_KEYS, message, format!("Set {SKIP_NULLABLE_KEYS}=true."));
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns false if the table cannot be searched. Another check names a missing privilege.
+    async fn has_row(&self, table: &str, condition: &str) -> Result<bool> {
+        self.session.execute(BEGIN_SEARCH).await?;
+        let found = self.session.query(&format!("SELECT FROM {table} WHERE {condition} LIMIT 1"), &[]).await;
+        self.session.execute(END_SEARCH).await?;
+
+        Ok(found.is_ok_and(|rows| !rows.is_empty()))
+    }
+}
+
+/// Builds the query for the quoted names of those tables `$1` whose key depends on the setting, smallest first.
+///
+/// Each has the condition for a NULL in its key. That is NULL if the key is unfit whatever the rows are, because an
+/// index is deferrable or another one is the replica identity.
+fn doubtful_keys_query(version: u32) -> String {
+    let [first, strict] = [false, true].map(|skips_nullable| key_query(version, "c.oid", skips_nullable));
+
+    format!(
+        "SELECT pg_catalog.format('%I.%I', n.nspname, c.relname), \
+         (SELECT pg_catalog.string_agg(pg_catalog.quote_ident(a.attname) || ' IS NULL', ' OR ') \
+         FROM pg_catalog.pg_attribute a WHERE a.attrelid = c.oid AND a.attnum = ANY(({first})::int2[]) \
+         AND NOT a.attnotnull AND c.relreplident <> 'i' AND NOT EXISTS (SELECT FROM pg_catalog.pg_index d \
+         WHERE d.indrelid = c.oid AND d.indisunique AND NOT d.indimmediate)) \
+         FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
+         WHERE c.oid = ANY($1) AND ({first})::int2[] IS DISTINCT FROM ({strict})::int2[] ORDER BY c.relpages"
+    )
+}
