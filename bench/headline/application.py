@@ -15,7 +15,7 @@ import shop
 import sides
 from app_copy import END_MARKER, Copy
 from common import ROOT
-from context import Context, Workload, take_peak_mib, worker_cpu
+from context import Context, Workload, process_cpu, take_peak_mib
 from lake import Lake
 from relay import Relay, Rule
 from results import BASELINE, JAVA, SUBSCRIPTION, Sample
@@ -44,7 +44,7 @@ def workload(context: Context, kind: str) -> Iterator[Workload]:
     context = dataclasses.replace(context, sides=[side for side in selected if side != SUBSCRIPTION])
     plugins = sides.JAVA_PLUGINS + (f",{ROOT}/target/mysql-plugins" if kind == "mysql" else "")
     with context.workers(kind, {}, plugins) as workers:
-        yield Workload(selected, measure, WARM_UPS_MAX, warms_up_only_java=True)
+        yield Workload(selected, measure, WARM_UPS_MAX)
 
 
 def has_managed_copies(binary: str) -> bool:
@@ -66,19 +66,22 @@ def new_copy(context: Context, kind: str, side: str, name: str, worker: Worker |
 
 
 @contextlib.contextmanager
-def worker_usage(worker: Worker | None) -> Iterator[Sample]:
+def worker_usage(copy: Copy) -> Iterator[Sample]:
     """Fills the sample when the block ends."""
+    worker, broker = copy.worker, copy.bench.broker
     sample: Sample = {}
     if worker is None:
         yield sample
         return
 
     take_peak_mib(worker)
-    before = worker_cpu(worker)
+    before = process_cpu(worker)
+    broker_before = process_cpu(broker)
     yield sample
 
-    after = worker_cpu(worker)
+    after = process_cpu(worker)
     sample.update(cpu=after.total - before.total, jit_share=after.jit_share_since(before), memory=take_peak_mib(worker))
+    sample["broker_jit_share"] = process_cpu(broker).jit_share_since(broker_before)
 
 
 def measure_backlog(context: Context, copy: Copy) -> Sample:
@@ -91,7 +94,7 @@ def measure_backlog(context: Context, copy: Copy) -> Sample:
         app_tables.write_backlog(copy.source, rows)
         app_tables.write_marker(copy.source, END_MARKER)
 
-        with scenario.timed(bench, pipeline, "backlog") as samples, worker_usage(copy.worker) as usage:
+        with scenario.timed(bench, pipeline, "backlog") as samples, worker_usage(copy) as usage:
             pipeline.resume()
             # Each original row has caused two inserts, and there are two markers.
             versions = copy.wait(END_MARKER, 3 * rows + 2)
@@ -113,7 +116,7 @@ def measure_delay(context: Context, copy: Copy, is_far: bool) -> Sample:
         relay.set(inbound=one_way, outbound=one_way)
         start_lsn = delay.retain_wal(target)
 
-        with worker_usage(copy.worker) as usage:
+        with worker_usage(copy) as usage:
             delay.run_load(source, context.scale)
             app_tables.write_marker(source, END_MARKER)
             app_tables.wait_for_marker(target, END_MARKER)

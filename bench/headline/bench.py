@@ -72,7 +72,9 @@ def warm_up(workload: Workload, side: str, name: str, scale: float) -> None:
     limit = workload.warm_ups_max if scale >= 1 else min(workload.warm_ups_max, 1)
 
     for _ in range(limit):
-        if measure(workload, side, f"{name}, warm-up").get("jit_share", 0) < WARM_JIT_SHARE:
+        sample = measure(workload, side, f"{name}, warm-up")
+
+        if max(sample.get("jit_share", 0), sample.get("broker_jit_share", 0)) < WARM_JIT_SHARE:
             return
 
 
@@ -82,7 +84,7 @@ def run_workload(options: argparse.Namespace, context: Context, name: str) -> Ru
 
     with WORKLOADS[name](context) as workload:
         for side in workload.sides:
-            if side == JAVA or (side != SUBSCRIPTION and not workload.warms_up_only_java):
+            if side not in (SUBSCRIPTION, EMBEDDED):
                 warm_up(workload, side, name, context.scale)
 
         # Otherwise the kernel would write the inputs to disk during a round.

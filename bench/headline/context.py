@@ -27,7 +27,6 @@ class Workload:
     # Takes a side, and a new name for its connectors and topics.
     measure: Callable[[str, str], Sample]
     warm_ups_max: int
-    warms_up_only_java: bool = False
 
 
 @dataclass
@@ -82,11 +81,11 @@ class CpuSeconds:
         return max(self.jit - earlier.jit, 0) / total if total else 0
 
 
-def worker_cpu(worker: Worker) -> CpuSeconds:
-    pid = worker.process.child.pid
+def process_cpu(server: Worker | Broker) -> CpuSeconds:
+    pid = server.process.child.pid
 
     return CpuSeconds(
-        total=worker.process.cpu_seconds(),
+        total=server.process.cpu_seconds(),
         system=int(after_name(Path(f"/proc/{pid}/stat"))[12]) / TICKS,
         jit=jvm_thread_cpu([pid])["jit_cpu"],
     )

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import scenario
 import sides
-from context import ROUND_SECONDS_MIN, Context, RoundTooShort, Workload, take_peak_mib, worker_cpu
+from context import ROUND_SECONDS_MIN, Context, RoundTooShort, Workload, process_cpu, take_peak_mib
 from results import BASELINE, NODE, SUBSCRIPTION, Sample
 
 ROWS = 300_000
@@ -33,13 +33,13 @@ def copy(context: Context) -> Iterator[Workload]:
         binary = context.binaries.get(side, context.node)
         bench = sides.Bench(binary, rows, [], [], context.work, context.broker, source, target)
 
-        cpu_before = worker_cpu(workers[side]) if side in workers else None
+        cpu_before = process_cpu(workers[side]) if side in workers else None
         samples = scenario.run_pipeline(bench, NODE if side == BASELINE else side, name, workers.get(side))
         sample = {key: value for key, [value] in samples.items()}
         sample["rows"] = rows
         sample["seconds"] = rows / max(sample["copy_rate"], sample["changes_rate"])
         if cpu_before is not None:
-            sample["jit_share"] = worker_cpu(workers[side]).jit_share_since(cpu_before)
+            sample["jit_share"] = process_cpu(workers[side]).jit_share_since(cpu_before)
             sample["memory"] = take_peak_mib(workers[side])
 
         if not is_size_fixed and sample["seconds"] < ROUND_SECONDS_MIN * context.scale:

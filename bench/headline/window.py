@@ -5,7 +5,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from common import expect
-from context import ROUND_SECONDS_MIN, CpuSeconds, RoundTooShort, take_peak_mib, worker_cpu
+from context import ROUND_SECONDS_MIN, CpuSeconds, RoundTooShort, process_cpu, take_peak_mib
 from harness import task_states
 from inputs import FileBacklog, TopicBacklog
 from results import Sample
@@ -81,7 +81,7 @@ def mark(worker: Worker, job: Job, limit: float) -> Mark:
     before = min(job.count_written(), limit)
     wait_until(f"more records of {job.name}", lambda: job.count_written() > before, POLL_SECONDS)
 
-    return Mark(records=job.count_written(), seconds=time.monotonic(), cpu=worker_cpu(worker))
+    return Mark(records=job.count_written(), seconds=time.monotonic(), cpu=process_cpu(worker))
 
 
 def stop(worker: Worker, job: Job) -> None:
