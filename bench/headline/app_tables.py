@@ -32,8 +32,9 @@ def create(database: Database, time_type: str) -> None:
     write(database, [[f"CREATE TABLE {table} ({columns})" for table in NAMES]])
 
 
-def insert(table: str, ids: Iterable[int]) -> str:
-    rows = ", ".join(f"({key}, {key % 1000}, 'item {key} of {table}', 9.99, now())" for key in ids)
+def insert(table: str, ids: Iterable[int | str]) -> str:
+    """An ID may be an SQL expression."""
+    rows = ", ".join(f"({key}, ({key}) % 1000, concat('item ', {key}, ' of {table}'), 9.99, now())" for key in ids)
     return f"INSERT INTO {table} VALUES {rows}"
 
 
@@ -44,14 +45,20 @@ def fill(database: Database, ids: range) -> None:
 def write_backlog(database: Database, rows: int) -> None:
     """Writes a transaction for each existing row. No row changes twice, so a sink cannot merge changes."""
 
-    def transaction(table: int, key: int) -> list[str]:
+    def transaction(table: int, key: int | str) -> list[str]:
         return [
             f"UPDATE {NAMES[table]} SET price = price + 1 WHERE id = {key}",
-            insert(NAMES[table - 1], [rows + key]),
-            insert(NAMES[table - 2], [2 * rows + key]),
+            insert(NAMES[table - 1], [f"{rows} + {key}"]),
+            insert(NAMES[table - 2], [f"{2 * rows} + {key}"]),
         ]
 
-    write(database, (transaction(table, key) for key in range(rows) for table in range(COUNT)))
+    if isinstance(database, Shop):
+        write(database, (transaction(table, key) for key in range(rows) for table in range(COUNT)))
+        return
+
+    # A loop in the server plans each statement once, which shortens a round by a quarter.
+    body = "".join(f"{'; '.join(transaction(table, 'n'))}; COMMIT; " for table in range(COUNT))
+    write(database, [[f"DO $$ BEGIN FOR n IN 0 .. {rows - 1} LOOP {body} END LOOP; END $$"]])
 
 
 def write_marker(database: Database, key: int) -> None:
