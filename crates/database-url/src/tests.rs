@@ -129,7 +129,7 @@ fn variables_fill_in_only_what_is_missing() {
 
     for (text, added) in [
         ("postgres://db/shop", "?port=1&user=a%40%27b&sslmode=require"),
-        ("postgres://app:a?b@db:2", "?sslmode=require"),
+        ("postgres://:a?b@db:2/shop", "?user=a%40%27b&sslmode=require"),
         ("postgres://app@db:2/shop?ssl&sslrootcert=ca.pem", "&sslrootcert=/home/ca.pem"),
         ("host=db port=2 sslmode=disable", r" user='a@\'b'"),
         ("mysql://db/shop", "?user=me"),
