@@ -69,8 +69,10 @@ async fn follow_migrations(stops_worker: bool) {
     worker.start();
     worker.ready().await;
 
+    let (source_url, target_url) = (source.url(), target.url());
     let options = ["--name=shop", "--yes", "--managed", "--exclude-columns=secret.a"];
-    run(worker.url(), &[&["replicate", &source.url(), &target.url()], &options[..]].concat()).await.expect(0, &[]);
+    let replicate = [&["replicate", &source_url, &target_url], &options[..]].concat();
+    run(worker.url(), &replicate).await.expect(0, &[]);
 
     if stops_worker {
         worker.terminate().await;
@@ -93,6 +95,9 @@ async fn follow_migrations(stops_worker: bool) {
     let log = worker.log();
     let copies: Vec<&str> = log.lines().filter(|line| line.contains("reading the existing rows of a table")).collect();
     assert!(!copies.is_empty() && copies.iter().all(|line| line.contains("public.copied_")), "{copies:#?}");
+
+    // The sink's connection test also samples the topics of the former names.
+    run(worker.url(), &replicate).await.expect(0, &["has caught up"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use connect_api::SinkRecord;
-use connect_change_events::is_change_record;
+use connect_change_events::{ShapeEvent, is_change_record};
 
 use super::records::RecordProblems;
 use super::{Destination, SinkTest};
@@ -28,6 +28,12 @@ impl SinkTest<'_> {
         let mut sample = None;
 
         for record in self.test.samples().iter().filter(|record| &*record.topic == topic) {
+            // The table has left this topic, so its earlier events say nothing about the target.
+            if let Ok(Some(ShapeEvent::Renamed { .. } | ShapeEvent::Dropped { .. })) = ShapeEvent::of(record) {
+                sample = None;
+                continue;
+            }
+
             let Some(event) = read_event(record).transpose() else { continue };
 
             match event.and_then(|event| targets.targets_for_event(record, &event)) {
