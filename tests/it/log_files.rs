@@ -175,7 +175,7 @@ async fn rotated_file_that_matches_pattern_shows_in_health() {
     fs::rename(logs.path("app.log"), logs.path("app-2026-12-01.log")).unwrap();
     logs.append("app.log");
     node.until("the rotated file is read", async || logs.setup.values(NAME).await.len() == 400).await;
-    wait_for_health(&node, "healthy", "sent twice").await;
+    wait_for_health(&node, "at_risk", "sent twice").await;
     node.stop().await;
 }
 

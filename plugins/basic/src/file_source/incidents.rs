@@ -44,7 +44,8 @@ impl ShownIncidents {
             let message = incident.message.as_str();
             let condition = match incident.kind {
                 IncidentKind::Loss => Condition::warning(message),
-                IncidentKind::PossibleLoss | IncidentKind::Repeat => Condition::info(message),
+                IncidentKind::PossibleLoss => Condition::info(message),
+                IncidentKind::Repeat => Condition::warning(message).with_setting("file.pattern"),
             };
             health.set(incident.kind.condition_key(), condition);
 
