@@ -72,9 +72,7 @@ def warm_up(workload: Workload, side: str, name: str, scale: float) -> None:
     limit = workload.warm_ups_max if scale >= 1 else min(workload.warm_ups_max, 1)
 
     for _ in range(limit):
-        sample = measure(workload, side, f"{name}, warm-up")
-
-        if max(sample.get("jit_share", 0), sample.get("broker_jit_share", 0)) < WARM_JIT_SHARE:
+        if measure(workload, side, f"{name}, warm-up").get("jit_share", 0) < WARM_JIT_SHARE:
             return
 
 

@@ -12,6 +12,7 @@ from results import (
     APPLICATION_ROWS,
     BACKLOG_RATE,
     BUILT_IN_ROWS,
+    DELAY,
     EMBEDDED,
     JAR_ROW,
     JAVA,
@@ -19,6 +20,7 @@ from results import (
     PUBLISHED,
     ROWS,
     SUBSCRIPTION,
+    TRANSACTIONS_ROW,
     Figure,
     Results,
     Run,
@@ -135,11 +137,14 @@ def summary(results: Results) -> str:
             f"* These built-in connectors have {times} times Java's throughput, at {cpu} % of its CPU time per record.\n"
         )
 
-    if speeds := speedups(results, SUBSCRIPTION):
+    if speeds := speedups(results, SUBSCRIPTION, [*ROWS, TRANSACTIONS_ROW]):
         times = span((speed.median for speed in speeds.values()), 1)
-        lines.append(
-            f"* The database copy, compared above with Debezium, has {times} times the speed of PostgreSQL's own subscription.\n"
-        )
+        lines.append(f"* A database copy has {times} times the speed of PostgreSQL's own subscription.")
+
+        if run := results.get("delay-near"):
+            seconds = statistics.median(values(run, NODE, DELAY)) / 1000
+            lines.append(f" At 500 transactions/s, 99 % arrive within {seconds:.2f} s.")
+        lines.append("\n")
 
     if speedups(results, JAVA, [JAR_ROW]):
         memory = 100 * ratio(results[JAR_ROW.workload], JAR_ROW.memory).median

@@ -78,8 +78,9 @@ BACKLOG_RATE = Figure("backlog_rate", "Transactions/s")
 WORKER_CPU = Figure("cpu", "CPU s")
 DELAY = Figure("p99", "99th percentile, ms")
 DELAY_DETAILS = (Figure("p50", "Median, ms"), Figure("load", "Load, transactions/s"))
+TRANSACTIONS_ROW = Row("transactions", "Small transactions", BACKLOG_RATE, WORKER_CPU)
 APPLICATION_ROWS = [
-    Row("transactions", "Small transactions", BACKLOG_RATE, WORKER_CPU),
+    TRANSACTIONS_ROW,
     Row("delay-near", "Delay, near", DELAY, WORKER_CPU, others=DELAY_DETAILS, is_duration=True),
     Row("delay-far", "Delay, 30 ms away", DELAY, WORKER_CPU, others=DELAY_DETAILS, is_duration=True),
     Row("mysql", "Small transactions from MySQL", BACKLOG_RATE, WORKER_CPU),
