@@ -14,7 +14,7 @@ import report
 import rounds
 import shop
 from common import ROOT, expect
-from context import Context, take_peak_mib, worker_cpu
+from context import Context, process_cpu, take_peak_mib
 from harness import JSON, Samples, task_states, verify
 from kafka_client import Kafka, Topic
 from results import JAVA, NODE
@@ -47,7 +47,7 @@ class Source:
     def mark(self, records: int) -> Mark:
         """Waits until the topic has this many records."""
         wait_until(f"{records} records of {self.name}", lambda: self.count() >= records, POLL_SECONDS)
-        return Mark(self.count(), time.monotonic(), worker_cpu(self.worker))
+        return Mark(self.count(), time.monotonic(), process_cpu(self.worker))
 
     def count(self) -> int:
         self.worker.process.check_alive()
