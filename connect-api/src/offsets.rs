@@ -164,7 +164,11 @@ impl PartialEq for FieldMap {
 
 impl<N: Into<ByteString>, V: Into<Value>> FromIterator<(N, V)> for FieldMap {
     fn from_iter<I: IntoIterator<Item = (N, V)>>(fields: I) -> Self {
-        fields.into_iter().fold(FieldMap::new(), |map, (name, value)| map.with(name, value))
+        let fields = fields.into_iter();
+        let mut map = FieldMap(Fields::Owned(Vec::with_capacity(fields.size_hint().0)));
+
+        fields.for_each(|(name, value)| map.insert(name.into(), value.into()));
+        map
     }
 }
 

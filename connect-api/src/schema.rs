@@ -212,6 +212,7 @@ impl Schema {
     }
 
     /// Looks up a struct field by name and returns it with its index.
+    #[inline]
     pub fn field(&self, name: &str) -> Option<(usize, &Field)> {
         let fields = self.fields();
         self.field_index.position(fields.iter().map(|field| &field.name), name).map(|index| (index, &fields[index]))

@@ -60,6 +60,7 @@ impl Struct {
 
     /// Returns the value of a field without applying its default, or `None` if the schema has no such field (Java:
     /// `getWithoutDefault`).
+    #[inline]
     pub fn get(&self, name: &str) -> Option<&Value> {
         self.schema.field(name).map(|(index, _)| &self.values[index])
     }

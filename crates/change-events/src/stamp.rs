@@ -4,9 +4,13 @@ use std::collections::HashMap;
 use std::fmt::{self, Write as _};
 use std::str::FromStr;
 
-use connect_api::{ByteString, Header, Record, SchemaAndValue, schema};
+use bytes::BytesMut;
+use connect_api::{ByteString, Header, Record, SchemaAndValue, SchemaBuilder, SchemaRef, SchemaType};
 
 const HEADER: &str = "__position";
+/// The stamps of consecutive events share a buffer of this size.
+const BUFFER_BYTES: usize = 8192;
+const STAMP_BYTES_MAX: usize = 160;
 
 /// The place of a change in the source's log. Every run gives a change the same position.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -23,6 +27,13 @@ impl Position {
     pub fn is_before(&self, other: &Position) -> bool {
         (self.commit, self.index) < (other.commit, other.index)
     }
+
+    fn parse(text: &[u8]) -> Option<Position> {
+        let mut numbers = text.splitn(3, |byte| *byte == b'.');
+        let mut next = || hex(numbers.next()?);
+
+        Some(Position { commit: next()?, index: next()?, time: next()? })
+    }
 }
 
 impl fmt::Display for Position {
@@ -35,10 +46,7 @@ impl FromStr for Position {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Position, Self::Err> {
-        let mut numbers = text.splitn(3, '.');
-        let mut next = || numbers.next().and_then(hex).ok_or("expected three hexadecimal numbers");
-
-        Ok(Position { commit: next()?, index: next()?, time: next()? })
+        Position::parse(text.as_bytes()).ok_or("expected three hexadecimal numbers")
     }
 }
 
@@ -83,24 +91,24 @@ impl Stamp {
 
     /// Later versions may append fields.
     fn parse(text: &str) -> Option<Stamp> {
-        let mut fields = text.split('/');
+        let mut fields = text.as_bytes().split(|byte| *byte == b'/');
 
         let is_filtered = match fields.next()? {
-            "v1" => false,
-            "v1f" => true,
+            b"v1" => false,
+            b"v1f" => true,
             _ => return None,
         };
         let run = hex(fields.next()?)?;
         let sequence = hex(fields.next()?)?;
 
         let phase = match fields.next()? {
-            "s" => Phase::Snapshot,
-            "" => Phase::Current,
-            position => Phase::Resumed(position.parse().ok()?),
+            b"s" => Phase::Snapshot,
+            b"" => Phase::Current,
+            position => Phase::Resumed(Position::parse(position)?),
         };
         let position = match fields.next()? {
-            "" => None,
-            position => Some(position.parse().ok()?),
+            b"" => None,
+            position => Some(Position::parse(position)?),
         };
 
         Some(Stamp { run, sequence, is_filtered, phase, position })
@@ -129,11 +137,17 @@ pub struct Stamper {
     run: u64,
     is_filtered: bool,
     sequences: HashMap<String, u64>,
+    /// A sink's thread would contend for the reference count of the shared string schema.
+    schema: SchemaRef,
+    buffer: BytesMut,
 }
 
 impl Stamper {
     pub fn new(run: u64, phase: Phase, is_filtered: bool) -> Stamper {
-        Stamper { phase, run, is_filtered, sequences: HashMap::new() }
+        let schema = SchemaBuilder::new(SchemaType::String).build();
+        let buffer = BytesMut::with_capacity(BUFFER_BYTES);
+
+        Stamper { phase, run, is_filtered, sequences: HashMap::new(), schema, buffer }
     }
 
     pub fn run(&self) -> u64 {
@@ -151,14 +165,19 @@ impl Stamper {
         let stamp = Stamp { run, sequence: *next, is_filtered, phase, position };
         *next += 1;
 
-        let mut text = String::with_capacity(64);
-        _ = write!(text, "{stamp}");
+        self.buffer.reserve(STAMP_BYTES_MAX);
+        _ = write!(self.buffer, "{stamp}");
 
-        let value = SchemaAndValue::new(schema::STRING.clone(), text);
+        let text = ByteString::try_from(self.buffer.split()).expect("a stamp is ASCII");
+        let value = SchemaAndValue::new(self.schema.clone(), text);
+
+        record.headers.reserve_exact(1);
         record.headers.push(Header { key: ByteString::from_static(HEADER), value });
     }
 }
 
-fn hex(text: &str) -> Option<u64> {
-    u64::from_str_radix(text, 16).ok()
+fn hex(digits: &[u8]) -> Option<u64> {
+    let append = |number: u64, digit: &u8| Some(number << 4 | u64::from(char::from(*digit).to_digit(16)?));
+
+    if (1..=16).contains(&digits.len()) { digits.iter().try_fold(0, append) } else { None }
 }

@@ -7,11 +7,12 @@
 use std::sync::LazyLock;
 
 use connect_api::{
-    Bytes, ConfigDef, ConfigKey, HeaderConverter, Importance, Plugin, Props, Result, SchemaAndValue, Type, schema,
+    Bytes, ConfigDef, ConfigKey, HeaderConverter, Importance, Plugin, Props, Result, SchemaAndValue, Type, Value,
+    schema,
 };
 
 use super::string::decode_utf8;
-use super::values::{convert_to_string, parse_string};
+use super::values::{convert_to_string, is_plain_text, parse_string};
 
 /// The Java class name.
 pub const CLASS: &str = "org.apache.kafka.connect.storage.SimpleHeaderConverter";
@@ -42,17 +43,23 @@ impl HeaderConverter for SimpleHeaderConverter {
     }
 
     fn from_connect_header(&mut self, _topic: &str, _key: &str, value: &SchemaAndValue) -> Result<Option<Bytes>> {
-        Ok(convert_to_string(&value.value)?.map(Bytes::from))
+        match &value.value {
+            Value::String(text) => Ok(Some(text.as_bytes().clone())),
+            other => Ok(convert_to_string(other)?.map(Bytes::from)),
+        }
     }
 
     fn to_connect_header(&mut self, _topic: &str, _key: &str, bytes: Option<&Bytes>) -> Result<SchemaAndValue> {
         let Some(bytes) = bytes else { return Ok(SchemaAndValue::NULL) };
         let text = decode_utf8(bytes.clone());
-        let inferred = parse_string(&text);
-        if self.strict && !round_trips(&inferred, &text) {
-            return Ok(SchemaAndValue::new(LazyLock::force(&schema::STRING).clone(), text));
+
+        if !is_plain_text(&text) {
+            let inferred = parse_string(&text);
+            if !self.strict || round_trips(&inferred, &text) {
+                return Ok(inferred);
+            }
         }
-        Ok(inferred)
+        Ok(SchemaAndValue::new(LazyLock::force(&schema::STRING).clone(), text))
     }
 }
 
@@ -63,9 +70,16 @@ fn round_trips(data: &SchemaAndValue, text: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use connect_api::Value;
-
     use super::*;
+
+    #[test]
+    fn headers_that_start_with_a_letter_are_inferred_like_any_other() {
+        for text in ["v1/5/0//", "null", "true ", "false,", "True", "nullable", "a[1]", "e5", "NaN", " true", "é"] {
+            let read = SimpleHeaderConverter::default().to_connect_header("t", "h", Some(&Bytes::from(text)));
+
+            assert_eq!(read.unwrap(), parse_string(text), "{text}");
+        }
+    }
 
     #[test]
     fn strict_mode_keeps_lossy_headers_as_strings() {

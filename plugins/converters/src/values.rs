@@ -66,6 +66,11 @@ pub fn parse_string(text: &str) -> SchemaAndValue {
     parsed.map_or(SchemaAndValue::NULL, |(schema, value)| SchemaAndValue { schema: Some(schema), value })
 }
 
+/// Returns whether the start of `text` already shows that [`parse_string`] would return it as a string.
+pub(super) fn is_plain_text(text: &str) -> bool {
+    text.starts_with(|first: char| first.is_ascii_alphabetic()) && keyword(trim(text)).is_none()
+}
+
 /// Characters that end a segment unless a backslash escapes them.
 const PUNCTUATION: [char; 7] = ['[', ']', '{', '}', ',', ':', '"'];
 

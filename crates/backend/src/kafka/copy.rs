@@ -18,7 +18,9 @@ const INVALID_HEADER_NAME: &str = "\u{fffd}";
 pub(super) fn append_records(messages: &[Message<'_>], partition_index: u32, batch: &mut ReadBatch) {
     // Copy everything before slicing. Each slice needs an atomic reference count update. If copying and slicing
     // alternated, the CPU would wait for each copy to finish before that update.
-    let (mut block, has_headers) = copy_to_block(messages);
+    let (mut block, header_count) = copy_to_block(messages);
+    let average_count = header_count.div_ceil(messages.len().max(1));
+
     batch.records.extend(messages.iter().map(|message| {
         let (timestamp_type, timestamp) = message.timestamp();
         ConsumerRecord {
@@ -28,13 +30,13 @@ pub(super) fn append_records(messages: &[Message<'_>], partition_index: u32, bat
             timestamp_type,
             key: message.key().map(|key| block.split_to(key.len())),
             value: message.value().map(|value| block.split_to(value.len())),
-            headers: if has_headers { split_headers(message, &mut block) } else { Vec::new() },
+            headers: if header_count > 0 { split_headers(message, &mut block, average_count) } else { Vec::new() },
         }
     }));
 }
 
-/// Concatenates the key, value and headers of each record. Also returns whether any record has headers.
-fn copy_to_block(messages: &[Message<'_>]) -> (Bytes, bool) {
+/// Concatenates the key, value and headers of each record. Also returns the total number of headers.
+fn copy_to_block(messages: &[Message<'_>]) -> (Bytes, usize) {
     let (header_count, header_bytes) = header_count_and_bytes(messages);
     let mut block = Vec::with_capacity(key_and_value_bytes(messages) + header_bytes);
     for message in messages {
@@ -49,12 +51,12 @@ fn copy_to_block(messages: &[Message<'_>]) -> (Bytes, bool) {
             });
         }
     }
-    (block.into(), header_count > 0)
+    (block.into(), header_count)
 }
 
 /// Splits the message's headers off the front of the block.
-fn split_headers(message: &Message<'_>, block: &mut Bytes) -> Vec<Header> {
-    let mut headers = Vec::new();
+fn split_headers(message: &Message<'_>, block: &mut Bytes, capacity: usize) -> Vec<Header> {
+    let mut headers = Vec::with_capacity(capacity);
     message.headers(|name, value| {
         let name =
             ByteString::try_from(block.split_to(name.len())).unwrap_or(ByteString::from_static(INVALID_HEADER_NAME));

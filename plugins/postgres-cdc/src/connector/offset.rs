@@ -307,7 +307,11 @@ impl Offset {
             let tables = serde_json::Value::from(self.backfill.clone());
             fields.push((BACKFILL_TABLES, Some(Value::text(tables.to_string()))));
         }
-        let fields = fields.into_iter().filter_map(|(name, value)| Some((ByteString::from_static(name), value?)));
+
+        // Every change has an offset. With an exact count, the map is allocated once.
+        fields.retain(|(_, value)| value.is_some());
+        let fields = fields.into_iter().map(|(name, value)| (ByteString::from_static(name), value.unwrap_or_default()));
+
         if self.counts.is_none() && self.incremental.is_finished() {
             return fields.collect();
         }
