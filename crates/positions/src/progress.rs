@@ -19,6 +19,11 @@ pub(crate) const HAD_ROWS: &str = "it had rows before this copy began, which the
 pub(crate) const SHARED: &str = "another sink writes to it too. If that is intended, set delete.stale.rows=false. If \
     that sink has ended, delete its rows from __connect_positions, or its connect.position property in Iceberg";
 
+/// Returns whether the message of a mark only says that a table has rows from elsewhere, which may be intended.
+pub fn names_other_rows(message: &str) -> bool {
+    message == HAD_ROWS || message == SHARED
+}
+
 /// A mark that has to be stored before the position advances.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Mark {
@@ -68,6 +73,8 @@ pub(crate) struct Progress {
     pub new_names: Vec<(usize, TargetName)>,
     /// Whether the row has to be written even without a record.
     pub is_dirty: bool,
+    /// Whether a memo said that a table had earlier rows when the state was read. It outlasts the stored state.
+    pub had_earlier_rows: bool,
 }
 
 impl Progress {
@@ -81,6 +88,7 @@ impl Progress {
             marks: Vec::new(),
             new_names: Vec::new(),
             is_dirty: false,
+            had_earlier_rows: false,
         };
 
         if Rule::StoreUnwritten.applies() {
@@ -186,6 +194,14 @@ impl Progress {
 
     pub fn end_recopy(&mut self, index: usize) {
         self.state.leftovers.extend(self.state.tables[index].recopy.take().map(|recopy| recopy.work_table));
+    }
+
+    /// Returns whether a repeated copy of the topic could delete rows from before the copy.
+    pub fn has_earlier_rows(&self) -> bool {
+        match &self.state.tables[..] {
+            [] => self.had_earlier_rows,
+            tables => tables.iter().any(|table| table.earlier_rows.is_some()),
+        }
     }
 
     /// Also has the work table of the previous state dropped.
@@ -315,7 +331,7 @@ impl Progress {
         self.conflicts.clear();
         self.is_deferring = false;
 
-        let mut wish = Some(Wish::Topic);
+        let mut wish = (!self.has_earlier_rows()).then_some(Wish::Topic);
         for index in 0..self.state.tables.len() {
             let table = &mut self.state.tables[index];
             table.unwritten = OffsetSet::default();
@@ -330,13 +346,14 @@ impl Progress {
             let message = format!("{MISSED_RECORDS}. The table of this topic has to be copied again");
 
             self.state.is_topic_marked = true;
-            self.add_mark(self.row.topic.clone(), Difference::MissingRows, message, Wish::Topic);
+            self.add_mark(self.row.topic.clone(), Difference::MissingRows, message, wish.unwrap_or(Wish::Nothing));
         }
     }
 
     /// Adds the table of a record.
     pub fn add_table(&mut self, record: &SinkRecord, source: SourceTable<'_>, found: Found) {
         let Found { target, facts, has_rows, is_merged, predecessor, matches_keys } = found;
+        let has_earlier_rows = self.had_earlier_rows && has_rows && matches_keys;
         let State { history, tables, .. } = &mut self.state;
 
         let index = tables.len();
@@ -350,10 +367,12 @@ impl Progress {
         table.is_rewound = *history == History::Rewound && exists;
         table.shape = predecessor.as_ref().and_then(|predecessor| predecessor.shape.clone());
         table.is_foreign = is_merged || (has_rows && predecessor.is_none() && *history == History::New);
+        table.is_foreign |= has_earlier_rows;
+        table.earlier_rows = has_earlier_rows.then_some(EarlierRows::Unlisted);
         tables.push(table);
 
-        let is_copy_on_its_way =
-            self.state.is_topic_marked || matches!(CopyMarker::of(record), Some(CopyMarker::Begin(_)));
+        let is_copy_on_its_way = (self.state.is_topic_marked && !self.had_earlier_rows)
+            || matches!(CopyMarker::of(record), Some(CopyMarker::Begin(_)));
 
         match self.state.history {
             _ if is_known_target && has_rows && !is_known_source => {

@@ -124,6 +124,15 @@ impl World {
         self.settle().await
     }
 
+    async fn exchange(&mut self, rounds: usize) {
+        for _ in 0..rounds {
+            self.run_source();
+            self.commit_source();
+            self.run_sink(i64::MAX).await;
+            self.observe(Duration::from_millis(400)).await.unwrap();
+        }
+    }
+
     /// Runs without faults until the copy has been right for a while.
     async fn settle(&mut self) -> Result<(), String> {
         self.thaw().await;
@@ -436,6 +445,39 @@ async fn earlier_rows_that_the_source_has_leave_no_mark() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn earlier_row_stays_after_the_stored_state_is_lost() {
+    for seed in 0..seeds() / 2 {
+        let mut world = World::new(seed, &[Retention]).await;
+        world.restore_dump(true);
+
+        // The sink cannot tell then which table of a merged topic had the earlier rows, and copies none of them again.
+        if world.topics.len() == 1 {
+            continue;
+        }
+
+        world.exchange(50).await;
+        world.sink.commit(&mut world.topics).await;
+
+        // The target loses the rows, or a change of the offsets empties them.
+        match seed % 2 {
+            0 => world.target.lock().positions.clear(),
+            _ => world.target.lock().positions.values_mut().for_each(|row| row.state.clear()),
+        }
+        world.replace_sink().await;
+
+        (0..30).for_each(|_| world.database.write(&mut world.random));
+        if world.database.has_truncated(KEYED) {
+            continue;
+        }
+
+        world.exchange(100).await;
+
+        world.observe(Duration::from_secs(4000)).await.unwrap();
+        assert_eq!(world.settle().await, Ok(()), "seed {seed}");
+    }
+}
+
 /// The source starts over, which would have any other table copied again.
 #[tokio::test(start_paused = true)]
 async fn earlier_row_that_the_source_lacks_stays_and_is_marked() {
@@ -447,12 +489,7 @@ async fn earlier_row_that_the_source_lacks_stays_and_is_marked() {
         world.replace_source();
         world.commit_source();
 
-        for _ in 0..100 {
-            world.run_source();
-            world.commit_source();
-            world.run_sink(i64::MAX).await;
-            world.observe(Duration::from_millis(400)).await.unwrap();
-        }
+        world.exchange(100).await;
 
         // The work table expires.
         world.observe(Duration::from_secs(4000)).await.unwrap();

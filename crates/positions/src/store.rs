@@ -149,6 +149,11 @@ pub trait Store: Send {
         false
     }
 
+    /// Returns the schema of the stored rows, in which the sink is most likely to be allowed a work table.
+    fn own_schema(&self) -> Option<String> {
+        None
+    }
+
     /// Makes a work table have exactly the keys of a table. The record names the key columns. After a
     /// [`FailureKind::Recopy`] of this method or the next, the table stays marked.
     async fn list_keys(

@@ -110,6 +110,10 @@ impl PositionTable {
         Ok(tables.into_iter().next())
     }
 
+    pub fn schema(&self) -> Option<String> {
+        self.name.schema.clone()
+    }
+
     /// Returns the rows of all connectors. Fails with [`ErrorReason::Missing`] if the table is gone.
     pub async fn read(&self, database: &Database) -> Result<Vec<Row>> {
         self.select(database, "").await

@@ -109,7 +109,18 @@ impl<S: Store> Replica<S> {
 
             let has_written = self.store.has_written(&name.topic);
             let memo = memo.map(String::as_str);
-            let mut progress = restore(row, memo, partition.fallback_offset, has_written, self.settings.allows_rewinds);
+            let had_earlier_rows = match partition.has_fenced {
+                true => partition.has_earlier_rows,
+                false => memos.contains_key(&partition.earlier_rows_key()),
+            };
+
+            let (mut progress, has_missed_records) =
+                restore(row, memo, partition.fallback_offset, has_written, self.settings.allows_rewinds);
+
+            progress.had_earlier_rows = had_earlier_rows;
+            if has_missed_records {
+                progress.on_missed_records();
+            }
 
             for index in 0..progress.state.tables.len() {
                 let table = &mut progress.state.tables[index];
@@ -214,10 +225,11 @@ impl<S: Store> Replica<S> {
     }
 }
 
-/// Decides where a partition continues. `opened_at` is the offset of the consumer group.
-fn restore(row: &Row, memo: Option<&str>, opened_at: i64, has_written: bool, allows_rewinds: bool) -> Progress {
+/// Decides where a partition continues, and whether it may have missed records. `opened_at` is the offset of the
+/// consumer group.
+fn restore(row: &Row, memo: Option<&str>, opened_at: i64, has_written: bool, allows_rewinds: bool) -> (Progress, bool) {
     if let Some(state) = State::decode(&row.state).filter(|_| memo != Some(OFF)) {
-        return Progress::new(row, state);
+        return (Progress::new(row, state), false);
     }
 
     let is_unused = row.state == UNUSED;
@@ -238,8 +250,5 @@ fn restore(row: &Row, memo: Option<&str>, opened_at: i64, has_written: bool, all
     let mut progress = Progress::new(&Row { next_offset, ..row.clone() }, State::new(history));
     progress.is_dirty = true;
 
-    if history == History::Incomplete {
-        progress.on_missed_records();
-    }
-    progress
+    (progress, history == History::Incomplete)
 }

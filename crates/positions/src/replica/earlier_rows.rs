@@ -88,10 +88,11 @@ impl<S: Store> Replica<S> {
         self.confirm_position(name).await?;
         self.partition(name).last_read = Instant::now();
 
+        let schema = self.store.own_schema();
         let progress = self.progress(name);
         let target = progress.state.tables[index].target.clone();
         let hash = XxHash3_64::oneshot(format!("{} {target}", progress.row.id).as_bytes());
-        let work_table = TargetName { schema: target.schema.clone(), name: format!("__connect_copy_{hash:016x}") };
+        let work_table = TargetName { schema, name: format!("__connect_copy_{hash:016x}") };
 
         // This comes first, so that the work table is dropped if it cannot be filled.
         progress.set_earlier_rows(index, Some(EarlierRows::Listed(work_table.clone())));

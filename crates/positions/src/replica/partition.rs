@@ -32,6 +32,8 @@ pub(super) struct Partition {
     pub progress: Option<Progress>,
     /// Whether this task has replaced the stored token.
     pub has_fenced: bool,
+    /// Whether it has the memo for earlier rows.
+    pub has_earlier_rows: bool,
     /// Whether it was moved during this call, so that the records of the call do not follow its cursor.
     has_moved: bool,
     /// The first offset that is not in the target, from a move or a pause until the worker has followed it.
@@ -72,6 +74,7 @@ impl Partition {
             fallback_offset: context.read_start(name).unwrap_or(0),
             progress: None,
             has_fenced: false,
+            has_earlier_rows: false,
             has_moved: false,
             limit: None,
             retry_at: Instant::now(),
@@ -92,6 +95,16 @@ impl Partition {
 
     pub fn memo_key(&self) -> String {
         format!("{MEMO_PREFIX}{}:{}", self.name.topic, self.name.partition)
+    }
+
+    pub fn earlier_rows_key(&self) -> String {
+        format!("{}:earlier", self.memo_key())
+    }
+
+    pub fn set_earlier_rows_memo(&mut self, has_rows: bool) {
+        if std::mem::replace(&mut self.has_earlier_rows, has_rows) != has_rows {
+            self.tables().set_memo(&self.earlier_rows_key(), has_rows.then(|| "true".to_owned()));
+        }
     }
 
     pub fn is_waiting(&self) -> bool {
@@ -150,6 +163,8 @@ impl Partition {
     pub fn resume(&mut self, mut progress: Progress) {
         progress.is_dirty |= !self.has_fenced || !progress.state.leftovers.is_empty();
         progress.is_dirty |= !progress.state.repaired.is_empty() || !progress.new_names.is_empty();
+
+        self.has_earlier_rows = progress.had_earlier_rows;
 
         self.seek(progress.cursor);
         self.context.resume(slice::from_ref(&self.name));
@@ -219,6 +234,7 @@ impl Partition {
         self.stored_marks.retain(|mark| mark.offset > progress.cursor);
         self.fallback_offset = progress.written_until();
         progress.marks.clear();
+        self.set_earlier_rows_memo(progress.has_earlier_rows());
 
         if !std::mem::replace(&mut self.has_fenced, true) {
             self.tables().set_memo(&self.memo_key(), Some(self.id.clone()));

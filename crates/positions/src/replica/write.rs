@@ -199,7 +199,13 @@ impl<S: Store> Replica<S> {
 
         if steps.iter().any(|(_, step)| !step.progress.marks.is_empty()) {
             for (name, step) in &steps {
-                self.partition(name).queue_marks(&step.progress.marks);
+                let partition = self.partition(name);
+                partition.queue_marks(&step.progress.marks);
+
+                // The memo is stored before the state that it stands for, and removed after it.
+                if step.progress.has_earlier_rows() {
+                    partition.set_earlier_rows_memo(true);
+                }
             }
             self.tables().flush().await?;
         }

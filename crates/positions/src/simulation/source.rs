@@ -91,6 +91,10 @@ impl Database {
         }
     }
 
+    pub fn has_truncated(&self, table: &str) -> bool {
+        self.log.iter().any(|change| change.table == table && change.before.is_none() && change.after.is_none())
+    }
+
     /// Loses the last transactions. The source only notices that if they precede its committed offset.
     pub fn fork(&mut self, changes: usize) {
         let Some(first_lost) = self.log.get(self.log.len().saturating_sub(changes)) else { return };

@@ -341,6 +341,10 @@ impl Store for SqlStore {
         true
     }
 
+    fn own_schema(&self) -> Option<String> {
+        self.positions.as_ref()?.schema()
+    }
+
     async fn list_keys(
         &mut self,
         table: &TargetName,
