@@ -434,7 +434,7 @@ impl TableLedger {
 
             match change {
                 RowChange::Truncate => table.on_truncate(),
-                RowChange::Delete(_) if records.has_full_old_keys() => {}
+                RowChange::Delete(old) if records.has_full_old_keys() => table.check_old_key(records, old),
                 RowChange::Delete(_) => table.mark_fault(RowFault::PartialKey, ExtraRows, || {
                     format!("a delete event lacked its key. {SET_FULL_IDENTITY}")
                 }),
@@ -443,6 +443,7 @@ impl TableLedger {
 
                     if let RowChange::Update { old, new } = change {
                         table.check_key_change(records, old, new);
+                        table.check_old_key(records, old.unwrap_or(new));
                     }
 
                     if let Some(column) = records.lossy_column(row) {

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use connect_api::Result;
+use connect_capture::definition::MESSAGE_KEY_COLUMNS;
 use tokio_postgres::types::Type;
 
 use super::Checks;
@@ -12,7 +13,8 @@ use crate::connector::session::get;
 use crate::copy::SKIP_NULLABLE_KEYS;
 use crate::records::RecordFactory;
 
-/// Large tables must not make the test time out. A NULL that it does not find makes its table wait in the sink.
+/// Large tables must not make the test time out. A NULL that it does not find makes its table wait in the sink,
+/// or marks it once that row changes.
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(3);
 const BEGIN_SEARCH: &str = "SAVEPOINT before_search; SET LOCAL statement_timeout = '1s'";
 const END_SEARCH: &str = "ROLLBACK TO SAVEPOINT before_search; RELEASE SAVEPOINT before_search";
@@ -29,22 +31,45 @@ impl Checks<'_> {
             self.session.query(&doubtful_keys_query(self.session.version()), &[(&oids, Type::OID_ARRAY)]).await?;
         let started = Instant::now();
 
+        let mut unfit = None;
+        let mut has_fit_key = false;
+
         for row in &rows {
             let table: String = get(row, 0)?;
-            let null_condition: Option<String> = get(row, 1)?;
-
-            let is_unfit = match null_condition {
-                Some(condition) => started.elapsed() < SEARCH_TIME_MAX && self.has_row(&table, &condition).await?,
-                None => true,
+            let Some(condition) = get::<Option<String>>(row, 1)? else {
+                unfit.get_or_insert(table);
+                continue;
             };
 
-            if is_unfit {
-                let message = format!("the first unique index of {table} has a NULL, or cannot be its key otherwise");
-                self.test.warning("keys", SKIP_NULLABLE_KEYS, message, format!("Set {SKIP_NULLABLE_KEYS}=true."));
-                break;
+            if started.elapsed() < SEARCH_TIME_MAX && self.has_row(&table, &condition).await? {
+                self.warn_about_key(
+                    SKIP_NULLABLE_KEYS,
+                    &table,
+                    "has a NULL",
+                    format!("Set {SKIP_NULLABLE_KEYS}=true."),
+                );
+                return Ok(());
             }
+            has_fit_key = true;
+        }
+
+        // The setting applies to all tables, so a copy must not get it at the cost of a key that works.
+        let (setting, remedy) = match has_fit_key {
+            true => (
+                MESSAGE_KEY_COLUMNS,
+                format!("Name its key in {MESSAGE_KEY_COLUMNS}, or set {SKIP_NULLABLE_KEYS}=true."),
+            ),
+            false => (SKIP_NULLABLE_KEYS, format!("Set {SKIP_NULLABLE_KEYS}=true.")),
+        };
+
+        if let Some(table) = unfit {
+            self.warn_about_key(setting, &table, "is deferrable, or is not its replica identity", remedy);
         }
         Ok(())
+    }
+
+    fn warn_about_key(&self, setting: &str, table: &str, problem: &str, remedy: String) {
+        self.test.warning("keys", setting, format!("the first unique index of {table} {problem}"), remedy);
     }
 
     /// Returns false if the table cannot be searched. Another check names a missing privilege.
@@ -59,17 +84,19 @@ impl Checks<'_> {
 
 /// Builds the query for the quoted names of those tables `$1` whose key depends on the setting, smallest first.
 ///
-/// Each has the condition for a NULL in its key. That is NULL if the key is unfit whatever the rows are, because an
+/// Each has the condition for a NULL in its key. That is NULL if the key is unfit whatever the rows are, because its
 /// index is deferrable or another one is the replica identity.
 fn doubtful_keys_query(version: u32) -> String {
     let [first, strict] = [false, true].map(|skips_nullable| key_query(version, "c.oid", skips_nullable));
+    let width = if version >= 11 { "d.indnkeyatts" } else { "d.indnatts" };
 
     format!(
         "SELECT pg_catalog.format('%I.%I', n.nspname, c.relname), \
          (SELECT pg_catalog.string_agg(pg_catalog.quote_ident(a.attname) || ' IS NULL', ' OR ') \
          FROM pg_catalog.pg_attribute a WHERE a.attrelid = c.oid AND a.attnum = ANY(({first})::int2[]) \
          AND NOT a.attnotnull AND c.relreplident <> 'i' AND NOT EXISTS (SELECT FROM pg_catalog.pg_index d \
-         WHERE d.indrelid = c.oid AND d.indisunique AND NOT d.indimmediate)) \
+         WHERE d.indrelid = c.oid AND d.indisunique AND NOT d.indimmediate \
+         AND (d.indkey::int2[])[0:{width} - 1] = ({first})::int2[])) \
          FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
          WHERE c.oid = ANY($1) AND ({first})::int2[] IS DISTINCT FROM ({strict})::int2[] ORDER BY c.relpages"
     )

@@ -71,6 +71,7 @@ pub(super) enum RowFault {
     LostValue,
     OmittedValue,
     PartialKey,
+    NullKey,
     DeferredKey,
     Duplicate,
 }
@@ -78,7 +79,7 @@ pub(super) enum RowFault {
 impl RowFault {
     /// Returns whether the fault returns during or after a copy, unless a user removes its cause.
     fn is_lasting(self) -> bool {
-        matches!(self, RowFault::ReplacedNull | RowFault::LostValue | RowFault::PartialKey)
+        matches!(self, RowFault::ReplacedNull | RowFault::LostValue | RowFault::PartialKey | RowFault::NullKey)
     }
 }
 
@@ -399,6 +400,17 @@ impl TableEntry {
         {
             let cause = "an update changed its deferrable primary key, so two rows may have shared a key for a while";
             self.mark_fault(RowFault::DeferredKey, MissingRows, || cause.to_owned());
+        }
+    }
+
+    /// A sink cannot find the row that an update or a delete replaces by a key with a NULL.
+    pub fn check_old_key(&mut self, records: &TableRecordBuilder, row: &[Datum]) {
+        let is_null = |position: &usize| row.get(*position) == Some(&Datum::Null);
+
+        if self.options.is_for_copy && records.has_full_old_keys() && records.key_positions().iter().any(is_null) {
+            let cause =
+                "a row with NULL in its key has changed. Give the table a primary key, or create the copy again";
+            self.mark_fault(RowFault::NullKey, ExtraRows, || cause.to_owned());
         }
     }
 
