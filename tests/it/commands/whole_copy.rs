@@ -154,7 +154,21 @@ async fn table_with_rows_is_named_only_if_it_keeps_some_that_the_source_lacks() 
         copy.run(&format!("delete @{name} --yes --drop-resources")).await.expect(0, &[]);
     }
 
-    copy.replicate("b", "--name=@").await.expect(3, &["it had rows before"]);
+    copy.replicate("b", "--name=@").await.expect(0, &["it had rows before", "has caught up"]);
+    assert_eq!(copy.sql("b", "SELECT note FROM orders WHERE id = 10"), "old");
+
+    // Changing the offsets discards the stored state. The sink must still not ask for a copy, which deletes that row.
+    copy.run("stop @-sink").await.expect(0, &[]);
+    copy.sql("", "INSERT INTO orders VALUES (20, 'skipped')");
+    copy.run("offsets @-sink --to latest --yes").await.expect(0, &[]);
+    copy.run("resume @-sink").await.expect(0, &[]);
+
+    copy.sql("", "INSERT INTO orders VALUES (21, 'new')");
+    let has_arrived = async || copy.sql("b", "SELECT count(*) FROM orders WHERE id = 21") == "1";
+    copy.worker.eventually("the new row has arrived", has_arrived).await;
+
+    let state = copy.sql("b", "SELECT string_agg(state, '') FROM __connect.__connect_positions");
+    assert!(state.contains("earlier_rows"), "{state}");
     assert_eq!(copy.sql("b", "SELECT note FROM orders WHERE id = 10"), "old");
 
     copy.run("delete @ --yes --drop-resources").await.expect(0, &[]);
@@ -176,6 +190,30 @@ async fn nullable_unique_index_is_the_key_unless_it_has_a_null() {
 
         copy.run(&format!("delete @{target} --yes --drop-resources")).await.expect(0, &[]);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn key_that_works_is_kept_and_a_later_null_marks_its_table() {
+    const SEATS: &str = "CREATE TABLE seats (n int UNIQUE, place int, CONSTRAINT z UNIQUE (place) DEFERRABLE)";
+
+    let copy = Fixture::start("memory:a", &[]).await;
+    for database in ["", "a"] {
+        copy.sql(database, &format!("{SEATS}; INSERT INTO seats VALUES (1, 1)"));
+    }
+
+    copy.sql("", "ALTER TABLE seats REPLICA IDENTITY FULL");
+    copy.sql("", "CREATE TABLE pairs (a int NOT NULL UNIQUE, b int NOT NULL UNIQUE)");
+    copy.sql("", "ALTER TABLE pairs REPLICA IDENTITY USING INDEX pairs_b_key");
+
+    copy.replicate("a", "--name=@").await.expect(0, &["has caught up"]);
+    assert_eq!(copy.sql("a", "SELECT count(*) FROM seats"), "1");
+
+    copy.sql("", "INSERT INTO seats VALUES (NULL, 2); DELETE FROM seats WHERE place = 2");
+    let is_marked = async || copy.run("tables @ --json").await.stdout.contains("NULL in its key");
+    copy.worker.eventually("the table is marked", is_marked).await;
+
+    copy.run("delete @ --yes --drop-resources").await.expect(0, &[]);
 }
 
 async fn check_reuse(bootstrap: &str) {

@@ -3,6 +3,7 @@
 use anyhow::Result;
 use connect_api::TableState;
 use connect_client::{Client, Request};
+use connect_positions::names_other_rows;
 use connect_rest_model::{ConnectorHealth, ConnectorSummary, Health, MissingWorker, TableList, TableView};
 
 use crate::cluster::fetch_patiently;
@@ -63,6 +64,18 @@ impl Report {
         let reason = reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
 
         format!("{name} is {}{reason}", health.as_str().replace('_', " "))
+    }
+
+    /// Returns whether its only problem is that some tables have rows from elsewhere.
+    pub fn only_has_other_rows(&self) -> bool {
+        let has_other_rows = |table: &TableView| {
+            table.problem.is_none()
+                && !table.marks.is_empty()
+                && table.marks.iter().all(|it| names_other_rows(&it.message))
+        };
+        let mut tables = self.tables.iter().filter(|table| table.needs_attention()).peekable();
+
+        !self.has_halted() && tables.peek().is_some() && tables.all(has_other_rows)
     }
 
     /// Describes each table that is not copied correctly, or else the connector's own problem.

@@ -6,6 +6,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 use connect_api::TableState;
 use connect_client::{Client, Error, Request};
+use connect_copy::settings::is_enabled;
+use connect_copy::sink_settings::FOLLOW_SCHEMA;
 use connect_rest_model::{ConnectorSummary, CopyAge, CopyState, Health, ReplicationPlan};
 
 use super::report::Report;
@@ -90,7 +92,7 @@ pub(super) fn until_caught_up(
         let is_stuck = source.has_halted() || sink.has_halted() || last_unblocked.elapsed() >= PROBLEM_GRACE;
         if is_settled || is_stuck || timeout.is_some_and(|timeout| started.elapsed() >= timeout) {
             drop(progress);
-            return conclude(console, phase, &source, &sink);
+            return conclude(console, plan, phase, &source, &sink);
         }
 
         // Do not keep the worker busy with the lists of a large database.
@@ -160,12 +162,16 @@ fn progress_text(phase: Phase, source: &Report, sink: &Report) -> String {
     }
 }
 
-fn conclude(console: &Console, phase: Phase, source: &Report, sink: &Report) -> Result<()> {
-    let mut problems = source.problems();
-    problems.extend(sink.problems());
-    console.lines(&problems)?;
+fn conclude(console: &Console, plan: &ReplicationPlan, phase: Phase, source: &Report, sink: &Report) -> Result<()> {
+    let [source_problems, sink_problems] = [source, sink].map(Report::problems);
+    console.lines(&source_problems)?;
+    console.lines(&sink_problems)?;
 
-    if phase == Phase::Done && problems.is_empty() {
+    // Scripts merge databases, or copy into filled tables, on purpose. Only a managed copy owns its tables.
+    let is_managed = is_enabled(&plan.sink.config, FOLLOW_SCHEMA);
+    let is_sink_right = sink_problems.is_empty() || (!is_managed && sink.only_has_other_rows());
+
+    if phase == Phase::Done && source_problems.is_empty() && is_sink_right {
         let tables = match source.missing.is_empty() || sink.missing.is_empty() {
             true => plural(source.count_copied_tables().max(sink.count_copied_tables()), "table"),
             false => "the tables".to_owned(),
