@@ -75,18 +75,6 @@ def conditions(results: Results) -> list[str]:
     return [f"{description}: {', '.join(names)}." for description, names in workloads.items()]
 
 
-def unequal_rows_note(results: Results) -> list[str]:
-    if run := results.get("database"):
-        ours, theirs = (values(run, side, Figure("rows", "Rows")) for side in (NODE, JAVA))
-        if theirs and ours != theirs:
-            return [
-                "",
-                f"In these rounds of `database`, Java had {number(statistics.median(theirs))} rows and connect-node",
-                f"{number(statistics.median(ours))}. That favours connect-node, since the time includes the start.",
-            ]
-    return []
-
-
 def application_table(results: Results) -> list[str]:
     lines = []
     for row in APPLICATION_ROWS:
@@ -109,7 +97,7 @@ def application_table(results: Results) -> list[str]:
 
 
 def tables(results: Results) -> str:
-    lines = conditions(results) + unequal_rows_note(results)
+    lines = conditions(results)
     if any(row.workload in results for row in ROWS):
         lines += table_header("Java")
     for row in ROWS:
