@@ -75,7 +75,9 @@ impl Report {
         };
         let mut tables = self.tables.iter().filter(|table| table.needs_attention()).peekable();
 
-        !self.has_halted() && tables.peek().is_some() && tables.all(has_other_rows)
+        let is_writing = !self.has_halted() && self.summary.health != Health::Stalled;
+
+        is_writing && tables.peek().is_some() && tables.all(has_other_rows)
     }
 
     /// Describes each table that is not copied correctly, or else the connector's own problem.
