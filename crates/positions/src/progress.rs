@@ -14,6 +14,7 @@ const LOST_TABLE: &str = "the target's table was dropped or replaced";
 const NEW_NAME: &str = "its earlier rows were written to a table with another name";
 const DEFERRED_COPY: &str = "it may have missed changes while it had rows from before this copy";
 pub(crate) const REPLAYED: &str = "its topic is written again over its existing rows";
+const OTHER_SOURCE: &str = "it has rows from another source than the database";
 pub(crate) const HAD_ROWS: &str = "it had rows before this copy began, which the next repeated copy removes. If they \
     are intended, set delete.stale.rows=false and dismiss this mark";
 pub(crate) const SHARED: &str = "another sink writes to it too. If that is intended, set delete.stale.rows=false. If \
@@ -21,7 +22,7 @@ pub(crate) const SHARED: &str = "another sink writes to it too. If that is inten
 
 /// Returns whether the message of a mark only says that a table has rows from elsewhere, which may be intended.
 pub fn names_other_rows(message: &str) -> bool {
-    message == HAD_ROWS || message == SHARED
+    message == HAD_ROWS || message == SHARED || message.starts_with(OTHER_SOURCE)
 }
 
 /// A mark that has to be stored before the position advances.
@@ -376,8 +377,7 @@ impl Progress {
 
         match self.state.history {
             _ if is_known_target && has_rows && !is_known_source => {
-                let message = format!("it has rows from another source than the database {}", source.database);
-                self.mark(index, Difference::ExtraRows, message);
+                self.mark(index, Difference::ExtraRows, format!("{OTHER_SOURCE} {}", source.database));
             }
             _ if is_known_target => {}
             // A transformation may spread the rows over several tables on purpose.

@@ -75,12 +75,13 @@ impl Report {
         };
         let mut tables = self.tables.iter().filter(|table| table.needs_attention()).peekable();
 
-        let is_writing = !self.has_halted() && self.summary.health != Health::Stalled;
+        let writes_all_records =
+            matches!(self.summary.health, Health::AtRisk | Health::Behind | Health::Quiet | Health::Healthy);
 
-        is_writing && tables.peek().is_some() && tables.all(has_other_rows)
+        writes_all_records && tables.peek().is_some() && tables.all(has_other_rows)
     }
 
-    /// Describes each table that is not copied correctly, or else the connector's own problem.
+    /// Describes each table that is not copied correctly, and the connector's own problem.
     pub fn problems(&self) -> Vec<Line> {
         let mut lines = Vec::new();
 
@@ -92,7 +93,9 @@ impl Report {
             lines.extend(details.map(|text| Line::from(format!("  {text}"))));
         }
 
-        if self.has_halted() || (lines.is_empty() && self.summary.health.is_problem()) {
+        let is_explained = !lines.is_empty() && self.summary.health == Health::AtRisk;
+
+        if self.has_halted() || (self.summary.health.is_problem() && !is_explained) {
             lines.push(self.health_text().into());
         }
         lines
