@@ -24,7 +24,9 @@ mod stream;
 pub use alteration::{Alteration, AppliedShape, Reshape};
 pub use conflicts::supersede;
 pub use progress::names_other_rows;
-pub use replica::{MEMO_PREFIX, Replica, Settings, are_stored, retry_delay, stored_partition, turn_off};
+pub use replica::{
+    MEMO_PREFIX, Replica, Settings, are_stored, retry_delay, stored_partition, topic_with_earlier_rows, turn_off,
+};
 pub use state::{Facts, Recopy, TargetName};
 pub use store::{Failure, FailureKind, Marker, Row, Store, Work};
 

@@ -28,6 +28,8 @@ use crate::store::{Failure, FailureKind, Store};
 pub const MEMO_PREFIX: &str = "__position:";
 /// Says that the sink has run without positions since it last wrote the row.
 const OFF: &str = "off";
+/// Follows that key in the key of the memo that exists while a table of the partition has earlier rows.
+const EARLIER_ROWS_SUFFIX: &str = ":earlier";
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// The check before an offset commit is skipped if the last one is younger than this.
@@ -267,4 +269,11 @@ pub fn stored_partition(key: &str, memo: &str) -> Option<TopicPartition> {
     let (topic, partition) = key.strip_prefix(MEMO_PREFIX).filter(|_| memo != OFF)?.split_once(':')?;
 
     Some(TopicPartition::new(topic, partition.parse().ok()?))
+}
+
+/// Returns the topic for which a memo says that a repeated copy could delete rows from before the copy.
+pub fn topic_with_earlier_rows(key: &str) -> Option<&str> {
+    let (topic, _) = key.strip_prefix(MEMO_PREFIX)?.strip_suffix(EARLIER_ROWS_SUFFIX)?.split_once(':')?;
+
+    Some(topic)
 }

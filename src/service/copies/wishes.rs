@@ -89,7 +89,7 @@ fn unqualified(table: &str) -> &str {
     table.rsplit('.').next().unwrap_or(table)
 }
 
-/// The topics for whose deletion the task already has a wish. The sink cannot see that it has missed their records.
+/// The topics whose deletion the task has already marked. The sink cannot see that it has missed their records.
 #[derive(Default)]
 pub(super) struct DeletedTopics(BTreeSet<String>);
 
@@ -98,7 +98,7 @@ impl DeletedTopics {
         self.0.retain(|topic| !recreated.contains(topic));
     }
 
-    /// Adds a wish for each newly deleted topic. Only those that are not known to exist are looked up.
+    /// Marks each newly deleted topic, and adds its wish. Only those that are not known to exist are looked up.
     pub(super) async fn check(
         &mut self,
         context: &RequestContext,
@@ -115,7 +115,12 @@ impl DeletedTopics {
 
             let tables = task.metrics.health().tables();
             tables.mark(&topic, Difference::MissingRows, "this topic was deleted, so its table has to be copied again");
-            tables.want_copy(&topic, None, fastrand::u64(..));
+
+            // A copy would delete the earlier rows, which only a user may decide.
+            if !context.has_earlier_rows(&task.key.0, &topic) {
+                tables.want_copy(&topic, None, fastrand::u64(..));
+            }
+
             self.0.insert(topic);
         }
         Ok(())
@@ -128,5 +133,11 @@ impl RequestContext {
         let memos = table_notes::cached_memos(&*self.stores.offsets, sink);
 
         memos.iter().filter_map(|(key, memo)| connect_positions::stored_partition(&key.table, &memo.text)).collect()
+    }
+
+    fn has_earlier_rows(&self, sink: &str, topic: &str) -> bool {
+        let memos = table_notes::cached_memos(&*self.stores.offsets, sink);
+
+        memos.keys().any(|key| connect_positions::topic_with_earlier_rows(&key.table) == Some(topic))
     }
 }

@@ -26,7 +26,7 @@ struct Shop {
 }
 
 impl Shop {
-    async fn copy(node: TestNode, options: &[&str]) -> Shop {
+    async fn new(node: TestNode) -> Shop {
         let server = tokio::task::spawn_blocking(postgres).await.unwrap();
         let name = unique("age").replace('-', "_");
         server.run(&format!("CREATE DATABASE {name}"));
@@ -38,7 +38,12 @@ impl Shop {
             "CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE u (LIKE t INCLUDING ALL); INSERT INTO t VALUES (1), (2)",
         );
 
-        let shop = Shop { node, name, source_url, source, directory: tempfile::tempdir().unwrap() };
+        Shop { node, name, source_url, source, directory: tempfile::tempdir().unwrap() }
+    }
+
+    async fn copy(node: TestNode, options: &[&str]) -> Shop {
+        let shop = Shop::new(node).await;
+
         shop.replicate(options, 0, "has caught up").await;
         assert_eq!(shop.rows(), 2);
         shop
@@ -153,6 +158,52 @@ async fn deleted_topic_is_copied_once_and_a_table_dropped_on_both_sides_keeps_no
     shop.catch_up().await;
 
     assert_eq!(shop.requested_copies().await, copies);
+    shop.delete().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn deleted_topic_is_not_copied_over_earlier_rows() {
+    let setup = Setup::memory();
+    let shop = Shop::new(setup.start().await).await;
+    let (sink, topic) = (shop.connector("sink"), format!("{}.public.t", shop.name));
+
+    shop.target().execute_batch("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (9)").unwrap();
+    shop.replicate(&[], 0, "it had rows before").await;
+
+    shop.node.change_state(&sink, "stop").await;
+    shop.node.wait_for_state(&sink, None, "STOPPED").await;
+    setup.backend().admin().delete_topic(&topic).await.unwrap();
+    shop.node.change_state(&sink, "resume").await;
+
+    let tables = async || shop.node.get(&format!("/connectors/{sink}/tables")).await.body.json().to_string();
+    shop.node.until("the topic is marked", async || tables().await.contains("this topic was deleted")).await;
+    shop.replicate(&[], 3, "needs attention").await;
+
+    assert_eq!((shop.rows(), shop.requested_copies().await), (3, 0));
+    shop.delete().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn earlier_rows_do_not_hide_dropped_records() {
+    let shop = Shop::new(Setup::memory().start().await).await;
+
+    shop.target().execute_batch("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (9)").unwrap();
+    (shop.source)("INSERT INTO u VALUES (1)");
+
+    let reject_table_u = [
+        "--sink-setting=errors.tolerance=all",
+        "--sink-setting=transforms=bad",
+        "--sink-setting=transforms.bad.type=org.apache.kafka.connect.transforms.ExtractField$Value",
+        "--sink-setting=transforms.bad.field=absent",
+        "--sink-setting=transforms.bad.predicate=u",
+        "--sink-setting=predicates=u",
+        "--sink-setting=predicates.u.type=org.apache.kafka.connect.transforms.predicates.TopicNameMatches",
+        "--sink-setting=predicates.u.pattern=.*[.]u",
+    ];
+
+    shop.replicate(&reject_table_u, 3, "is dropping records").await;
     shop.delete().await;
 }
 

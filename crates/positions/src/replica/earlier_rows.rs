@@ -88,7 +88,25 @@ impl<S: Store> Replica<S> {
         self.confirm_position(name).await?;
         self.partition(name).last_read = Instant::now();
 
-        let schema = self.store.own_schema();
+        let target_schema = self.progress(name).state.tables[index].target.schema.clone();
+        let own_schema = self.store.own_schema();
+
+        // A user may be allowed to create tables in only one of the two schemas.
+        match self.list_keys_in(own_schema.clone(), name, index, record).await {
+            Err(failure) if matches!(failure.kind, FailureKind::Recopy { .. }) && own_schema != target_schema => {
+                self.list_keys_in(target_schema, name, index, record).await
+            }
+            result => result,
+        }
+    }
+
+    async fn list_keys_in(
+        &mut self,
+        schema: Option<String>,
+        name: &TopicPartition,
+        index: usize,
+        record: &SinkRecord,
+    ) -> Result<TargetName, Failure> {
         let progress = self.progress(name);
         let target = progress.state.tables[index].target.clone();
         let hash = XxHash3_64::oneshot(format!("{} {target}", progress.row.id).as_bytes());

@@ -11,7 +11,7 @@ use connect_change_events::ChangeEvent;
 use tokio::time::Instant;
 use twox_hash::XxHash3_64;
 
-use super::{MEMO_PREFIX, Settings};
+use super::{EARLIER_ROWS_SUFFIX, MEMO_PREFIX, Settings};
 use crate::progress::{Mark, Progress, Wish};
 use crate::store::{Failure, Store};
 
@@ -98,7 +98,7 @@ impl Partition {
     }
 
     pub fn earlier_rows_key(&self) -> String {
-        format!("{}:earlier", self.memo_key())
+        format!("{}{EARLIER_ROWS_SUFFIX}", self.memo_key())
     }
 
     pub fn set_earlier_rows_memo(&mut self, has_rows: bool) {
