@@ -153,6 +153,11 @@ impl RecordFactory {
         self.0.settings.rules.absent_key_columns(&format!("{}.{}", relation.schema, relation.name), &present, absent)
     }
 
+    /// Returns whether `message.key.columns` names one of these columns of the table `SCHEMA.TABLE`.
+    pub(crate) fn has_named_key(&self, table: &str, columns: &[&str]) -> bool {
+        self.0.settings.rules.absent_key_columns(table, columns, &[]).is_some()
+    }
+
     /// Builds a heartbeat record, which advances offsets while no table changes. `now_ms` is in milliseconds since the
     /// Unix epoch.
     pub fn heartbeat(&self, now_ms: i64) -> connect_api::Result<Record> {

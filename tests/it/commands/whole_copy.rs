@@ -216,6 +216,59 @@ async fn key_that_works_is_kept_and_a_later_null_marks_its_table() {
     copy.run("delete @ --yes --drop-resources").await.expect(0, &[]);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn named_key_keeps_other_keys_and_a_changed_deferrable_key_marks_its_table() {
+    let copy = Fixture::start("memory:a", &[]).await;
+    for (table, columns, rows) in [
+        ("named", "n int UNIQUE, id int NOT NULL", "(NULL, 1), (NULL, 2)"),
+        ("nullable", "n int UNIQUE", "(1)"),
+        ("seats", "place int NOT NULL UNIQUE DEFERRABLE", "(1), (2)"),
+    ] {
+        copy.sql("", &format!("CREATE TABLE {table} ({columns}); INSERT INTO {table} VALUES {rows}"));
+        copy.sql("", &format!("ALTER TABLE {table} REPLICA IDENTITY FULL"));
+    }
+
+    let options =
+        "--name=@ --source-setting=message.key.columns=public.named:id --source-setting=snapshot.automatic=false";
+    copy.replicate("a", options).await.expect(0, &["has caught up"]);
+    assert_eq!(copy.sql("a", "SELECT count(*) FROM pg_index WHERE indrelid = 'nullable'::regclass"), "1");
+
+    copy.sql("", "UPDATE seats SET place = 3 - place");
+    let is_marked = async || copy.run("tables @ --json").await.stdout.contains("its deferrable key");
+    copy.worker.eventually("the table is marked", is_marked).await;
+
+    copy.run("delete @ --yes --drop-resources").await.expect(0, &[]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn earlier_keys_are_listed_in_whichever_schema_the_user_may_create_a_table() {
+    let copy = Fixture::start("memory:a", &[]).await;
+    let user = &copy.name;
+    copy.sql("", &format!("CREATE USER {user} PASSWORD 'hunter2'"));
+
+    for (target, schema) in [("a", "__connect"), ("b", "public")] {
+        // This leaves the table of positions, and equal rows.
+        copy.replicate(target, &format!("--name=@first{target}")).await.expect(0, &["has caught up"]);
+        copy.run(&format!("delete @first{target} --yes --drop-resources")).await.expect(0, &[]);
+
+        copy.sql(target, "REVOKE CREATE ON SCHEMA public FROM PUBLIC");
+        copy.sql(target, &format!("GRANT USAGE ON SCHEMA public, __connect TO {user}"));
+        copy.sql(target, &format!("GRANT ALL ON ALL TABLES IN SCHEMA public, __connect TO {user}"));
+        copy.sql(target, &format!("GRANT CREATE ON SCHEMA {schema} TO {user}"));
+
+        let address = format!("hunter2@127.0.0.1:{}/{}", copy.server.port, copy.name);
+        let [from, to] = [format!("postgres://postgres:{address}"), format!("postgres://{user}:{address}{target}")];
+        let name = format!("{}{target}", copy.name);
+
+        let finished = run(&copy.url, &["replicate", &from, &to, "--name", &name, "--yes"]).await;
+        assert!(!finished.expect(0, &["has caught up"]).stdout.contains("it had rows before"), "{schema}");
+
+        copy.run(&format!("delete {name} --yes --drop-resources")).await.expect(0, &[]);
+    }
+}
+
 async fn check_reuse(bootstrap: &str) {
     let copy = Fixture::start(bootstrap, &[]).await;
     copy.copy_anew("a", "--name=@").await;

@@ -230,16 +230,26 @@ pub(super) async fn keyed_columns(
 }
 
 /// Builds the query for the column numbers of a table's key. `table` is an expression for its OID.
+pub(super) fn key_query(version: u32, table: &str, skips_nullable_indexes: bool) -> String {
+    format!("SELECT {} {}", key_numbers(version), from_key_index(version, table, skips_nullable_indexes))
+}
+
+/// Returns the column numbers of the index `i`, without its `INCLUDE` columns.
+fn key_numbers(version: u32) -> String {
+    let width = if version >= 11 { "i.indnkeyatts" } else { "i.indnatts" };
+
+    format!("(i.indkey::int2[])[0:{width} - 1]")
+}
+
+/// Builds the rest of a query whose only row is the index `i` of a table's key.
 ///
 /// As in Debezium, the first unique index substitutes for a missing primary key. However, several rows can have NULL in
 /// such an index. If those indexes are skipped, the replica identity comes first, because deletes have only its columns.
-pub(super) fn key_query(version: u32, table: &str, skips_nullable_indexes: bool) -> String {
-    // Excludes `INCLUDE` columns, which follow the key columns of an index.
-    let width = if version >= 11 { "i.indnkeyatts" } else { "i.indnatts" };
-    let numbers = format!("(i.indkey::int2[])[0:{width} - 1]");
+pub(super) fn from_key_index(version: u32, table: &str, skips_nullable_indexes: bool) -> String {
+    let numbers = key_numbers(version);
 
     format!(
-        "SELECT {numbers} FROM pg_catalog.pg_index i JOIN pg_catalog.pg_class x ON x.oid = i.indexrelid \
+        "FROM pg_catalog.pg_index i JOIN pg_catalog.pg_class x ON x.oid = i.indexrelid \
          WHERE i.indrelid = {table} AND i.indisunique AND i.indisvalid AND i.indpred IS NULL AND i.indexprs IS NULL \
          AND NOT ({skips_nullable_indexes} AND EXISTS (SELECT FROM pg_catalog.pg_attribute k \
          WHERE k.attrelid = i.indrelid AND k.attnum = ANY({numbers}) AND NOT k.attnotnull)) \

@@ -35,6 +35,10 @@ impl Checks<'_> {
         let mut has_fit_key = false;
 
         for row in &rows {
+            if records.has_named_key(get(row, 2)?, &get::<Vec<&str>>(row, 3)?) {
+                continue;
+            }
+
             let table: String = get(row, 0)?;
             let Some(condition) = get::<Option<String>>(row, 1)? else {
                 unfit.get_or_insert(table);
@@ -85,7 +89,7 @@ impl Checks<'_> {
 /// Builds the query for the quoted names of those tables `$1` whose key depends on the setting, smallest first.
 ///
 /// Each has the condition for a NULL in its key. That is NULL if the key is unfit whatever the rows are, because its
-/// index is deferrable or another one is the replica identity.
+/// index is deferrable or another one is the replica identity. The unquoted names of the table and its columns follow.
 fn doubtful_keys_query(version: u32) -> String {
     let [first, strict] = [false, true].map(|skips_nullable| key_query(version, "c.oid", skips_nullable));
     let width = if version >= 11 { "d.indnkeyatts" } else { "d.indnatts" };
@@ -96,7 +100,9 @@ fn doubtful_keys_query(version: u32) -> String {
          FROM pg_catalog.pg_attribute a WHERE a.attrelid = c.oid AND a.attnum = ANY(({first})::int2[]) \
          AND NOT a.attnotnull AND c.relreplident <> 'i' AND NOT EXISTS (SELECT FROM pg_catalog.pg_index d \
          WHERE d.indrelid = c.oid AND d.indisunique AND NOT d.indimmediate \
-         AND (d.indkey::int2[])[0:{width} - 1] = ({first})::int2[])) \
+         AND (d.indkey::int2[])[0:{width} - 1] = ({first})::int2[])), \
+         n.nspname || '.' || c.relname, ARRAY(SELECT a.attname::text FROM pg_catalog.pg_attribute a \
+         WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped) \
          FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
          WHERE c.oid = ANY($1) AND ({first})::int2[] IS DISTINCT FROM ({strict})::int2[] ORDER BY c.relpages"
     )

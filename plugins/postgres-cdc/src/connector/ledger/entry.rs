@@ -398,7 +398,7 @@ impl TableEntry {
             && let Some(old) = old
             && records.key_positions().iter().any(|position| old.get(*position) != new.get(*position))
         {
-            let cause = "an update changed its deferrable primary key, so two rows may have shared a key for a while";
+            let cause = "an update changed its deferrable key, so two rows may have shared a key for a while";
             self.mark_fault(RowFault::DeferredKey, MissingRows, || cause.to_owned());
         }
     }

@@ -6,7 +6,7 @@ use connect_jdbc::{ErrorReason, Result, SqlError};
 use serde::{Deserialize, Serialize};
 use tokio_postgres::types::Type;
 
-use crate::connector::catalog::CatalogTable;
+use crate::connector::catalog::{CatalogTable, from_key_index};
 use crate::connector::session::{SqlSession, get};
 use crate::records::RecordFactory;
 use crate::{Column, Relation, ReplicaIdentity};
@@ -29,6 +29,7 @@ pub(in crate::connector) struct Shape {
     pub dropped_columns: usize,
     /// The numbers of the primary key's columns.
     pub key: Vec<i32>,
+    /// Whether the primary key, or the unique index that substitutes for it, is deferrable.
     pub is_key_deferrable: bool,
     /// The tables that store the rows, by OID: the partitions, or else the table itself.
     pub parts: BTreeMap<u32, Part>,
@@ -115,7 +116,8 @@ impl Shape {
 }
 
 /// Builds the query for the shapes of the tables `$1` in the publication `$2`. It locks none of them.
-fn query(version: u32) -> String {
+fn query(version: u32, skips_nullable_indexes: bool) -> String {
+    let from_key_index = from_key_index(version, "c.oid", skips_nullable_indexes);
     let has_initial_value = if version >= 11 { "m.atthasmissing" } else { "false" };
     let key_width = if version >= 11 { "i.indnkeyatts" } else { "i.indnatts" };
     let is_generated = if version >= 12 { "a.attgenerated <> ''" } else { "false" };
@@ -137,8 +139,7 @@ fn query(version: u32) -> String {
          JOIN pg_catalog.pg_publication b ON b.oid = r.prpubid WHERE r.prrelid = c.oid AND b.pubname = $2), \
          'key', (SELECT (i.indkey::int2[])[0:{key_width} - 1] FROM pg_catalog.pg_index i \
          WHERE i.indrelid = c.oid AND i.indisprimary), \
-         'is_key_deferrable', (SELECT NOT i.indimmediate FROM pg_catalog.pg_index i \
-         WHERE i.indrelid = c.oid AND i.indisprimary), \
+         'is_key_deferrable', (SELECT NOT i.indimmediate {from_key_index}), \
          'dropped_columns', (SELECT count(*) FROM pg_catalog.pg_attribute a \
          WHERE a.attrelid = c.oid AND a.attisdropped), \
          'generated_columns', (SELECT json_agg(a.attname ORDER BY a.attnum) FROM pg_catalog.pg_attribute a \
@@ -165,8 +166,9 @@ pub(in crate::connector) async fn load_shapes(
 ) -> Result<Vec<Shape>> {
     let tables: HashMap<u32, &CatalogTable> = tables.iter().map(|table| (table.oid, *table)).collect();
     let oids: Vec<u32> = tables.keys().copied().collect();
-    let rows =
-        session.query(&query(session.version()), &[(&oids, Type::OID_ARRAY), (&publication, Type::TEXT)]).await?;
+
+    let query = query(session.version(), records.skips_nullable_indexes());
+    let rows = session.query(&query, &[(&oids, Type::OID_ARRAY), (&publication, Type::TEXT)]).await?;
 
     let mut shapes = Vec::with_capacity(rows.len());
     for row in &rows {
