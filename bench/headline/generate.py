@@ -125,14 +125,13 @@ def summary(results: Results) -> str:
             f"* These built-in connectors have {times} times Java's throughput, at {cpu} % of its CPU time per record.\n"
         )
 
-    if speed := speedups(results, SUBSCRIPTION, [TRANSACTIONS_ROW]).get(TRANSACTIONS_ROW):
-        lines.append(
-            f"* A copy applies small transactions at {speed.median:.2f} times a PostgreSQL subscription's speed."
-        )
+    if speeds := speedups(results, SUBSCRIPTION, [*ROWS, TRANSACTIONS_ROW]):
+        times = span((speed.median for speed in speeds.values()), 2)
+        lines.append(f"* A copy has {times} times a PostgreSQL subscription's speed.")
 
         if run := results.get("delay-near"):
             seconds = statistics.median(values(run, NODE, DELAY)) / 1000
-            lines.append(f" At 500 a second, 99 % reach a local target within {seconds:.2f} s.")
+            lines.append(f" At 500 transactions a second, 99 % reach a local target within {seconds:.2f} s.")
         lines.append("\n")
 
     if speedups(results, JAVA, [JAR_ROW]):
