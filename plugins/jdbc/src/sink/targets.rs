@@ -87,6 +87,11 @@ pub(super) fn read_event(record: &SinkRecord) -> Result<Option<ChangeEvent<'_>>>
     })
 }
 
+/// Returns whether an event only announces a run of its source. Its columns may be outdated or missing.
+pub(super) fn is_announcement(record: &SinkRecord, event: &ChangeEvent<'_>) -> bool {
+    event.operation == Operation::Define && Stamp::of(record).is_some_and(|stamp| stamp.is_announcement())
+}
+
 pub(super) fn origin(record: &SinkRecord, table: SourceTable<'_>) -> Origin {
     match table.connector {
         _ if table.is_postgres() => Origin::Postgres,

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use connect_api::sink::Offsets;
 use connect_api::tables::{Difference, TableState};
 use connect_api::{SinkRecord, SinkTaskContext, TopicPartition};
-use connect_change_events::{ChangeEvent, CopyMarker, Operation, ShapeEvent, Stamp, is_own_table};
+use connect_change_events::{ChangeEvent, CopyMarker, Operation, ShapeEvent, is_own_table};
 use connect_positions::{retry_delay, supersede};
 
 pub(super) use self::recopy::forget_recopies;
@@ -24,7 +24,7 @@ use super::claims::Claims;
 use super::reports::waiting_status;
 use super::search::BatchSplitter;
 use super::settings::SinkSettings;
-use super::targets::{TargetCache, read_event};
+use super::targets::{TargetCache, is_announcement, read_event};
 use super::writer::BatchWriter;
 use crate::error::{ErrorReason, Result, SqlError};
 use crate::login::JDBC_LOGIN;
@@ -391,9 +391,7 @@ impl Replication {
             let stop = |error| (index, error);
             let Some(event) = read_event(record).map_err(stop)? else { continue };
 
-            let is_announcement =
-                event.operation == Operation::Define && Stamp::of(record).is_some_and(|stamp| stamp.is_announcement());
-            if is_announcement || is_own_table(event.table.name) {
+            if is_announcement(record, &event) || is_own_table(event.table.name) {
                 continue;
             }
 

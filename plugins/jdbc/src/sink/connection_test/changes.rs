@@ -15,7 +15,7 @@ use crate::sink::layout::ColumnField;
 use crate::sink::reports::{NULL_REMEDY, null_risk, raw_time};
 use crate::sink::settings::{AUTO_EVOLVE, INSERT_MODE};
 use crate::sink::statement::StatementRows;
-use crate::sink::targets::{SinkTarget, TargetCache, read_event};
+use crate::sink::targets::{SinkTarget, TargetCache, is_announcement, read_event};
 use crate::sink::writer::foreign_key_remedy;
 use crate::{Database, ErrorReason, Result, Table, grants};
 
@@ -35,6 +35,9 @@ impl SinkTest<'_> {
             }
 
             let Some(event) = read_event(record).transpose() else { continue };
+            if event.as_ref().is_ok_and(|event| is_announcement(record, event)) {
+                continue;
+            }
 
             match event.and_then(|event| targets.targets_for_event(record, &event)) {
                 Ok([deleted, written]) => {
