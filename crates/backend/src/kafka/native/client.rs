@@ -53,6 +53,9 @@ const RECOVERABLE_ERRORS: &[&str] = &[
     // The caller reports the cause once. The config topic is then written under a lease.
     "Transactions not supported by",
     "Broker: Transactional Id authorization failed",
+    // A connection was closed during its login, often by the client itself. A lost connection has a line of its own.
+    "mechanism handshake failed: Local: Broker transport failure",
+    "SaslAuthenticateRequest failed: Local: Broker transport failure",
 ];
 
 /// librdkafka settings that appear in creation and connection errors, and the Java names under which users configure
