@@ -11,7 +11,7 @@ use connect_node::object_store::store::{StoreFamily, StoreSettings};
 use super::gate::{Gate, Mode};
 use crate::acl;
 use crate::support::broker::{Broker, BrokerOptions};
-use crate::support::mariadb::{MariaDb, dedicated_mariadb};
+use crate::support::mariadb::{MariaDb, logging_server};
 use crate::support::node::Setup;
 use crate::support::object_stores::{ObjectStoreServer, ServerKind};
 use crate::support::postgres::{Postgres, dedicated_postgres};
@@ -153,9 +153,8 @@ impl Servers {
             ..BrokerOptions::default()
         };
 
-        let start = || {
-            (dedicated_postgres(), dedicated_mariadb(&[]), ObjectStoreServer::start(ServerKind::SeaweedFs, free_port))
-        };
+        let start =
+            || (dedicated_postgres(), logging_server(&[]), ObjectStoreServer::start(ServerKind::SeaweedFs, free_port));
         let (broker, others) = tokio::join!(Broker::start_with(options), tokio::task::spawn_blocking(start));
         let (postgres, mariadb, store) = others.unwrap();
 
@@ -175,7 +174,7 @@ impl Servers {
         cases.extend(files(directory));
 
         for fault in [Fault::None, Down, DownAtStart, Hangs, Denies] {
-            cases.push(self.cdc("cdc", "native", fault));
+            cases.extend([self.cdc("cdc", "native", fault), self.mariadb_cdc(fault)]);
             cases.extend([self.postgres_source(fault), self.mariadb_source(fault), self.store_source(fault).await]);
         }
 
@@ -217,15 +216,13 @@ impl Servers {
     }
 
     /// Like [`Servers::on_postgres`], with a database of that name too.
-    fn on_mariadb(&self, case: Case) -> Case {
+    fn on_mariadb(&self, case: Case) -> (Case, Gate) {
         let (name, gate) = (case.name.clone(), Gate::start(self.mariadb.port));
         self.mariadb.run(&format!(
             "CREATE DATABASE {name}; CREATE USER {name}; GRANT ALL ON {name}.* TO {name}; \
              CREATE TABLE {name}.{name} (id int NOT NULL AUTO_INCREMENT PRIMARY KEY, item text); \
              INSERT INTO {name}.{name} (item) VALUES ('')"
         ));
-        let case =
-            case.with(&[("connection.url", &format!("jdbc:mariadb://127.0.0.1:{}/{name}?user={name}", gate.port))]);
 
         let (statements, cause) = match case.fault {
             Fault::Denies => {
@@ -237,10 +234,25 @@ impl Servers {
                 let add = format!("SET check_constraint_checks = 0; {alter} ADD CONSTRAINT never CHECK (item = '')");
                 ([add, format!("{alter} DROP CONSTRAINT never")], "rejects 100%")
             }
-            _ => return case.behind(&gate),
+            _ => return (case.behind(&gate), gate),
         };
 
-        case.broken_by(Switch::MariaDb(self.mariadb.clone(), statements), &[cause])
+        (case.broken_by(Switch::MariaDb(self.mariadb.clone(), statements), &[cause]), gate)
+    }
+
+    fn mariadb_cdc(&self, fault: Fault) -> Case {
+        let (case, gate) = self.on_mariadb(Case::new("maria_cdc", "connect.node.MySqlCdcSourceConnector", fault));
+        let name = case.name.clone();
+        self.mariadb.run(&format!("GRANT REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO {name}"));
+
+        case.with(&[
+            ("key.converter", JSON),
+            ("database.hostname", "127.0.0.1"),
+            ("database.port", &gate.port.to_string()),
+            ("database.user", &name),
+            ("database.include.list", &name),
+            ("topic.prefix", &name),
+        ])
     }
 
     fn cdc(&self, connector: &str, runtime: &str, fault: Fault) -> Case {
@@ -273,12 +285,19 @@ impl Servers {
         case.with(&[("connection.url", &url)])
     }
 
+    fn with_mariadb_url(&self, case: Case) -> Case {
+        let (case, gate) = self.on_mariadb(case);
+        let url = format!("jdbc:mariadb://127.0.0.1:{}/{name}?user={name}", gate.port, name = case.name);
+
+        case.with(&[("connection.url", &url)])
+    }
+
     fn postgres_source(&self, fault: Fault) -> Case {
         self.with_postgres_url(jdbc_source("postgres_source", fault))
     }
 
     fn mariadb_source(&self, fault: Fault) -> Case {
-        self.on_mariadb(jdbc_source("maria_source", fault))
+        self.with_mariadb_url(jdbc_source("maria_source", fault))
     }
 
     fn postgres_sink(&self, fault: Fault) -> Case {
@@ -286,7 +305,7 @@ impl Servers {
     }
 
     fn mariadb_sink(&self, fault: Fault) -> Case {
-        self.on_mariadb(jdbc_sink("maria_sink", fault))
+        self.with_mariadb_url(jdbc_sink("maria_sink", fault))
     }
 
     fn on_store(&self, mut case: Case) -> Case {
@@ -380,6 +399,15 @@ fn jdbc_sink(connector: &str, fault: Fault) -> Case {
     if fault == Fault::Rejects { case.with(&tolerance) } else { case }
 }
 
+/// Copies the table of an idle source into a directory. `tests/iceberg-rest` has the faults of a REST catalog.
+fn iceberg_sink(fault: Fault) -> Case {
+    Case::new("iceberg", "connect.node.IcebergCopySinkConnector", fault).with(&[
+        ("topics", "maria_cdc_none.maria_cdc_none.maria_cdc_none"),
+        ("key.converter", JSON),
+        ("iceberg.control.commit.interval-ms", "1000"),
+    ])
+}
+
 /// Returns the connectors that depend on nothing but the worker's own cluster.
 fn without_dependency(bootstrap: &str) -> Vec<Case> {
     let heartbeats = [
@@ -406,8 +434,8 @@ fn without_dependency(bootstrap: &str) -> Vec<Case> {
     ]
 }
 
-/// Returns the file connectors. They keep their files open, so a fault has to be there before they start. Permissions
-/// are not among the faults, because the tests may run as root.
+/// Returns the connectors of local files. They keep their files open, so a fault has to be there before they start.
+/// Permissions are not among the faults, because the tests may run as root.
 fn files(directory: &Path) -> Vec<Case> {
     let input = directory.join("input");
     std::fs::create_dir(&input).unwrap();
@@ -433,6 +461,10 @@ fn files(directory: &Path) -> Vec<Case> {
         cases.push(linked(source("file_source", "FileStreamSource"), "file", input.join("lines")));
         cases.push(linked(source("directory", "DirectorySource"), "directory", input.clone()));
         cases.push(linked(Case::sink("file_sink", "FileStreamSink", fault), "file", "/dev/null".into()));
+
+        let warehouse = directory.join(format!("warehouse-{fault:?}"));
+        std::fs::create_dir(&warehouse).unwrap();
+        cases.push(linked(iceberg_sink(fault), "iceberg.catalog.warehouse", warehouse));
     }
 
     let pipe = directory.join("pipe");
