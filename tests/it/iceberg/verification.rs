@@ -134,6 +134,11 @@ async fn verification_commits_only_the_table_that_it_compares() {
     let pipeline = Pipeline::new(&[ORDERS, VISITS]).await;
     pipeline.replicate_and_wait(&[]).await;
 
+    // The command may return before its own request to publish is served, which then commits every table.
+    let age = async || pipeline.copy.get(&format!("{SINK}/age")).await;
+    let returned_ms = age().await["time_ms"].as_i64();
+    assert!(pipeline.copy.reaches(async || age().await["complete_through_ms"].as_i64() >= returned_ms).await);
+
     pipeline.source.run("DELETE FROM visits; DELETE FROM orders WHERE id = 1");
     pipeline.copy.run(&["verify", "copy", "public.orders"]).await.expect(0, &[]);
 
