@@ -318,8 +318,11 @@ impl From<SqlError> for ConnectError {
 /// Returns true if the error was caused by socket I/O, which points to an unreachable server rather than invalid
 /// settings.
 #[cfg(any(feature = "postgres", feature = "mysql"))]
-pub(crate) fn is_socket_error(error: &(dyn std::error::Error + 'static)) -> bool {
-    error.is::<std::io::Error>() || error.source().is_some_and(is_socket_error)
+pub fn is_socket_error(error: &(dyn std::error::Error + 'static)) -> bool {
+    // OpenSSL has no I/O error for a connection that is closed during the handshake, and `native-tls` hides its code.
+    let is_closed = || error.to_string().to_ascii_lowercase().contains("unexpected eof");
+
+    error.is::<std::io::Error>() || is_closed() || error.source().is_some_and(is_socket_error)
 }
 
 /// Classifies a SQLSTATE code. PostgreSQL uses these codes for all of its errors, and MySQL for some.

@@ -75,6 +75,8 @@ pub use connect_type::{NumericMapping, to_incrementing_value};
 pub use copy::JdbcTarget;
 pub use database::Database;
 pub use dialect::{Dialect, NewColumn, Product};
+#[cfg(any(feature = "postgres", feature = "mysql"))]
+pub use error::is_socket_error;
 pub use error::{ErrorReason, Result, SqlError, classify_sqlstate};
 pub use fingerprint::fingerprint_query;
 pub use grants::administrator_remedy;

@@ -4,8 +4,8 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use connect_jdbc::tls_configuration;
 use connect_jdbc::url::{Host, TlsConfig, TlsMode};
+use connect_jdbc::{is_socket_error, tls_configuration};
 use openssl::hash::MessageDigest;
 use openssl::nid::Nid;
 use openssl::ssl::SslRef;
@@ -81,9 +81,9 @@ async fn start_tls(socket: TcpStream, host: &Host, tls: &TlsConfig) -> Result<Co
     let mut socket = SslStream::new(ssl, socket).map_err(tls_error)?;
     if let Err(error) = Pin::new(&mut socket).connect().await {
         let message = format!("TLS connection to {host} failed: {error} ({})", socket.ssl().verify_result());
-        return Err(match error.io_error() {
-            Some(_) => StreamError::disconnected(message),
-            None => StreamError::settings(message),
+        return Err(match is_socket_error(&error) {
+            true => StreamError::disconnected(message),
+            false => StreamError::settings(message),
         });
     }
     let binding = fingerprint(socket.ssl());
@@ -100,4 +100,35 @@ fn fingerprint(tls: &SslRef) -> Option<Vec<u8>> {
         other => MessageDigest::from_nid(other)?,
     };
     certificate.digest(hash).ok().map(|digest| digest.to_vec())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// Returns the error of a connection to a server that offers TLS, and then only sends `reply`.
+    async fn handshake_error(reply: &[u8]) -> StreamError {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let host = Host { name: "127.0.0.1".to_owned(), port: listener.local_addr().unwrap().port() };
+        let tls = TlsConfig { mode: TlsMode::Required, ..TlsConfig::default() };
+
+        let serve = async {
+            let (mut socket, _) = listener.accept().await.unwrap();
+            socket.write_all(&[&[HAS_TLS], reply].concat()).await.unwrap();
+            socket.shutdown().await.unwrap();
+
+            // Closing the socket with unread data would reset the connection.
+            _ = socket.read_to_end(&mut vec![]).await;
+        };
+
+        tokio::join!(connect(&host, &tls), serve).0.err().expect("the handshake fails")
+    }
+
+    #[tokio::test]
+    async fn only_an_interrupted_handshake_is_retried() {
+        assert!(handshake_error(b"").await.is_retriable());
+        assert!(!handshake_error(b"this is not TLS").await.is_retriable());
+    }
 }
