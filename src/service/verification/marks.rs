@@ -111,3 +111,33 @@ fn is_disproved(key: &NoteKey, mark: &Note, table: &VerifiedTable, faults: &[Dif
 
     table.outcome == VerifiedTable::EQUAL || (is_complete && !is_found && mark.text.starts_with(FOUND))
 }
+
+#[cfg(test)]
+mod tests {
+    use connect_storage::offset_file::FileOffsetStore;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn equal_table_keeps_its_mark_if_the_source_wants_a_new_check() {
+        let directory = tempfile::tempdir().unwrap();
+        let store: Arc<dyn OffsetStore> = Arc::new(FileOffsetStore::open(&directory.path().join("offsets")).unwrap());
+        let offsets = ConnectorOffsets::new(store.clone(), "source");
+
+        let mark = NoteKey { table: "child".into(), difference: Some(Difference::ExtraRows.name().into()) };
+        let check = NoteKey { table: format!("{WANTED_CHECK_PREFIX}child"), difference: None };
+
+        offsets.notes().queue(mark, Some(Note { text: "a cascade".into(), time_ms: 1 }));
+        offsets.notes().queue(check, Some(Note { text: "new".into(), time_ms: 1 }));
+        offsets.flush_notes().await.unwrap();
+
+        let marks = || table_notes::cached_marks(&*store, "source");
+        let table = VerifiedTable { name: "child".into(), outcome: VerifiedTable::EQUAL.into(), ..Default::default() };
+
+        for (check_id, remaining) in [(None, 1), (Some("old"), 1), (Some("new"), 0)] {
+            remove_disproved(&store, "source", marks(), check_id, &table, &[]).await.unwrap();
+
+            assert_eq!(marks().len(), remaining, "{check_id:?}");
+        }
+    }
+}

@@ -89,8 +89,9 @@ async fn constant_cascades_get_their_repairs_and_keep_the_mark() {
     while_writing(&pipeline.shop, childless_delete, async {
         delete_in_turn(&pipeline, 3).await;
 
+        // The source reports cascades once a second. A quicker verification removes the mark until the next report.
         assert_equal(&pipeline).await;
-        assert!(is_marked(&pipeline).await);
+        assert!(pipeline.copy.reaches(async || is_marked(&pipeline).await).await);
     });
 
     pipeline.await_healthy().await;
