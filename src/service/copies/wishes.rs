@@ -56,8 +56,22 @@ pub(super) async fn review(context: &RequestContext, task: &LocalTask, sources: 
         }
     }
 
+    // A topic with earlier rows gets no wish, so only a user can have it copied.
+    if context.topics_with_earlier_rows(sink).iter().any(|topic| may_miss_rows(task, &marks, topic)) {
+        open.obstacle = Some(CopyState::NeedsCopy);
+    }
+
     table_notes::remove_marks(&*context.stores.offsets, sink, &obsolete).await?;
     Ok(open)
+}
+
+/// Returns whether a topic, or one of its tables, is marked for missing rows.
+fn may_miss_rows(task: &LocalTask, marks: &Notes, topic: &str) -> bool {
+    let tables = task.metrics.health().tables();
+    let has_topic = |name: &str| tables.status(name).is_some_and(|status| status.topic.as_deref() == Some(topic));
+
+    let mut keys = marks.keys().filter(|key| key.difference.as_deref() == Some(Difference::MissingRows.name()));
+    keys.any(|key| key.table == topic || has_topic(&key.table))
 }
 
 /// Allows for the difference between the clocks of two workers.
@@ -117,7 +131,7 @@ impl DeletedTopics {
             tables.mark(&topic, Difference::MissingRows, "this topic was deleted, so its table has to be copied again");
 
             // A copy would delete the earlier rows, which only a user may decide.
-            if !context.has_earlier_rows(&task.key.0, &topic) {
+            if !context.topics_with_earlier_rows(&task.key.0).contains(&topic) {
                 tables.want_copy(&topic, None, fastrand::u64(..));
             }
 
@@ -135,9 +149,9 @@ impl RequestContext {
         memos.iter().filter_map(|(key, memo)| connect_positions::stored_partition(&key.table, &memo.text)).collect()
     }
 
-    fn has_earlier_rows(&self, sink: &str, topic: &str) -> bool {
+    fn topics_with_earlier_rows(&self, sink: &str) -> BTreeSet<String> {
         let memos = table_notes::cached_memos(&*self.stores.offsets, sink);
 
-        memos.keys().any(|key| connect_positions::topic_with_earlier_rows(&key.table) == Some(topic))
+        memos.keys().filter_map(|key| connect_positions::topic_with_earlier_rows(&key.table)).map(Into::into).collect()
     }
 }

@@ -178,9 +178,14 @@ async fn deleted_topic_is_not_copied_over_earlier_rows() {
 
     let tables = async || shop.node.get(&format!("/connectors/{sink}/tables")).await.body.json().to_string();
     shop.node.until("the topic is marked", async || tables().await.contains("this topic was deleted")).await;
-    shop.replicate(&[], 3, "needs attention").await;
-
+    shop.wait_for(&shop.node, "needs_copy", 0).await;
+    shop.replicate(&[], 3, "has not caught up").await;
     assert_eq!((shop.rows(), shop.requested_copies().await), (3, 0));
+
+    run(&shop.node.url, &["snapshot", &shop.connector("source"), "public.t"]).await.expect(0, &[]);
+    shop.catch_up().await;
+
+    assert_eq!(shop.rows(), 2);
     shop.delete().await;
 }
 
