@@ -221,7 +221,7 @@ async fn key_that_works_is_kept_and_a_later_null_marks_its_table() {
 async fn named_key_keeps_other_keys_and_a_changed_deferrable_key_marks_its_table() {
     let copy = Fixture::start("memory:a", &[]).await;
     for (table, columns, rows) in [
-        ("named", "n int UNIQUE, id int NOT NULL", "(NULL, 1), (NULL, 2)"),
+        ("named", "n int UNIQUE DEFERRABLE, id int NOT NULL", "(NULL, 1), (NULL, 2)"),
         ("nullable", "n int UNIQUE", "(1)"),
         ("seats", "place int NOT NULL UNIQUE DEFERRABLE", "(1), (2)"),
     ] {
@@ -234,9 +234,10 @@ async fn named_key_keeps_other_keys_and_a_changed_deferrable_key_marks_its_table
     copy.replicate("a", options).await.expect(0, &["has caught up"]);
     assert_eq!(copy.sql("a", "SELECT count(*) FROM pg_index WHERE indrelid = 'nullable'::regclass"), "1");
 
-    copy.sql("", "UPDATE seats SET place = 3 - place");
+    copy.sql("", "UPDATE named SET id = id + 10; UPDATE seats SET place = 3 - place");
     let is_marked = async || copy.run("tables @ --json").await.stdout.contains("its deferrable key");
     copy.worker.eventually("the table is marked", is_marked).await;
+    assert_eq!(copy.run("tables @ --json").await.stdout.matches("its deferrable key").count(), 1);
 
     copy.run("delete @ --yes --drop-resources").await.expect(0, &[]);
 }

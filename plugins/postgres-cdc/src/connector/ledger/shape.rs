@@ -96,7 +96,9 @@ impl Shape {
 
     /// Returns the FNV-1a hash of the stored form.
     pub fn fingerprint(&self) -> u64 {
-        let json = serde_json::to_vec(self).unwrap_or_default();
+        // The fingerprints of 0.4.0 have this flag only for a primary key.
+        let is_key_deferrable = self.is_key_deferrable && !self.key.is_empty();
+        let json = serde_json::to_vec(&Shape { is_key_deferrable, ..self.clone() }).unwrap_or_default();
 
         json.iter()
             .fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3))
@@ -180,6 +182,12 @@ pub(in crate::connector) async fn load_shapes(
 
         let name = shape.table_name();
         records.observe_names(table.oid, &name, shape.columns.iter().map(|it| (it.number, it.name.as_str())));
+
+        // A named key replaces the unique index.
+        if shape.is_key_deferrable && shape.key.is_empty() {
+            let columns: Vec<&str> = shape.columns.iter().map(|column| column.name.as_str()).collect();
+            shape.is_key_deferrable = !records.has_named_key(&name, &columns);
+        }
 
         let is_published = |column: &String| table.columns.as_ref().is_none_or(|names| names.contains(column));
         shape
