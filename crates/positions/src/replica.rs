@@ -28,7 +28,7 @@ use crate::store::{Failure, FailureKind, Store};
 pub const MEMO_PREFIX: &str = "__position:";
 /// Says that the sink has run without positions since it last wrote the row.
 const OFF: &str = "off";
-/// Follows that key in the key of the memo that exists while a table of the partition has earlier rows.
+/// Ends the key of a partition's second memo, which exists while one of its tables has earlier rows.
 const EARLIER_ROWS_SUFFIX: &str = ":earlier";
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
