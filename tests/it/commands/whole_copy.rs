@@ -221,23 +221,33 @@ async fn key_that_works_is_kept_and_a_later_null_marks_its_table() {
 async fn named_key_keeps_other_keys_and_a_changed_deferrable_key_marks_its_table() {
     let copy = Fixture::start("memory:a", &[]).await;
     for (table, columns, rows) in [
-        ("named", "n int UNIQUE DEFERRABLE, id int NOT NULL", "(NULL, 1), (NULL, 2)"),
+        ("named", "n int, id int NOT NULL, UNIQUE (id, n) DEFERRABLE", "(NULL, 1), (NULL, 2)"),
         ("nullable", "n int UNIQUE", "(1)"),
+        ("ranks", "id int PRIMARY KEY, place int NOT NULL UNIQUE DEFERRABLE", "(1, 1), (2, 2)"),
         ("seats", "place int NOT NULL UNIQUE DEFERRABLE", "(1), (2)"),
     ] {
         copy.sql("", &format!("CREATE TABLE {table} ({columns}); INSERT INTO {table} VALUES {rows}"));
         copy.sql("", &format!("ALTER TABLE {table} REPLICA IDENTITY FULL"));
     }
 
-    let options =
-        "--name=@ --source-setting=message.key.columns=public.named:id --source-setting=snapshot.automatic=false";
+    let options = "--name=@ --source-setting=message.key.columns=public.named:id;public.ranks:place \
+                   --source-setting=snapshot.automatic=false";
     copy.replicate("a", options).await.expect(0, &["has caught up"]);
     assert_eq!(copy.sql("a", "SELECT count(*) FROM pg_index WHERE indrelid = 'nullable'::regclass"), "1");
 
-    copy.sql("", "UPDATE named SET id = id + 10; UPDATE seats SET place = 3 - place");
-    let is_marked = async || copy.run("tables @ --json").await.stdout.contains("its deferrable key");
-    copy.worker.eventually("the table is marked", is_marked).await;
-    assert_eq!(copy.run("tables @ --json").await.stdout.matches("its deferrable key").count(), 1);
+    copy.sql("", "UPDATE named SET id = id + 10");
+    copy.sql("", "UPDATE ranks SET place = 3 - place; UPDATE seats SET place = 3 - place");
+
+    let is_marked = async |table: &str| {
+        let tables = copy.worker.get(&format!("/connectors/{}-source/tables", copy.name)).await;
+        let tables = tables.body.json()["tables"].as_array().unwrap().clone();
+
+        tables.iter().any(|it| it["name"] == table && it.to_string().contains("its deferrable key"))
+    };
+    for table in ["public.ranks", "public.seats"] {
+        copy.worker.eventually("the table is marked", async || is_marked(table).await).await;
+    }
+    assert!(!is_marked("public.named").await);
 
     copy.run("delete @ --yes --drop-resources").await.expect(0, &[]);
 }

@@ -394,7 +394,7 @@ impl TableEntry {
             self.mark_fault(RowFault::PartialKey, ExtraRows, cause);
         }
 
-        if self.memo.shape.as_ref().is_some_and(|shape| shape.is_key_deferrable)
+        if self.memo.shape.as_ref().is_some_and(|shape| shape.is_key_deferrable || shape.is_named_key_deferrable)
             && let Some(old) = old
             && records.key_positions().iter().any(|position| old.get(*position) != new.get(*position))
         {

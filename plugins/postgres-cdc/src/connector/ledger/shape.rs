@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use connect_jdbc::{ErrorReason, Result, SqlError};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio_postgres::types::Type;
 
@@ -31,6 +32,9 @@ pub(in crate::connector) struct Shape {
     pub key: Vec<i32>,
     /// Whether the primary key, or the unique index that substitutes for it, is deferrable.
     pub is_key_deferrable: bool,
+    /// Whether `message.key.columns` names all columns of a deferrable unique index.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_named_key_deferrable: bool,
     /// The tables that store the rows, by OID: the partitions, or else the table itself.
     pub parts: BTreeMap<u32, Part>,
 }
@@ -96,9 +100,10 @@ impl Shape {
 
     /// Returns the FNV-1a hash of the stored form.
     pub fn fingerprint(&self) -> u64 {
-        // The fingerprints of 0.4.0 have this flag only for a primary key.
+        // The fingerprints of 0.4.0 only say whether a primary key is deferrable.
         let is_key_deferrable = self.is_key_deferrable && !self.key.is_empty();
-        let json = serde_json::to_vec(&Shape { is_key_deferrable, ..self.clone() }).unwrap_or_default();
+        let shape = Shape { is_key_deferrable, is_named_key_deferrable: false, ..self.clone() };
+        let json = serde_json::to_vec(&shape).unwrap_or_default();
 
         json.iter()
             .fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3))
@@ -117,7 +122,8 @@ impl Shape {
     }
 }
 
-/// Builds the query for the shapes of the tables `$1` in the publication `$2`. It locks none of them.
+/// Builds the query for the shapes of the tables `$1` in the publication `$2`, each with the columns of its deferrable
+/// unique indexes. It locks no table.
 fn query(version: u32, skips_nullable_indexes: bool) -> String {
     let from_key_index = from_key_index(version, "c.oid", skips_nullable_indexes);
     let has_initial_value = if version >= 11 { "m.atthasmissing" } else { "false" };
@@ -154,7 +160,10 @@ fn query(version: u32, skips_nullable_indexes: bool) -> String {
          'labels', (SELECT array_agg(hashtext(concat(e.oid, e.enumlabel)) ORDER BY e.oid) FROM pg_catalog.pg_type y \
          JOIN pg_catalog.pg_enum e ON e.enumtypid IN (y.oid, y.typelem, y.typbasetype) \
          WHERE y.oid = a.atttypid AND a.atttypid >= 16384)) ORDER BY a.attnum) FROM pg_catalog.pg_attribute a \
-         WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped AND {is_sent})))::text \
+         WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped AND {is_sent})))::text, \
+         to_json(ARRAY(SELECT json_agg(a.attname) FROM pg_catalog.pg_index i JOIN pg_catalog.pg_attribute a \
+         ON a.attrelid = i.indrelid AND a.attnum = ANY((i.indkey::int2[])[0:{key_width} - 1]) \
+         WHERE i.indrelid = c.oid AND i.indisunique AND NOT i.indimmediate GROUP BY i.indexrelid))::text \
          FROM pg_catalog.pg_class c LEFT JOIN parts p ON p.root = c.oid WHERE c.oid = ANY($1)"
     )
 }
@@ -174,20 +183,21 @@ pub(in crate::connector) async fn load_shapes(
 
     let mut shapes = Vec::with_capacity(rows.len());
     for row in &rows {
-        let mut shape: Shape = serde_json::from_str(get(row, 0)?).map_err(|error| {
-            SqlError::new(ErrorReason::Rejected, format!("cannot read the definition of a table: {error}"))
-        })?;
+        let mut shape: Shape = parse(get(row, 0)?)?;
         let Some(table) = tables.get(&shape.oid) else { continue };
         (shape.schema, shape.name) = (table.schema.clone(), table.name.clone());
 
         let name = shape.table_name();
         records.observe_names(table.oid, &name, shape.columns.iter().map(|it| (it.number, it.name.as_str())));
 
-        // A named key replaces the unique index.
-        if shape.is_key_deferrable && shape.key.is_empty() {
-            let columns: Vec<&str> = shape.columns.iter().map(|column| column.name.as_str()).collect();
-            shape.is_key_deferrable = !records.has_named_key(&name, &columns);
+        // A named key replaces the unique index that substitutes for a primary key.
+        let is_named = |column: &String| records.has_named_key(&name, &[column]);
+        if shape.key.is_empty() && shape.columns.iter().any(|column| is_named(&column.name)) {
+            shape.is_key_deferrable = false;
         }
+
+        let deferrable_indexes: Vec<Vec<String>> = parse(get(row, 1)?)?;
+        shape.is_named_key_deferrable = deferrable_indexes.iter().any(|columns| columns.iter().all(is_named));
 
         let is_published = |column: &String| table.columns.as_ref().is_none_or(|names| names.contains(column));
         shape
@@ -199,6 +209,12 @@ pub(in crate::connector) async fn load_shapes(
         shapes.push(shape);
     }
     Ok(shapes)
+}
+
+fn parse<T: DeserializeOwned>(json: &str) -> Result<T> {
+    serde_json::from_str(json).map_err(|error| {
+        SqlError::new(ErrorReason::Rejected, format!("cannot read the definition of a table: {error}"))
+    })
 }
 
 /// Returns, by column name, the value of the rows that are older than the column, unless that is NULL.
@@ -217,4 +233,29 @@ pub(in crate::connector) async fn initial_values(session: &SqlSession, table: u3
 
     let rows = session.query(QUERY, &[(&table, Type::OID)]).await?;
     rows.iter().map(|row| Ok((get(row, 0)?, get(row, 1)?))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_deferrable_primary_key_changes_the_fingerprint() {
+        let keyless = Shape::default();
+        let keyed = Shape { key: vec![1], ..Shape::default() };
+
+        assert_eq!(Shape { is_key_deferrable: true, ..keyless.clone() }.fingerprint(), keyless.fingerprint());
+        assert_eq!(Shape { is_named_key_deferrable: true, ..keyed.clone() }.fingerprint(), keyed.fingerprint());
+        assert_ne!(Shape { is_key_deferrable: true, ..keyed.clone() }.fingerprint(), keyed.fingerprint());
+    }
+
+    #[test]
+    fn stored_form_of_an_ordinary_table_has_no_new_field() {
+        let stored = concat!(
+            r#"{"oid":0,"schema":"","name":"","membership":null,"columns":[],"generated_columns":[],"#,
+            r#""last_column":0,"dropped_columns":0,"key":[],"is_key_deferrable":false,"parts":{}}"#
+        );
+
+        assert_eq!(serde_json::to_string(&Shape::default()).unwrap(), stored);
+    }
 }
