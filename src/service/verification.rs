@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::errors::connector_not_found;
 use super::observe::Observation;
 use super::{HerderError, HerderResult, RequestContext};
-pub(super) use marks::WantedChecks;
+pub(super) use marks::{WantedChecks, is_from_verification};
 pub(super) use pipeline::CommitQuery;
 pub(super) use round::{Purpose, Round, require_compared};
 pub(super) use setup::SinkTopics;

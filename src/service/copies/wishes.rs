@@ -13,6 +13,7 @@ use super::LocalTask;
 use super::checkpoints::Checkpoints;
 use super::store::{self, TaskKey};
 use crate::service::RequestContext;
+use crate::service::verification::is_from_verification;
 
 const CLOCK_SKEW_MS: i64 = 2000;
 
@@ -65,13 +66,16 @@ pub(super) async fn review(context: &RequestContext, task: &LocalTask, sources: 
     Ok(open)
 }
 
-/// Returns whether a topic, or one of its tables, is marked for missing rows.
+/// Returns whether the sink has marked a topic, or one of its tables, for missing rows.
 fn may_miss_rows(task: &LocalTask, marks: &Notes, topic: &str) -> bool {
     let tables = task.metrics.health().tables();
     let has_topic = |name: &str| tables.status(name).is_some_and(|status| status.topic.as_deref() == Some(topic));
 
-    let mut keys = marks.keys().filter(|key| key.difference.as_deref() == Some(Difference::MissingRows.name()));
-    keys.any(|key| key.table == topic || has_topic(&key.table))
+    marks
+        .iter()
+        .filter(|(_, mark)| !is_from_verification(mark))
+        .filter(|(key, _)| key.difference.as_deref() == Some(Difference::MissingRows.name()))
+        .any(|(key, _)| key.table == topic || has_topic(&key.table))
 }
 
 /// Allows for the difference between the clocks of two workers.

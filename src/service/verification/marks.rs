@@ -56,11 +56,15 @@ pub(super) async fn add(
     offsets.flush_notes().await
 }
 
+pub(in crate::service) fn is_from_verification(mark: &Note) -> bool {
+    mark.text.starts_with(FOUND)
+}
+
 /// Returns whether the sink itself has marked extra rows. They may belong to another writer, or precede the copy.
 pub(super) fn may_have_foreign_rows(store: &dyn OffsetStore, sink: &str, target: &str) -> bool {
     let key = NoteKey { table: target.to_owned(), difference: Some(Difference::ExtraRows.name().to_owned()) };
 
-    table_notes::cached_marks(store, sink).get(&key).is_some_and(|mark| !mark.text.starts_with(FOUND))
+    table_notes::cached_marks(store, sink).get(&key).is_some_and(|mark| !is_from_verification(mark))
 }
 
 /// Removes the marks that the result disproves, among those that the table had before it was read. A renewed mark
@@ -109,7 +113,7 @@ fn is_disproved(key: &NoteKey, mark: &Note, table: &VerifiedTable, faults: &[Dif
     let is_complete = table.reason.is_none() && !table.partial;
     let is_found = faults.iter().any(|fault| key.difference.as_deref() == Some(fault.name()));
 
-    table.outcome == VerifiedTable::EQUAL || (is_complete && !is_found && mark.text.starts_with(FOUND))
+    table.outcome == VerifiedTable::EQUAL || (is_complete && !is_found && is_from_verification(mark))
 }
 
 #[cfg(test)]

@@ -163,6 +163,26 @@ async fn deleted_topic_is_copied_once_and_a_table_dropped_on_both_sides_keeps_no
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
+async fn verification_does_not_hold_back_the_age_of_a_table_with_earlier_rows() {
+    let shop = Shop::new(Setup::memory().start().await).await;
+    let sink = shop.connector("sink");
+
+    shop.target().execute_batch("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (9)").unwrap();
+    shop.replicate(&[], 0, "it had rows before").await;
+
+    shop.target().execute_batch("DELETE FROM t WHERE id = 1").unwrap();
+    run(&shop.node.url, &["verify", &sink]).await.expect(3, &[]);
+
+    let tables = async || shop.node.get(&format!("/connectors/{sink}/tables")).await.body.json().to_string();
+    shop.node.until("the table is marked", async || tables().await.contains("found missing rows")).await;
+
+    // This verdict is only given to a copy that has caught up.
+    shop.replicate(&[], 3, "The copy needs attention").await;
+    shop.delete().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
 async fn deleted_topic_is_not_copied_over_earlier_rows() {
     let setup = Setup::memory();
     let shop = Shop::new(setup.start().await).await;
