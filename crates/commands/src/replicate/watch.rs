@@ -114,6 +114,7 @@ pub(super) fn publish(client: &Client, console: &Console, sink: &str) -> Result<
 /// A busy database is never copied completely, so the wait is for the changes before `start_ms`.
 fn status_by_age(age: &CopyAge, start_ms: i64, source: Report, sink: Report) -> Status {
     let is_reading_rows = source.count_tables(&[TableState::Pending, TableState::Copying]) > 0;
+    let is_writing_rows = sink.count_tables(&[TableState::Copying]) > 0 && sink.summary.lag_records != Some(0);
 
     let phase = match age.state {
         CopyState::CaughtUp | CopyState::Behind if age.complete_through_ms >= Some(start_ms) => Phase::Done,
@@ -122,7 +123,9 @@ fn status_by_age(age: &CopyAge, start_ms: i64, source: Report, sink: Report) -> 
     };
 
     let is_blocked = match age.state {
-        CopyState::Waiting | CopyState::NeedsCopy => true,
+        CopyState::Waiting => true,
+        // The state lasts until the sink has written the copy that a user has requested.
+        CopyState::NeedsCopy => !is_reading_rows && !is_writing_rows,
         // The sink has another source, which does not run.
         CopyState::NotRunning => {
             [&source, &sink].iter().all(|it| it.summary.tasks.running >= it.summary.tasks.total.max(1))
@@ -183,4 +186,40 @@ fn conclude(console: &Console, plan: &ReplicationPlan, phase: Phase, source: &Re
     let verdict = if phase == Phase::Done { "needs attention" } else { "has not caught up" };
     console.line(format!("The copy {verdict}. Its connectors remain; run this command again to check on them."))?;
     bail!(ProblemsFound)
+}
+
+#[cfg(test)]
+mod tests {
+    use connect_rest_model::TableView;
+    use serde_json::json;
+
+    use super::*;
+
+    fn report(state: &str) -> Report {
+        let tasks = json!({"total": 1, "running": 1, "failed": 0});
+        let summary =
+            json!({"name": "shop", "type": "sink", "class": "Sink", "health": "at_risk", "tasks": tasks, "topics": []});
+
+        Report {
+            summary: serde_json::from_value(summary).unwrap(),
+            time_ms: 0,
+            tables: vec![TableView { state: state.to_owned(), ..TableView::default() }],
+            is_running: true,
+            missing: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn needed_copy_blocks_the_wait_only_while_neither_connector_is_copying() {
+        let age = CopyAge { state: CopyState::NeedsCopy, ..CopyAge::default() };
+        let is_blocked = |source, sink| status_by_age(&age, 0, report(source), report(sink)).is_blocked;
+
+        assert!(is_blocked("streaming", "streaming"));
+        assert!(!is_blocked("copying", "streaming"));
+        assert!(!is_blocked("streaming", "copying"));
+
+        let mut idle_sink = report("copying");
+        idle_sink.summary.lag_records = Some(0);
+        assert!(status_by_age(&age, 0, report("streaming"), idle_sink).is_blocked);
+    }
 }
