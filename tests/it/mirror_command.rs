@@ -246,8 +246,10 @@ async fn takes_turns_with_kafkas_script_on_the_same_file() {
     let heartbeats = traffic.source.count("heartbeats").await;
     first.eventually("B->A writes heartbeats", async || traffic.source.count("heartbeats").await > heartbeats).await;
 
-    let status = Command::new(binary()).args(["status", "--url", &url]).output().await.unwrap();
-    assert!(status.status.success(), "{status:?}");
+    // Other connectors and tasks may still be moving to the second process.
+    let status = async || Command::new(binary()).args(["status", "--url", &url]).output().await.unwrap().status;
+    first.eventually("all connectors are healthy", async || status().await.success()).await;
+
     assert!(get(&url, "/metrics").await.to_string().contains("MirrorSourceConnector"));
     let config = get(&url, "/connectors/MirrorSourceConnector/config").await;
     assert_eq!(config["source.cluster.ssl.key.password"], "[hidden]");
