@@ -95,6 +95,7 @@ def real_names(case: schemathesis.Case, connector: str) -> dict[str, str]:
         "topic": worker.TOPIC if case.method != "GET" else choices.choice([worker.TOPIC, "dead-letters"]),
         "logger": "connect_node",
         "member": worker.ADDRESS,
+        "copy": worker.COPY,
     }
 
 
@@ -185,6 +186,8 @@ def undo(case: schemathesis.Case) -> None:
         worker.call("DELETE", "cluster", "members", worker.ADDRESS, "drain")
         for name in worker.CONNECTORS:
             worker.restore_connector(name)
+    elif case.path == "/replications/{copy}":
+        worker.restore_copy()
     elif case.path == "/topics/{topic}":
         worker.call("DELETE", "topics", worker.TOPIC, allow=404)
         worker.fill_topic(worker.TOPIC)

@@ -59,6 +59,23 @@ CONNECTORS = {
 SAVEPOINT = "saved"
 TOPIC = "scratch"
 
+# A stopped copy. No server listens at its source's address.
+COPY = "shop"
+COPY_CONNECTORS = {
+    f"{COPY}-source": {
+        "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
+        "topic.prefix": COPY,
+        "database.hostname": "127.0.0.1",
+        "database.dbname": COPY,
+        "database.user": "app",
+    },
+    f"{COPY}-sink": {
+        "connector.class": "io.confluent.connect.jdbc.JdbcSinkConnector",
+        "topics.regex": rf"{COPY}\..*",
+        "connection.url": "jdbc:sqlite:/scratch/files/copy.db",
+    },
+}
+
 session = requests.Session()
 session.auth = ("admin", PASSWORD)
 
@@ -115,8 +132,14 @@ def restore_connector(name: str) -> None:
         call("POST", "connectors", name, "savepoints", body={"name": SAVEPOINT})
 
 
+def restore_copy() -> None:
+    for name, config in COPY_CONNECTORS.items():
+        call("DELETE", "connectors", name, allow=404)
+        call("POST", "connectors", body={"name": name, "config": config, "initial_state": "STOPPED"})
+
+
 def delete_other_connectors() -> None:
-    for name in set(call("GET", "connectors")) - set(CONNECTORS):
+    for name in set(call("GET", "connectors")) - set(CONNECTORS) - set(COPY_CONNECTORS):
         call("DELETE", "connectors", name)
 
 
@@ -142,6 +165,7 @@ def running_worker(binary: str) -> Iterator[None]:
             fill_topic(topic)
         for name in CONNECTORS:
             restore_connector(name)
+        restore_copy()
         wait_until("there are dead letters", lambda: call("GET", "connectors", "sink", "dead-letters")["records"])
         call("POST", "connectors", "sink", "dead-letters", "replay")
         yield
