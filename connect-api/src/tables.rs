@@ -93,6 +93,13 @@ impl Difference {
             Difference::WrongValues => "wrong_values",
         }
     }
+
+    /// Reverses [`Difference::name`].
+    pub fn from_name(name: &str) -> Option<Difference> {
+        use Difference::{ExtraRows, MissingRows, WrongValues};
+
+        [MissingRows, ExtraRows, WrongValues].into_iter().find(|difference| difference.name() == name)
+    }
 }
 
 /// The current state of a table. Every viewer of the connector can read it, so it must not quote records.
@@ -223,6 +230,11 @@ pub trait TableStore: Send + Sync {
     fn set_memo(&self, table: &str, memo: Option<String>);
     /// See [`TableReporter::memos`].
     async fn memos(&self) -> Result<BTreeMap<String, String>>;
+    /// See [`TableReporter::stored_marks`].
+    async fn marks(&self) -> Result<Vec<(String, Difference, String)>> {
+        Ok(vec![])
+    }
+
     /// See [`TableReporter::copy_requests`].
     async fn copy_requests(&self) -> Result<Vec<CopyRequest>>;
     /// Queues the removal of a copy request.
@@ -344,6 +356,15 @@ impl TableReporter {
         match self.store() {
             Some(store) => store.memos().await,
             None => Ok(self.lock().memos.clone()),
+        }
+    }
+
+    /// Returns the table, difference and message of each of the connector's marks. After a crash, a mark may be stored
+    /// without the memo that followed it.
+    pub async fn stored_marks(&self) -> Result<Vec<(String, Difference, String)>> {
+        match self.store() {
+            Some(store) => store.marks().await,
+            None => Ok(self.marks()),
         }
     }
 

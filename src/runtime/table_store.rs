@@ -102,6 +102,15 @@ impl TableStore for TaskTableStore {
         Ok(memos.into_iter().map(|(key, memo)| (key.table, memo.text)).collect())
     }
 
+    async fn marks(&self) -> Result<Vec<(String, Difference, String)>> {
+        self.flush().await?;
+        let marks = self.offsets.notes().marks().await.map_err(plugin_error)?;
+
+        let decode =
+            |(key, mark): (NoteKey, Note)| Some((key.table, Difference::from_name(&key.difference?)?, mark.text));
+        Ok(marks.into_iter().filter_map(decode).collect())
+    }
+
     async fn copy_requests(&self) -> Result<Vec<CopyRequest>> {
         self.offsets.notes().copy_requests().await.map_err(plugin_error)
     }

@@ -187,6 +187,11 @@ impl NoteWriter {
         memos(&*self.store, &self.connector).await
     }
 
+    /// Returns the stored marks of the connector.
+    pub async fn marks(&self) -> Result<Notes, OffsetError> {
+        marks(&*self.store, &self.connector).await
+    }
+
     pub(super) async fn flush(&self, offsets: &ConnectorOffsets) -> Result<(), OffsetError> {
         let mut written = self.written.lock().await;
         let finished = self.finished.lock().queued.clone();

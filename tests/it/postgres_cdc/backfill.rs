@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use connect_api::tables::{TableReporter, TableState};
+use connect_api::tables::{Difference, TableReporter, TableState};
 use connect_api::testing::MemoryOffsets;
 use connect_api::{CopyRequest, SourceRecord, Value};
 use connect_node::postgres_cdc::connector::PostgresConnectorTask;
@@ -215,6 +215,27 @@ async fn request_for_all_tables_replaces_a_lost_slot() {
     capture.tables().add_copy_request(CopyRequest::new("1", None));
 
     capture.finish(3).await;
+    capture.assert_equal().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn mark_without_its_memo_is_repaired_after_a_restart() {
+    let others = "CREATE TABLE others (id int PRIMARY KEY)";
+    let mut capture = Capture::start(&[ORDERS, TWO_ROWS, others], &[MARKERS, AUTOMATIC]).await;
+    capture.finish(2).await;
+
+    let message = "a column was rewritten. If the automatic copy does not remove this mark, run a snapshot";
+    capture.tables().mark("public.orders", Difference::WrongValues, message);
+    capture.tables().mark("public.others", Difference::ExtraRows, message);
+
+    let mut capture = capture.restart().await;
+    capture.finish(4).await;
+    capture.poll_until(|it| it.tables().marks().len() < 2).await;
+
+    assert_eq!(capture.tables().marks()[0].0, "public.others");
+    assert_eq!(capture.events().iter().filter(|event| *event == "__copy_begin").count(), 1);
+
+    capture.tables().unmark("public.others", Difference::ExtraRows);
     capture.assert_equal().await;
 }
 

@@ -27,7 +27,7 @@ use connect_api::{Condition, HealthReporter};
 use parking_lot::Mutex;
 
 use self::departures::Journal;
-use self::entry::{RepairOptions, RowFault, TableEntry};
+use self::entry::{AUTOMATIC_REMEDY, RepairOptions, RowFault, TableEntry};
 use self::layout::Layout;
 pub(super) use self::layout::StreamPosition;
 use self::memo::Memo;
@@ -147,6 +147,19 @@ impl TableLedger {
         let mut state = self.state.lock();
         let has_memos = state.has_history || state.tables.values().any(|table| table.memo.lost_shape.is_some());
         state.has_lost_memos = had_memos && !has_memos;
+    }
+
+    /// Makes a table due for the automatic copy that its mark announces. A crash may have lost the memo that said so,
+    /// and a new survey does not find a difference that later changes have repaired.
+    pub fn restore_needed_copies(&self, settings: &ConnectorSettings, marks: &[(String, Difference, String)]) {
+        for (name, difference, message) in marks {
+            // Any other mark may outlast the copy, which every restart would then repeat.
+            let is_removed_by_copy = *difference != ExtraRows && !settings.snapshot.queries.contains_key(name);
+
+            if is_removed_by_copy && message.contains(AUTOMATIC_REMEDY) {
+                self.with_table(name, |table| table.memo.needs_copy = true);
+            }
+        }
     }
 
     /// Makes every table due for a definition event.

@@ -126,6 +126,9 @@ impl SourceTask for PostgresConnectorTask {
         let memos = context.health().tables().memos().await?;
         let ledger = Arc::new(TableLedger::new(context.health().clone(), &settings, &memos));
 
+        let marks = context.health().tables().stored_marks().await?;
+        ledger.restore_needed_copies(&settings, &marks);
+
         records.history().restore(&memos, ledger.reporter());
         if settings.provides_definitions {
             ledger.mark_excluded_columns(&records);

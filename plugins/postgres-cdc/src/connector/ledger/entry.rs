@@ -20,6 +20,9 @@ use crate::{Datum, Relation, ReplicaIdentity};
 /// How often a recurring fault renews its mark, which a user may have dismissed.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
 
+/// Identifies the stored marks that an automatic copy should remove.
+pub(super) const AUTOMATIC_REMEDY: &str = "If the automatic copy does not remove this mark";
+
 /// The settings that determine how a mark is repaired.
 #[derive(Default)]
 pub(super) struct RepairOptions {
@@ -197,7 +200,7 @@ impl TableEntry {
         } else if !can_copy {
             "Run `connect-node verify SINK --repair`, which removes this mark once the copy is equal".to_owned()
         } else if self.options.is_automatic && !is_lasting {
-            format!("If the automatic copy does not remove this mark, run `{command}`")
+            format!("{AUTOMATIC_REMEDY}, run `{command}`")
         } else {
             format!("To repair the copy, run `{command}`")
         };
