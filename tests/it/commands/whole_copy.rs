@@ -223,6 +223,7 @@ async fn named_key_keeps_other_keys_and_a_changed_deferrable_key_marks_its_table
     for (table, columns, rows) in [
         ("named", "n int, id int NOT NULL, UNIQUE (id, n) DEFERRABLE", "(NULL, 1), (NULL, 2)"),
         ("nullable", "n int UNIQUE", "(1)"),
+        ("pairs", "id int PRIMARY KEY, place int NOT NULL UNIQUE DEFERRABLE", "(1, 1), (2, 2)"),
         ("ranks", "id int PRIMARY KEY, place int NOT NULL UNIQUE DEFERRABLE", "(1, 1), (2, 2)"),
         ("seats", "place int NOT NULL UNIQUE DEFERRABLE", "(1), (2)"),
     ] {
@@ -230,12 +231,12 @@ async fn named_key_keeps_other_keys_and_a_changed_deferrable_key_marks_its_table
         copy.sql("", &format!("ALTER TABLE {table} REPLICA IDENTITY FULL"));
     }
 
-    let options = "--name=@ --source-setting=message.key.columns=public.named:id;public.ranks:place \
-                   --source-setting=snapshot.automatic=false";
+    let options = "--name=@ --source-setting=snapshot.automatic=false \
+                   --source-setting=message.key.columns=public.named:id;public.ranks:place;public.pairs:id,place";
     copy.replicate("a", options).await.expect(0, &["has caught up"]);
     assert_eq!(copy.sql("a", "SELECT count(*) FROM pg_index WHERE indrelid = 'nullable'::regclass"), "1");
 
-    copy.sql("", "UPDATE named SET id = id + 10");
+    copy.sql("", "UPDATE named SET id = id + 10; UPDATE pairs SET place = 3 - place");
     copy.sql("", "UPDATE ranks SET place = 3 - place; UPDATE seats SET place = 3 - place");
 
     let is_marked = async |table: &str| {
@@ -248,6 +249,7 @@ async fn named_key_keeps_other_keys_and_a_changed_deferrable_key_marks_its_table
         copy.worker.eventually("the table is marked", async || is_marked(table).await).await;
     }
     assert!(!is_marked("public.named").await);
+    assert!(!is_marked("public.pairs").await);
 
     copy.run("delete @ --yes --drop-resources").await.expect(0, &[]);
 }

@@ -32,7 +32,7 @@ pub(in crate::connector) struct Shape {
     pub key: Vec<i32>,
     /// Whether the primary key, or the unique index that substitutes for it, is deferrable.
     pub is_key_deferrable: bool,
-    /// Whether `message.key.columns` names all columns of a deferrable unique index.
+    /// Whether `message.key.columns` names all columns of a deferrable unique index, but not of the primary key.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_named_key_deferrable: bool,
     /// The tables that store the rows, by OID: the partitions, or else the table itself.
@@ -196,8 +196,12 @@ pub(in crate::connector) async fn load_shapes(
             shape.is_key_deferrable = false;
         }
 
+        let names_primary_key = !shape.key.is_empty()
+            && shape.key.iter().all(|number| shape.column(*number).is_some_and(|column| is_named(&column.name)));
+
         let deferrable_indexes: Vec<Vec<String>> = parse(get(row, 1)?)?;
-        shape.is_named_key_deferrable = deferrable_indexes.iter().any(|columns| columns.iter().all(is_named));
+        shape.is_named_key_deferrable =
+            !names_primary_key && deferrable_indexes.iter().any(|columns| columns.iter().all(is_named));
 
         let is_published = |column: &String| table.columns.as_ref().is_none_or(|names| names.contains(column));
         shape
