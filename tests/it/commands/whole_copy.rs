@@ -218,7 +218,7 @@ async fn key_that_works_is_kept_and_a_later_null_marks_its_table() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn named_key_keeps_other_keys_and_a_changed_deferrable_key_marks_its_table() {
+async fn named_key_keeps_other_keys_and_an_unsafe_key_change_marks_its_table() {
     let copy = Fixture::start("memory:a", &[]).await;
     for (table, columns, rows) in [
         ("named", "n int, id int NOT NULL, UNIQUE (id, n) DEFERRABLE", "(NULL, 1), (NULL, 2)"),
@@ -231,25 +231,31 @@ async fn named_key_keeps_other_keys_and_a_changed_deferrable_key_marks_its_table
         copy.sql("", &format!("ALTER TABLE {table} REPLICA IDENTITY FULL"));
     }
 
-    let options = "--name=@ --source-setting=snapshot.automatic=false \
-                   --source-setting=message.key.columns=public.named:id;public.ranks:place;public.pairs:id,place";
+    // With the default replica identity, an update of this table does not have the old value of the named key.
+    copy.sql("", "CREATE TABLE codes (id int PRIMARY KEY, code int NOT NULL UNIQUE); INSERT INTO codes VALUES (1, 1)");
+
+    let options = "--name=@ --source-setting=snapshot.automatic=false --source-setting=message.key.columns=\
+                   public.named:id;public.ranks:place;public.pairs:id,place;public.codes:code";
     copy.replicate("a", options).await.expect(0, &["has caught up"]);
     assert_eq!(copy.sql("a", "SELECT count(*) FROM pg_index WHERE indrelid = 'nullable'::regclass"), "1");
 
-    copy.sql("", "UPDATE named SET id = id + 10; UPDATE pairs SET place = 3 - place");
+    copy.sql("", "UPDATE named SET id = id + 10; UPDATE pairs SET place = 3 - place; UPDATE codes SET code = 2");
     copy.sql("", "UPDATE ranks SET place = 3 - place; UPDATE seats SET place = 3 - place");
 
-    let is_marked = async |table: &str| {
+    let is_marked = async |table: &str, cause: &str| {
         let tables = copy.worker.get(&format!("/connectors/{}-source/tables", copy.name)).await;
         let tables = tables.body.json()["tables"].as_array().unwrap().clone();
 
-        tables.iter().any(|it| it["name"] == table && it.to_string().contains("its deferrable key"))
+        tables.iter().any(|it| it["name"] == table && it.to_string().contains(cause))
     };
-    for table in ["public.ranks", "public.seats"] {
-        copy.worker.eventually("the table is marked", async || is_marked(table).await).await;
+    let (deferrable, partial) = ("its deferrable key", "lacked its old key");
+
+    for (table, cause) in [("public.ranks", deferrable), ("public.seats", deferrable), ("public.codes", partial)] {
+        copy.worker.eventually("the table is marked", async || is_marked(table, cause).await).await;
     }
-    assert!(!is_marked("public.named").await);
-    assert!(!is_marked("public.pairs").await);
+    for table in ["public.named", "public.pairs"] {
+        assert!(!is_marked(table, deferrable).await && !is_marked(table, partial).await, "{table}");
+    }
 
     copy.run("delete @ --yes --drop-resources").await.expect(0, &[]);
 }

@@ -112,7 +112,7 @@ impl TableLedger {
             connector: settings.name.clone(),
             has_markers: settings.has_copy_markers,
             is_automatic: settings.snapshot.is_automatic,
-            follows_rules: settings.provides_positions,
+            has_positions: settings.provides_positions,
             is_for_copy: settings.provides_definitions,
             states_shapes: settings.provides_shapes,
         });

@@ -52,6 +52,7 @@ pub struct TableRecordBuilder {
     snapshot_source: Mutex<Option<(SourcePosition, Value)>>,
     /// Whether the server sends all key columns of the old row.
     has_full_old_keys: bool,
+    has_named_key: bool,
     omitted_columns: Vec<String>,
     doubtful_column: Option<String>,
     /// Builds the records of rows with a null in an enum array, which the regular schema does not allow.
@@ -106,6 +107,7 @@ impl TableRecordBuilder {
         let value = RowReader::new(&table, named_struct("Value").optional(), columns)?;
 
         let (mut key_columns, mut has_full_old_keys) = (vec![], true);
+        let has_named_key = !named_key_positions(settings, &table, relation).is_empty();
         let key_positions = key_positions(settings, &table, relation);
         for &position in &key_positions {
             let column = &relation.columns[position];
@@ -137,6 +139,7 @@ impl TableRecordBuilder {
             envelope,
             snapshot_source: Mutex::default(),
             has_full_old_keys,
+            has_named_key,
             omitted_columns,
             doubtful_column,
             with_null_elements: None,
@@ -222,6 +225,11 @@ impl TableRecordBuilder {
     /// columns.
     pub fn has_full_old_keys(&self) -> bool {
         self.has_full_old_keys
+    }
+
+    /// Returns whether the key comes from `message.key.columns`.
+    pub fn has_named_key(&self) -> bool {
+        self.has_named_key
     }
 
     /// Returns an enum label in the row that did not exist when the table was described. The server sends no
@@ -351,11 +359,16 @@ fn single_event(event: EventParts) -> ChangeEvents {
     [Some(event), None]
 }
 
+fn named_key_positions(settings: &RecordSettings, table: &str, relation: &Relation) -> Vec<usize> {
+    let names: Vec<ColumnName<'_>> = relation.columns.iter().map(|column| column_name(table, column)).collect();
+
+    settings.rules.key_columns(&names)
+}
+
 /// Returns the positions of the record key columns: those in `message.key.columns`, or else the primary key, or else
 /// the replica identity.
 pub(super) fn key_positions(settings: &RecordSettings, table: &str, relation: &Relation) -> Vec<usize> {
-    let names: Vec<ColumnName<'_>> = relation.columns.iter().map(|column| column_name(table, column)).collect();
-    let positions = settings.rules.key_columns(&names);
+    let positions = named_key_positions(settings, table, relation);
     if !positions.is_empty() {
         return positions;
     }

@@ -32,8 +32,8 @@ pub(super) struct RepairOptions {
     pub is_automatic: bool,
     /// Whether the connector is known to feed a copy.
     pub is_for_copy: bool,
-    /// Whether a changed rule for values marks a table.
-    pub follows_rules: bool,
+    /// Enables the marks that came with positions, so that connectors without them keep their health.
+    pub has_positions: bool,
     pub states_shapes: bool,
 }
 
@@ -392,7 +392,11 @@ impl TableEntry {
 
     /// Marks the table if an update may have changed the key in a way that a copy cannot follow.
     pub fn check_key_change(&mut self, records: &TableRecordBuilder, old: Option<&[Datum]>, new: &[Datum]) {
-        if !records.has_full_old_keys() && records.relation().identity == ReplicaIdentity::Index {
+        // Any other key may differ from the replica identity only because the catalog is newer than the update.
+        let has_separate_key = records.relation().identity == ReplicaIdentity::Index
+            || (self.options.has_positions && records.has_named_key());
+
+        if has_separate_key && !records.has_full_old_keys() {
             let cause = || format!("an update lacked its old key, which may differ. {SET_FULL_IDENTITY}");
             self.mark_fault(RowFault::PartialKey, ExtraRows, cause);
         }
@@ -433,7 +437,7 @@ impl TableEntry {
         // The releases that stored no rules had no `exact.values` either.
         let unstored = (current.is_exact && self.memo.has_rows && self.options.is_for_copy).then(Default::default);
         let earlier = self.memo.rules.as_ref().or(unstored.as_ref());
-        let earlier = earlier.filter(|_| self.options.follows_rules || current.is_exact)?;
+        let earlier = earlier.filter(|_| self.options.has_positions || current.is_exact)?;
 
         let columns = records.column_names().filter(|name| self.memo.is_lost || self.memo.sent_columns.contains(*name));
         let rule = earlier.difference(&current, columns)?;
