@@ -4,7 +4,7 @@ import subprocess
 import threading
 import time
 
-from common import EXAMPLES, Broker
+from common import EXAMPLES
 from worker import BOUND, PHASE_SECONDS
 
 
@@ -68,20 +68,3 @@ class Tail(Reader):
 
         worker.wait(PHASE_SECONDS, f"a record with {text}", times)
         return times()[0]
-
-
-class Committed(Reader):
-    """How many committed records a topic, which must exist, has so far."""
-
-    def __init__(self, broker: Broker, topic: str):
-        self.records = 0
-        super().__init__([EXAMPLES / "bench_floor", "count", broker.address, topic])
-
-    def take(self, line: str) -> None:
-        self.records = int(line)
-
-    def is_there(self) -> bool:
-        """Whether there is one."""
-        if self.child.poll() is not None:
-            raise RuntimeError("the committed records could not be counted")
-        return self.records > 0

@@ -7,7 +7,6 @@
 //!
 //! * `create` creates a topic, by default with one partition.
 //! * `end-offset` prints the topic's end offset, and `await-end` waits until it reaches a given value.
-//! * `count` prints the number of committed records whenever it grows, until the process is killed.
 //! * `drip` sends single records at a constant rate until the process is killed.
 //! * `feed` produces numbered, timestamped lines until standard input is closed. Sinks consume them while workers are
 //!   being killed.
@@ -35,7 +34,7 @@ use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
 use self::partitioned::Filling;
 
-const USAGE: &str = "usage: bench_floor (create|end-offset|count) BROKERS TOPIC \
+const USAGE: &str = "usage: bench_floor (create|end-offset) BROKERS TOPIC \
                      | await-end BROKERS TOPIC COUNT | consume BROKERS TOPIC COUNT [RECORD_BYTES] \
                      | drip BROKERS TOPIC RECORDS_PER_SECOND \
                      | feed BROKERS PREFIX TOPICS LINES_PER_SECOND | (create|watch) BROKERS TOPIC PARTITIONS \
@@ -65,7 +64,6 @@ fn main() -> BenchResult {
             println!("{}", end_offset(&consumer(brokers)?, topic)?);
             Ok(())
         }
-        ["count", brokers, topic] => count_committed(brokers, topic),
         ["consume", brokers, topic, count] => measure(|| consume(brokers, topic, count.parse()?, RECORD_BYTES)),
         ["consume", brokers, topic, count, size] => measure(|| consume(brokers, topic, count.parse()?, size.parse()?)),
         ["await-end", brokers, topic, count] => await_end(brokers, topic, count.parse()?),
@@ -155,18 +153,6 @@ fn consume(brokers: &str, topic: &str, count: u64, size: usize) -> BenchResult {
         return Err(format!("read {records} records totalling {bytes} bytes, expected {size} bytes each").into());
     }
     Ok(())
-}
-
-fn count_committed(brokers: &str, topic: &str) -> BenchResult {
-    let mut count = 0;
-    read_batches(brokers, topic, |records| {
-        count += records.len();
-        if !records.is_empty() {
-            println!("{count}");
-        }
-        let keep_reading = true;
-        Ok(keep_reading)
-    })
 }
 
 /// A batch of records, possibly empty.
