@@ -167,6 +167,9 @@ impl Node {
         mode: StorageMode,
         registry: Registry,
     ) -> Result<Node> {
+        // If a hash were the first use of OpenSSL, it would free its state at process exit, while the threads of a
+        // `BackgroundRuntime` may still use it.
+        openssl::init();
         panics::install_panic_hook();
         enable_java_config_providers();
         log_config_notices(&config);

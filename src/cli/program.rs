@@ -186,6 +186,8 @@ impl Program {
         open_files::raise_limit();
         enable_java_config_providers();
         allocator::keep_memory_between_batches();
+        // See `Node::start_with`. Commands such as `doctor` also exit while their threads run.
+        openssl::init();
 
         let command = Arguments::command().name(self.name).version(self.version);
         let matches = help::with_grouped_subcommands(command).try_get_matches().unwrap_or_else(|error| {

@@ -205,11 +205,20 @@ pub fn child_process_uses_tls_at_exit() {
 async fn tls_remains_usable_during_process_exit() {
     let test = concat!(module_path!(), "::child_process_uses_tls_at_exit").split_once("::").unwrap().1;
     let trust = concat!(env!("CARGO_MANIFEST_DIR"), "/crates/keystores/testdata/trust.jks");
-    let settings = [("security.protocol", "SSL"), ("ssl.truststore.location", trust)];
-    let mut worker = Worker::from_test_binary("127.0.0.1:1", &settings, test);
-    worker.start();
-    let status = worker.wait_for_exit(WAIT_TIMEOUT).await;
-    assert!(status.success(), "{status}\n{}", worker.log_tail());
+    let rules = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&rules, "anonymous=view *\n").unwrap();
+
+    // Each of these files is hashed before any connection is opened.
+    let with_trust_store = [("security.protocol", "SSL"), ("ssl.truststore.location", trust)];
+    let with_access_file = [("access.file", rules.path().to_str().unwrap())];
+
+    for settings in [&with_trust_store[..], &with_access_file] {
+        let mut worker = Worker::from_test_binary("127.0.0.1:1", settings, test);
+        worker.start();
+
+        let status = worker.wait_for_exit(WAIT_TIMEOUT).await;
+        assert!(status.success(), "{settings:?}: {status}\n{}", worker.log_tail());
+    }
 }
 
 /// The config repeats every setting for the worker, producers and consumers, as a Java worker's config does. Sinks use
