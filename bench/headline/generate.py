@@ -127,7 +127,7 @@ def summary(results: Results) -> str:
 
     if speeds := speedups(results, SUBSCRIPTION, [*ROWS, TRANSACTIONS_ROW]):
         times = span((speed.median for speed in speeds.values()), 2)
-        lines.append(f"* A copy has {times} times a PostgreSQL subscription's speed.")
+        lines.append(f"* On Kafka, a copy has {times} times a PostgreSQL subscription's speed.")
 
         if run := results.get("delay-near"):
             seconds = statistics.median(values(run, NODE, DELAY)) / 1000
@@ -137,7 +137,7 @@ def summary(results: Results) -> str:
     if speedups(results, JAVA, [JAR_ROW]):
         memory = 100 * ratio(results[JAR_ROW.workload], JAR_ROW.memory).median
         lines.append(
-            f"* Connectors from JARs still need a JVM. With 24 of them, two workers use {memory:.0f} % of Java's memory.\n"
+            f"* JAR connectors still need a JVM. With 24 of them, two workers use {memory:.0f} % of Java's memory.\n"
         )
     return "".join(lines)
 
