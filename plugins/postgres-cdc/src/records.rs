@@ -73,8 +73,8 @@ pub(crate) use value_rules::ValueRules;
 
 /// The remedy for changes that lack old values.
 pub(crate) const SET_FULL_IDENTITY: &str = "\
-    Set REPLICA IDENTITY FULL on the table, unless it has a column list or, from PostgreSQL 18, an unpublished \
-    generated column: the server would then reject its updates";
+    Set REPLICA IDENTITY FULL on the table and its partitions, unless it has a column list or, from PostgreSQL 18, an \
+    unpublished generated column: the server would then reject its updates";
 
 /// Creates the records of one connector.
 pub struct RecordFactory(Arc<SharedRecordState>);

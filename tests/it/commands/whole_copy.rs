@@ -226,10 +226,14 @@ async fn named_key_keeps_other_keys_and_an_unsafe_key_change_marks_its_table() {
         ("pairs", "id int PRIMARY KEY, place int NOT NULL UNIQUE DEFERRABLE", "(1, 1), (2, 2)"),
         ("ranks", "id int PRIMARY KEY, place int NOT NULL UNIQUE DEFERRABLE", "(1, 1), (2, 2)"),
         ("seats", "place int NOT NULL UNIQUE DEFERRABLE", "(1), (2)"),
+        ("texts", "body text NOT NULL UNIQUE DEFERRABLE, n int", "('a', 1)"),
     ] {
         copy.sql("", &format!("CREATE TABLE {table} ({columns}); INSERT INTO {table} VALUES {rows}"));
         copy.sql("", &format!("ALTER TABLE {table} REPLICA IDENTITY FULL"));
     }
+
+    // This key is stored out of line, so the new row of an update of another column does not have it.
+    copy.sql("", "ALTER TABLE texts ALTER body SET STORAGE EXTERNAL; UPDATE texts SET body = repeat('a', 2300)");
 
     // With the default replica identity, an update of this table does not have the old value of the named key.
     copy.sql("", "CREATE TABLE codes (id int PRIMARY KEY, code int NOT NULL UNIQUE); INSERT INTO codes VALUES (1, 1)");
@@ -239,25 +243,69 @@ async fn named_key_keeps_other_keys_and_an_unsafe_key_change_marks_its_table() {
     copy.replicate("a", options).await.expect(0, &["has caught up"]);
     assert_eq!(copy.sql("a", "SELECT count(*) FROM pg_index WHERE indrelid = 'nullable'::regclass"), "1");
 
+    copy.sql("", "UPDATE texts SET n = 2");
     copy.sql("", "UPDATE named SET id = id + 10; UPDATE pairs SET place = 3 - place; UPDATE codes SET code = 2");
     copy.sql("", "UPDATE ranks SET place = 3 - place; UPDATE seats SET place = 3 - place");
 
-    let is_marked = async |table: &str, cause: &str| {
-        let tables = copy.worker.get(&format!("/connectors/{}-source/tables", copy.name)).await;
-        let tables = tables.body.json()["tables"].as_array().unwrap().clone();
-
-        tables.iter().any(|it| it["name"] == table && it.to_string().contains(cause))
-    };
-    let (deferrable, partial) = ("its deferrable key", "lacked its old key");
-
-    for (table, cause) in [("public.ranks", deferrable), ("public.seats", deferrable), ("public.codes", partial)] {
-        copy.worker.eventually("the table is marked", async || is_marked(table, cause).await).await;
+    for (table, cause) in [("ranks", DEFERRED_KEY), ("seats", DEFERRED_KEY), ("codes", PARTIAL_KEY)] {
+        copy.worker.eventually("the table is marked", async || has_mark(&copy, table, cause).await).await;
     }
-    for table in ["public.named", "public.pairs"] {
-        assert!(!is_marked(table, deferrable).await && !is_marked(table, partial).await, "{table}");
+    for table in ["named", "pairs", "texts"] {
+        assert!(!has_mark(&copy, table, DEFERRED_KEY).await && !has_mark(&copy, table, PARTIAL_KEY).await, "{table}");
     }
 
     copy.run("delete @ --yes --drop-resources").await.expect(0, &[]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn named_key_of_a_partitioned_table_is_judged_by_the_old_row_of_its_partition() {
+    let copy = Fixture::start("memory:a", &[]).await;
+
+    // The name of a table says which part of it has REPLICA IDENTITY FULL, and what its record key is.
+    let tables = [
+        ("leaf_code", "leaf_code_all", "code", "n = 2"),
+        ("root_id", "root_id", "id", "code = 2"),
+        ("leaf_new_code", "leaf_new_code_all", "code", "code = 2"),
+        ("root_new_code", "root_new_code", "code", "code = 2"),
+    ];
+    for (table, with_full_identity, ..) in tables {
+        let create = format!(
+            "CREATE TABLE {table} (id int PRIMARY KEY, code int NOT NULL, n int) PARTITION BY RANGE (id); \
+             CREATE TABLE {table}_all PARTITION OF {table} DEFAULT; \
+             ALTER TABLE {with_full_identity} REPLICA IDENTITY FULL; \
+             INSERT INTO {table} VALUES (1, 1, 1)"
+        );
+        copy.sql("", &create);
+    }
+
+    let keys = tables.map(|(table, _, key, _)| format!("public.{table}:{key}")).join(";");
+    let options =
+        format!("--name=@ --source-setting=snapshot.automatic=false --source-setting=message.key.columns={keys}");
+    copy.replicate("a", &options).await.expect(0, &["has caught up"]);
+
+    for (table, .., assignment) in tables {
+        copy.sql("", &format!("UPDATE {table} SET {assignment}"));
+    }
+
+    for table in ["leaf_new_code", "root_new_code"] {
+        copy.worker.eventually("the table is marked", async || has_mark(&copy, table, PARTIAL_KEY).await).await;
+    }
+    for table in ["leaf_code", "root_id"] {
+        assert!(!has_mark(&copy, table, PARTIAL_KEY).await, "{table}");
+    }
+
+    copy.run("delete @ --yes --drop-resources").await.expect(0, &[]);
+}
+
+const DEFERRED_KEY: &str = "its deferrable key";
+const PARTIAL_KEY: &str = "lacked its old key";
+
+async fn has_mark(copy: &Fixture, table: &str, cause: &str) -> bool {
+    let tables = copy.worker.get(&format!("/connectors/{}-source/tables", copy.name)).await;
+    let tables = tables.body.json()["tables"].as_array().unwrap().clone();
+
+    tables.iter().any(|it| it["name"] == format!("public.{table}") && it.to_string().contains(cause))
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -227,6 +227,17 @@ impl TableRecordBuilder {
         self.has_full_old_keys
     }
 
+    /// Returns whether the two rows of an update have different keys.
+    pub(crate) fn changes_key(&self, old: &[Datum], new: &[Datum]) -> bool {
+        let mut values = self.key_positions.iter().map(|position| (old.get(*position), new.get(*position)));
+
+        values.any(|(old, new)| new != old && new != Some(&Datum::Unchanged))
+    }
+
+    pub(crate) fn has_null_in_key(&self, row: &[Datum]) -> bool {
+        self.key_positions.iter().any(|position| row.get(*position) == Some(&Datum::Null))
+    }
+
     /// Returns whether the key comes from `message.key.columns`.
     pub fn has_named_key(&self) -> bool {
         self.has_named_key

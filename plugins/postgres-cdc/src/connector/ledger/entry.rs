@@ -392,29 +392,50 @@ impl TableEntry {
 
     /// Marks the table if an update may have changed the key in a way that a copy cannot follow.
     pub fn check_key_change(&mut self, records: &TableRecordBuilder, old: Option<&[Datum]>, new: &[Datum]) {
-        // Any other key may differ from the replica identity only because the catalog is newer than the update.
-        let has_separate_key = records.relation().identity == ReplicaIdentity::Index
-            || (self.options.has_positions && records.has_named_key());
-
-        if has_separate_key && !records.has_full_old_keys() {
+        if self.may_leave_old_key(records, old, new) {
             let cause = || format!("an update lacked its old key, which may differ. {SET_FULL_IDENTITY}");
             self.mark_fault(RowFault::PartialKey, ExtraRows, cause);
         }
 
         if self.memo.shape.as_ref().is_some_and(|shape| shape.is_key_deferrable || shape.is_named_key_deferrable)
-            && let Some(old) = old
-            && records.key_positions().iter().any(|position| old.get(*position) != new.get(*position))
+            && old.is_some_and(|old| records.changes_key(old, new))
         {
             let cause = "an update changed its deferrable key, so two rows may have shared a key for a while";
             self.mark_fault(RowFault::DeferredKey, MissingRows, || cause.to_owned());
         }
     }
 
+    /// Returns whether an update may have changed the key, although its events delete no row.
+    pub fn may_leave_old_key(&self, records: &TableRecordBuilder, old: Option<&[Datum]>, new: &[Datum]) -> bool {
+        let identity = records.relation().identity;
+        let is_named = self.options.has_positions && records.has_named_key();
+
+        // Any other key may differ from the replica identity only because the catalog is newer than the update.
+        if !is_named && identity != ReplicaIdentity::Index {
+            return false;
+        }
+
+        // The server describes a partitioned table with the identity of its root, but logs that of the partition.
+        match old {
+            Some(_) if records.has_full_old_keys() => false,
+            Some(old) => records.has_null_in_key(old) || records.changes_key(old, new),
+            None if identity == ReplicaIdentity::Full => !self.primary_key_covers(records),
+            None => !records.has_full_old_keys(),
+        }
+    }
+
+    /// Returns whether every column of the record key belongs to the primary key.
+    fn primary_key_covers(&self, records: &TableRecordBuilder) -> bool {
+        let Some(shape) = &self.memo.shape else { return false };
+        let is_in_primary_key =
+            |name: &str| shape.key.iter().filter_map(|it| shape.column(*it)).any(|it| it.name == name);
+
+        records.key_positions().iter().all(|position| is_in_primary_key(&records.relation().columns[*position].name))
+    }
+
     /// A sink cannot find the row that an update or a delete replaces by a key with a NULL.
     pub fn check_old_key(&mut self, records: &TableRecordBuilder, row: &[Datum]) {
-        let is_null = |position: &usize| row.get(*position) == Some(&Datum::Null);
-
-        if self.options.is_for_copy && records.has_full_old_keys() && records.key_positions().iter().any(is_null) {
+        if self.options.is_for_copy && records.has_full_old_keys() && records.has_null_in_key(row) {
             let cause =
                 "a row with NULL in its key has changed. Give the table a primary key, or create the copy again";
             self.mark_fault(RowFault::NullKey, ExtraRows, || cause.to_owned());
