@@ -414,13 +414,16 @@ impl TableLedger {
             }
 
             let keeps_row = match change {
+                // Connectors without positions keep skipping such an update, so that their output does not change.
                 RowChange::Update { old, new }
                     if self.options.has_positions && table.may_leave_old_key(records, old, new) =>
                 {
                     false
                 }
-                RowChange::Update { old, new } => !old.is_some_and(|old| records.changes_key(old, new)),
-                RowChange::Read(_) | RowChange::Insert(_) => true,
+                RowChange::Update { old: Some(old), new } => {
+                    records.key_positions().iter().all(|position| old.get(*position) == new.get(*position))
+                }
+                RowChange::Read(_) | RowChange::Insert(_) | RowChange::Update { .. } => true,
                 RowChange::Delete(_) | RowChange::Truncate => false,
             };
             if !keeps_row {

@@ -415,29 +415,27 @@ impl TableEntry {
             return false;
         }
 
+        let is_in_primary_key = |position: &usize| {
+            let details = records.relation().columns[*position].details.as_ref();
+
+            details.is_some_and(|details| details.primary_key_position.is_some())
+        };
+
         // The server describes a partitioned table with the identity of its root, but logs that of the partition.
         match old {
             Some(_) if records.has_full_old_keys() => false,
             Some(old) => records.has_null_in_key(old) || records.changes_key(old, new),
-            None if identity == ReplicaIdentity::Full => !self.primary_key_covers(records),
+            // Only such a partition logs no old row. With the default identity, its primary key has not changed.
+            None if identity == ReplicaIdentity::Full => !records.key_positions().iter().all(is_in_primary_key),
             None => !records.has_full_old_keys(),
         }
-    }
-
-    /// Returns whether every column of the record key belongs to the primary key.
-    fn primary_key_covers(&self, records: &TableRecordBuilder) -> bool {
-        let Some(shape) = &self.memo.shape else { return false };
-        let is_in_primary_key =
-            |name: &str| shape.key.iter().filter_map(|it| shape.column(*it)).any(|it| it.name == name);
-
-        records.key_positions().iter().all(|position| is_in_primary_key(&records.relation().columns[*position].name))
     }
 
     /// A sink cannot find the row that an update or a delete replaces by a key with a NULL.
     pub fn check_old_key(&mut self, records: &TableRecordBuilder, row: &[Datum]) {
         if self.options.is_for_copy && records.has_full_old_keys() && records.has_null_in_key(row) {
-            let cause =
-                "a row with NULL in its key has changed. Give the table a primary key, or create the copy again";
+            let cause = "a row with NULL in its key has changed. Give the table a primary key, or create the copy \
+                         again. If its key has no NULL, set REPLICA IDENTITY FULL on its partitions";
             self.mark_fault(RowFault::NullKey, ExtraRows, || cause.to_owned());
         }
     }
