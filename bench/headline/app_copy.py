@@ -102,6 +102,7 @@ class Copy:
             source |= {
                 "connector.class": "io.debezium.connector.mysql.MySqlConnector",
                 "database.port": self.source.port,
+                "database.dbname": schema,
                 "database.user": "bench",
                 "database.password": "bench",
                 "database.server.id": 100,
