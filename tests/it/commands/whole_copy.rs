@@ -226,14 +226,14 @@ async fn named_key_keeps_other_keys_and_an_unsafe_key_change_marks_its_table() {
         ("pairs", "id int PRIMARY KEY, place int NOT NULL UNIQUE DEFERRABLE", "(1, 1), (2, 2)"),
         ("ranks", "id int PRIMARY KEY, place int NOT NULL UNIQUE DEFERRABLE", "(1, 1), (2, 2)"),
         ("seats", "place int NOT NULL UNIQUE DEFERRABLE", "(1), (2)"),
-        ("texts", "body text NOT NULL UNIQUE DEFERRABLE, n int", "('a', 1)"),
+        ("essays", "body text NOT NULL UNIQUE DEFERRABLE, n int", "('a', 1)"),
     ] {
         copy.sql("", &format!("CREATE TABLE {table} ({columns}); INSERT INTO {table} VALUES {rows}"));
         copy.sql("", &format!("ALTER TABLE {table} REPLICA IDENTITY FULL"));
     }
 
     // This key is stored out of line, so the new row of an update of another column does not have it.
-    copy.sql("", "ALTER TABLE texts ALTER body SET STORAGE EXTERNAL; UPDATE texts SET body = repeat('a', 2300)");
+    copy.sql("", "ALTER TABLE essays ALTER body SET STORAGE EXTERNAL; UPDATE essays SET body = repeat('a', 2300)");
 
     // With the default replica identity, an update of this table does not have the old value of the named key.
     copy.sql("", "CREATE TABLE codes (id int PRIMARY KEY, code int NOT NULL UNIQUE); INSERT INTO codes VALUES (1, 1)");
@@ -243,14 +243,14 @@ async fn named_key_keeps_other_keys_and_an_unsafe_key_change_marks_its_table() {
     copy.replicate("a", options).await.expect(0, &["has caught up"]);
     assert_eq!(copy.sql("a", "SELECT count(*) FROM pg_index WHERE indrelid = 'nullable'::regclass"), "1");
 
-    copy.sql("", "UPDATE texts SET n = 2");
+    copy.sql("", "UPDATE essays SET n = 2");
     copy.sql("", "UPDATE named SET id = id + 10; UPDATE pairs SET place = 3 - place; UPDATE codes SET code = 2");
     copy.sql("", "UPDATE ranks SET place = 3 - place; UPDATE seats SET place = 3 - place");
 
     for (table, cause) in [("ranks", DEFERRED_KEY), ("seats", DEFERRED_KEY), ("codes", PARTIAL_KEY)] {
         copy.worker.eventually("the table is marked", async || has_mark(&copy, table, cause).await).await;
     }
-    for table in ["named", "pairs", "texts"] {
+    for table in ["named", "pairs", "essays"] {
         assert!(!has_mark(&copy, table, DEFERRED_KEY).await && !has_mark(&copy, table, PARTIAL_KEY).await, "{table}");
     }
 

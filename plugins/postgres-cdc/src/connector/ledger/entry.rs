@@ -421,11 +421,11 @@ impl TableEntry {
             details.is_some_and(|details| details.primary_key_position.is_some())
         };
 
-        // The server describes a partitioned table with the identity of its root, but logs that of the partition.
+        // A partitioned table is described with its root's identity, but each partition logs old rows by its own.
         match old {
             Some(_) if records.has_full_old_keys() => false,
             Some(old) => records.has_null_in_key(old) || records.changes_key(old, new),
-            // Only such a partition logs no old row. With the default identity, its primary key has not changed.
+            // The partition is not FULL. With the default identity, no old row means an unchanged primary key.
             None if identity == ReplicaIdentity::Full => !records.key_positions().iter().all(is_in_primary_key),
             None => !records.has_full_old_keys(),
         }
