@@ -1,4 +1,4 @@
-import { useEffect, useRef } from 'preact/hooks';
+import { useLayoutEffect, useRef } from 'preact/hooks';
 import { formatCount } from '../format';
 import { classes } from './classes';
 import { Icon } from './Icon';
@@ -58,7 +58,8 @@ interface SearchInputProps {
 export function SearchInput(props: SearchInputProps) {
   const { label, value, onInput, placeholder, shortcut, autofocus, class: extra } = props;
   const input = useRef<HTMLInputElement>(null);
-  useEffect(() => {
+  // `useEffect` runs after the paint, and would miss a key that is pressed at once.
+  useLayoutEffect(() => {
     if (!shortcut) return;
     function focusOnSlash(event: KeyboardEvent) {
       const typing = (event.target as Element).closest('input:not([type=checkbox]), textarea, select, dialog');

@@ -1,4 +1,4 @@
-import { useEffect, useRef, useState } from 'preact/hooks';
+import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { Button, Card, Empty, Tag } from '../components';
 import { plural } from '../format';
 import { visible } from '../visible';
@@ -27,7 +27,7 @@ export function SectionList({ sections: all, filter, editor, onShowAll }: Props)
   const { shown: sections, folded } = shownSections(all, filter, opened);
   const cards = useRef<HTMLDivElement>(null);
   const [current, setCurrent] = useState(0);
-  useEffect(() => {
+  useLayoutEffect(() => {
     const follow = () => {
       const tops = [...(cards.current?.children ?? [])].map((card) => card.getBoundingClientRect().top);
       setCurrent(Math.max(0, tops.filter((top) => top < CURRENT_SECTION_PX).length - 1));

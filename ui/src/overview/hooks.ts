@@ -28,7 +28,7 @@ export function useVisibleRange(body: RefObject<HTMLElement | null>, count: numb
     setSize(Math.ceil(innerHeight / ROW_HEIGHT) + 3 * BLOCK_ROWS);
   }, []);
   useLayoutEffect(measure, [count]);
-  useEffect(() => {
+  useLayoutEffect(() => {
     const listeners = new AbortController();
     for (const event of ['scroll', 'resize']) addEventListener(event, measure, { signal: listeners.signal });
     return () => listeners.abort();

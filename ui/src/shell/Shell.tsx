@@ -42,7 +42,7 @@ export function Shell() {
   const [paletteOpen, setPaletteOpen] = useState(false);
   useClusterPolling(VIEWS_WITH_ROWS.includes(route.view) || paletteOpen);
 
-  useEffect(() => {
+  useLayoutEffect(() => {
     function openPalette(event: KeyboardEvent) {
       if (event.key !== 'k' || !(event.ctrlKey || event.metaKey) || !main.current?.offsetParent) return;
       event.preventDefault();

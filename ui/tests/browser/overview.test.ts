@@ -19,6 +19,21 @@ async function createSources({ api }: Pick<Fixture, 'api'>, ...names: string[]):
   for (const name of names) await api.waitForHealth(name, 'healthy');
 }
 
+/** Makes the page press a key as soon as it has rendered `selector`, which is before the browser paints it. */
+async function pressWhenRendered(page: Page, selector: string, key: string, { ctrlKey = false } = {}): Promise<void> {
+  await page.addInitScript(
+    ({ selector, key, ctrlKey }) => {
+      new MutationObserver((_, observer) => {
+        if (!document.querySelector(selector)) return;
+
+        observer.disconnect();
+        document.body.dispatchEvent(new KeyboardEvent('keydown', { key, ctrlKey, bubbles: true }));
+      }).observe(document, { childList: true, subtree: true });
+    },
+    { selector, key, ctrlKey },
+  );
+}
+
 browserTest(
   'an empty cluster is explained, and failures are grouped with one action',
   async ({ tab, page, api, cluster }) => {
@@ -79,6 +94,23 @@ browserTest('the table keeps its filter in the URL and its order under the point
   await tab.assertAccessible();
   await page.keyboard.press('Enter');
   await page.waitForURL((url) => url.hash === `#/connectors/${encodeURIComponent(MARKUP)}`);
+});
+
+browserTest('the shortcut for the filter works as soon as the filter is shown', async ({ tab, page, api }) => {
+  await api.put('shortcut', templateSource('overview', 'users', 1));
+  await pressWhenRendered(page, 'input[type=search]', '/');
+
+  await tab.open();
+
+  await page.getByRole('searchbox').and(page.locator(':focus')).waitFor();
+});
+
+browserTest('the shortcut for the palette works as soon as its button is shown', async ({ tab, page }) => {
+  await pressWhenRendered(page, '[aria-keyshortcuts]', 'k', { ctrlKey: true });
+
+  await tab.open();
+
+  await page.getByRole('dialog', { name: 'Go to a connector' }).waitFor();
 });
 
 browserTest('bulk actions show their effect and follow the role', { user: 'shop-team' }, async ({ tab, page, api }) => {
