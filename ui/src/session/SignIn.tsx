@@ -1,5 +1,5 @@
 import './sign-in.css';
-import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { ApiError, errorMessage } from '../api/client';
 import type { OidcView, WhoAmI } from '../api/types';
 import { Button, ErrorMessage, Segmented } from '../components';
@@ -38,6 +38,10 @@ function Field({ label, name, autocomplete }: { label: string; name: string; aut
   );
 }
 
+function focusFirstInput(container: HTMLElement | null): void {
+  container?.querySelector('input')?.focus();
+}
+
 function CredentialsForm({
   method,
   primary,
@@ -49,7 +53,7 @@ function CredentialsForm({
 }) {
   const form = useRef<HTMLFormElement>(null);
   const [busy, setBusy] = useState(false);
-  useEffect(() => form.current?.querySelector('input')?.focus(), []);
+  useLayoutEffect(() => focusFirstInput(form.current), []);
 
   async function submit(event: SubmitEvent) {
     event.preventDefault();
@@ -136,13 +140,17 @@ function wording({ user, prompt, identity }: Session): [title: string, text: str
 export function SignIn({ identity }: { identity: WhoAmI }) {
   const session = useSession();
   const [title, text] = wording(session);
+  const page = useRef<HTMLElement>(null);
   // A modal dialog of the view behind this page would block it, even though that view is hidden.
   useLayoutEffect(() => {
     for (const dialog of document.querySelectorAll('dialog')) dialog.close();
+
+    // The form could not take the focus while such a dialog was open.
+    focusFirstInput(page.current);
   }, []);
   const lacksRole = session.user !== null && session.prompt === null;
   return (
-    <main class="sign-in">
+    <main ref={page} class="sign-in">
       <img src="icon.svg" width={40} height={40} alt="" />
       <h1>{title}</h1>
       <p class="muted">{text}</p>

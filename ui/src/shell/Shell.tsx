@@ -42,6 +42,7 @@ export function Shell() {
   const [paletteOpen, setPaletteOpen] = useState(false);
   useClusterPolling(VIEWS_WITH_ROWS.includes(route.view) || paletteOpen);
 
+  // `useEffect` runs after the paint, and would miss a key that is pressed at once.
   useLayoutEffect(() => {
     function openPalette(event: KeyboardEvent) {
       if (event.key !== 'k' || !(event.ctrlKey || event.metaKey) || !main.current?.offsetParent) return;

@@ -39,6 +39,21 @@ browserTest('users sign in with a password or a token, and sign out', { user: nu
   await account(page, 'ci edit').waitFor();
 });
 
+browserTest('the sign-in form has the focus as soon as it is shown', { user: null }, async ({ tab, page }) => {
+  await page.addInitScript(() => {
+    new MutationObserver((_, observer) => {
+      if (!document.querySelector('input[name=user]')) return;
+
+      observer.disconnect();
+      if (document.activeElement instanceof HTMLInputElement) document.activeElement.value = 'typed at once';
+    }).observe(document, { childList: true, subtree: true });
+  });
+
+  await tab.open();
+
+  assert.equal(await page.getByLabel('User name').inputValue(), 'typed at once');
+});
+
 browserTest('an expired session asks again, and keeps what was typed', { user: null }, async ({ tab, page }) => {
   tab.allowStatus(401);
   await tab.open('#/workers');
@@ -50,7 +65,7 @@ browserTest('an expired session asks again, and keeps what was typed', { user: n
   await page.getByRole('heading', { name: 'Your session has expired' }).waitFor();
   assert.ok(await page.getByRole('heading', { name: 'Workers' }).isHidden());
   await page.unrouteAll();
-  await page.getByLabel('User name').click();
+  await page.getByLabel('User name').and(page.locator(':focus')).waitFor();
   await enterPassword(page, 'ops', passwordOf('ops'));
   await page.getByText('Live', { exact: true }).waitFor();
   assert.equal(await page.getByLabel('Logger', { exact: true }).inputValue(), 'half typed');
