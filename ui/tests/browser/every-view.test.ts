@@ -45,7 +45,7 @@ browserTest('every view shows markup as text and is accessible', async ({ tab, p
   }
 
   const failed = fragmentOf(views, 'failed connector');
-  await tab.open(failed);
+  await visit(tab, failed, []);
   await page.getByRole('button', { name: 'Show trace' }).click();
   await page.getByRole('group', { name: 'Trace' }).getByText(markup('trace')).waitFor();
   await assertInertAndAccessible(tab, 'trace');
@@ -75,6 +75,7 @@ browserTest('a viewer sees no secret, record or write control', { user: 'viewer'
   const methods = new Set<string>();
   page.on('request', (request) => methods.add(request.method()));
   const forms = ['#/new', '#/replicate', '#/new?class=DatagenSource', `${fragmentOf(views, 'failed connector')}/edit`];
+  await tab.open();
 
   for (const { fragment, shows } of [...views, ...forms.map((fragment) => ({ fragment, shows: ['Not allowed'] }))]) {
     await visit(tab, fragment, shows);

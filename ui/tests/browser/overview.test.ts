@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import type { Page } from 'playwright-core';
-import type { HistoryPage, Overview } from '../../src/api/types';
+import type { ConnectorStatus, HistoryPage, Overview } from '../../src/api/types';
 import { fileSink, templateSource } from '../support/connectors';
 import { browserTest, type Fixture } from '../support/test';
 import { waitFor } from '../support/wait';
@@ -40,7 +40,9 @@ browserTest(
     // The worker suggests an edit for a connector that has never run, and this test is about the restart.
     await page.route(/\/overview(\?|$)/, async (route) => {
       const overview = await api.get<Overview>('/overview');
-      const problems = overview.problems.map((problem) => ({ ...problem, action: 'restart_failed' }));
+      const problems = overview.problems.map((problem) =>
+        problem.health === 'failed' ? { ...problem, action: 'restart_failed' } : problem,
+      );
       await route.fulfill({ json: { ...overview, problems } });
     });
     await tab.open();
@@ -124,9 +126,16 @@ browserTest('bulk actions show their effect and follow the role', { user: 'shop-
   await dialog.getByText('This leaves out web-bulk').waitFor();
   await dialog.getByLabel('Note for the history').fill('Wartung für eine Stunde');
   await dialog.getByRole('button', { name: 'Pause' }).click();
+  await dialog.waitFor({ state: 'detached' });
   for (const name of ['shop-bulk-a', 'shop-bulk-b']) await row(page, name).getByText('Paused').waitFor();
   const { entries } = await api.get<HistoryPage>('/activity?action=paused&user=shop-team&limit=1');
   assert.equal(entries[0]?.note, 'Wartung für eine Stunde');
+
+  // A row shows the requested state, but an export has the one that the connector reports.
+  await waitFor('shop-bulk-a to pause', async () => {
+    const { connector } = await api.get<ConnectorStatus>('/connectors/shop-bulk-a/status');
+    return connector.state === 'PAUSED';
+  });
 
   // The filter hides one of the selected connectors, which must then be left alone.
   await page.getByLabel('Select all').check();

@@ -84,10 +84,21 @@ function listViews(failed: string, rejecting: string): View[] {
   ];
 }
 
-/** Opens a view, and waits until it has loaded completely and shows the texts. */
+/** Changes the fragment, and waits until the page has handled that. `Tab.open` can return before it has. */
+function changeFragment({ page }: Tab, fragment: string): Promise<void> {
+  return page.evaluate(async (fragment) => {
+    const previous = location.hash;
+    location.hash = fragment;
+    if (location.hash === previous) return;
+
+    await new Promise((resolve) => addEventListener('hashchange', resolve, { once: true }));
+  }, fragment);
+}
+
+/** Opens a view in a tab that has loaded the page, and waits until the view is complete and shows the texts. */
 export async function visit(tab: Tab, fragment: string, texts: string[]): Promise<void> {
   const main = tab.page.getByRole('main');
-  await tab.open(fragment);
+  await changeFragment(tab, fragment);
   for (const text of texts) await main.getByText(text).first().waitFor();
   await main.getByRole('status', { name: 'Loading' }).first().waitFor({ state: 'detached' });
 }

@@ -23,6 +23,9 @@ export async function addStep(page: Page, noun: 'transformation' | 'predicate', 
   await dialog.getByRole('radio', { name: type }).check();
   await dialog.getByRole('textbox').fill(alias);
   await dialog.getByRole('textbox').press('Enter');
+
+  // The form moves the focus in the next frame, which would interrupt what the caller types.
+  await waitForFocus(page, `${noun === 'predicate' ? 'predicates' : 'transforms'}.${alias}.type`);
 }
 
 export function saveButton(page: Page): Locator {
