@@ -39,12 +39,15 @@ browserTest('users sign in with a password or a token, and sign out', { user: nu
   await account(page, 'ci edit').waitFor();
 });
 
-browserTest('the sign-in form has the focus as soon as it is shown', { user: null }, async ({ tab, page }) => {
+browserTest('each sign-in form has the focus as soon as it is shown', { user: null }, async ({ tab, page }) => {
   await page.addInitScript(() => {
-    new MutationObserver((_, observer) => {
-      if (!document.querySelector('input[name=user]')) return;
+    const seen = new WeakSet<Element>();
 
-      observer.disconnect();
+    new MutationObserver(() => {
+      const form = document.querySelector('form');
+      if (!form || seen.has(form)) return;
+
+      seen.add(form);
       if (document.activeElement instanceof HTMLInputElement) document.activeElement.value = 'typed at once';
     }).observe(document, { childList: true, subtree: true });
   });
@@ -52,6 +55,10 @@ browserTest('the sign-in form has the focus as soon as it is shown', { user: nul
   await tab.open();
 
   assert.equal(await page.getByLabel('User name').inputValue(), 'typed at once');
+
+  await page.getByRole('button', { name: 'Token' }).click();
+
+  assert.equal(await page.getByLabel('Token').inputValue(), 'typed at once');
 });
 
 browserTest('an expired session asks again, and keeps what was typed', { user: null }, async ({ tab, page }) => {
