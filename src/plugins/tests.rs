@@ -212,6 +212,8 @@ fn built_in_plugin_pinned_to_earlier_release_is_accepted() {
         "[0.3,0.4)",
         "0.4.0",
         "[0.4,0.5)",
+        "0.5.0",
+        "[0.5,0.6)",
     ] {
         assert_eq!(version(registry.select_version(datagen, pinned)), Ok(VERSION), "{pinned}");
     }
