@@ -67,6 +67,7 @@ const TOPIC: &str = "topic";
 const BATCH_SIZE: &str = "batch.size";
 const SCAN_INTERVAL_MS: &str = "scan.interval.ms";
 const PATH_AS_KEY: &str = "path.as.key";
+const HEALTH_WARNINGS: &str = "health.warnings.enable";
 /// The setting for the longest line. The worker derives its default from the producer's settings.
 pub const MAX_LINE_BYTES_SETTING: &str = "max.line.bytes";
 /// Task setting that holds the task's file names as a JSON array. Set by the connector.
@@ -146,6 +147,16 @@ fn definition() -> ConfigDef {
                  producer's max.request.size if a longer line would certainly fail the task. Use -1 for no limit.",
             )
             .optional(),
+        )
+        .define(
+            key(
+                HEALTH_WARNINGS,
+                Type::Boolean,
+                Importance::Low,
+                "Whether the connector is at_risk after a file was rotated to a name that file.pattern also matches, \
+                 which sends its lines twice. With false, this is only shown. Lost lines are always a warning.",
+            )
+            .default_value(true),
         );
     super::in_group("Files", &with_text_settings(definition))
 }
@@ -494,7 +505,7 @@ impl SourceTask for DirectorySourceTask {
         };
         let followers = paths.into_iter().zip(offsets).map(follower).collect::<Result<Vec<_>>>()?;
 
-        let mut incidents = ShownIncidents::default();
+        let mut incidents = ShownIncidents::new(FILE_PATTERN, config.bool(HEALTH_WARNINGS));
         incidents.update(std::mem::take(&mut handover.incidents), context.health(), now);
 
         self.running = Some(TaskState {

@@ -309,6 +309,7 @@ impl SourceTask for FileStreamSourceTask {
                 (Input::File(Box::new(follower)), file_system)
             }
         };
+        let warns_about_repeats = true;
         let mut running = TaskState {
             input,
             file_system,
@@ -320,7 +321,7 @@ impl SourceTask for FileStreamSourceTask {
             schema: schema::STRING.clone(),
             lines: LineBatch::default(),
             reached: ReachedOffsets::default(),
-            incidents: ShownIncidents::default(),
+            incidents: ShownIncidents::new(FILE, warns_about_repeats),
         };
 
         // Read once now so that problems with the file fail the start.

@@ -290,6 +290,28 @@ async fn unreadable_file_is_reported_until_it_is_readable() {
 }
 
 #[tokio::test]
+async fn repeat_after_a_rotation_is_a_notice_if_warnings_are_disabled() {
+    for (settings, expected) in [(&[][..], Severity::Warning), (&[(HEALTH_WARNINGS, "false")], Severity::Info)] {
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name: &str| directory.path().join(name);
+        fs::write(path("a.log"), "one\n").unwrap();
+
+        let props = props(directory.path(), &[&[(TASK_FILES, r#"["a.log"]"#)], settings].concat());
+        let offsets = MemoryOffsets::default();
+        let mut runner = SourceRunner::start(DirectorySourceTask::default(), props, &offsets).await.unwrap();
+        let health = runner.context().health().clone();
+        while runner.poll().await.unwrap().is_empty() {}
+
+        fs::rename(path("a.log"), path("a.log.1")).unwrap();
+        fs::write(path("a.log"), "two\n").unwrap();
+        while runner.poll().await.unwrap().is_empty() {}
+
+        assert_eq!(severities(&health), [expected]);
+        assert!(conditions(&health)[0].contains("a.log.1"));
+    }
+}
+
+#[tokio::test]
 async fn directory_that_cannot_be_listed_is_reported_until_it_is_back() {
     let parent = tempfile::tempdir().unwrap();
     let directory = parent.path().join("logs");

@@ -14,6 +14,8 @@ pub enum IncidentKind {
     PossibleLoss,
     /// A rotated file matches the pattern of a directory source.
     Repeat,
+    /// A compressed file was taken for a rotated version, although it may be a backup of the file that replaced it.
+    PossibleRepeat,
 }
 
 #[derive(Debug, Clone)]
@@ -29,15 +31,25 @@ impl IncidentKind {
             IncidentKind::Loss => "lost-lines",
             IncidentKind::PossibleLoss => "possibly-lost-lines",
             IncidentKind::Repeat => "repeated-lines",
+            IncidentKind::PossibleRepeat => "possibly-repeated-lines",
         }
     }
 }
 
 /// The latest incident of each kind.
-#[derive(Default)]
-pub struct ShownIncidents(Vec<Incident>);
+pub struct ShownIncidents {
+    shown: Vec<Incident>,
+    /// The setting that selects the connector's files.
+    files_setting: &'static str,
+    /// Whether a [`IncidentKind::Repeat`] is a warning, as opposed to a notice.
+    warns_about_repeats: bool,
+}
 
 impl ShownIncidents {
+    pub fn new(files_setting: &'static str, warns_about_repeats: bool) -> Self {
+        ShownIncidents { shown: Vec::new(), files_setting, warns_about_repeats }
+    }
+
     /// Shows the new incidents, and stops showing the expired ones.
     pub fn update(&mut self, new: Vec<Incident>, health: &HealthReporter, now: Instant) {
         for incident in new {
@@ -45,33 +57,40 @@ impl ShownIncidents {
             let condition = match incident.kind {
                 IncidentKind::Loss => Condition::warning(message),
                 IncidentKind::PossibleLoss => Condition::info(message),
-                IncidentKind::Repeat => Condition::warning(message).with_setting("file.pattern"),
+                IncidentKind::Repeat if self.warns_about_repeats => {
+                    Condition::warning(message).with_setting(self.files_setting)
+                }
+                IncidentKind::Repeat | IncidentKind::PossibleRepeat => {
+                    Condition::info(message).with_setting(self.files_setting)
+                }
             };
             health.set(incident.kind.condition_key(), condition);
 
-            self.0.retain(|shown| shown.kind != incident.kind);
-            self.0.push(incident);
+            self.shown.retain(|shown| shown.kind != incident.kind);
+            self.shown.push(incident);
         }
 
-        for expired in self.0.extract_if(.., |shown| now.saturating_duration_since(shown.at) >= SHOWN_FOR) {
+        for expired in self.shown.extract_if(.., |shown| now.saturating_duration_since(shown.at) >= SHOWN_FOR) {
             health.clear(expired.kind.condition_key());
         }
     }
 
     pub fn into_vec(self) -> Vec<Incident> {
-        self.0
+        self.shown
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use connect_api::Severity;
+
     use super::*;
 
     #[test]
     fn incident_is_shown_until_it_expires() {
         let health = HealthReporter::default();
         let at = Instant::now();
-        let mut shown = ShownIncidents::default();
+        let mut shown = ShownIncidents::new("file", true);
 
         shown.update(vec![Incident { kind: IncidentKind::Loss, message: "lost".into(), at }], &health, at);
         shown.update(Vec::new(), &health, at + SHOWN_FOR / 2);
@@ -79,5 +98,24 @@ mod tests {
 
         shown.update(Vec::new(), &health, at + SHOWN_FOR);
         assert!(health.report().conditions.is_empty());
+    }
+
+    #[test]
+    fn only_repeats_can_be_notices() {
+        for (kind, warns_about_repeats, severity, setting) in [
+            (IncidentKind::Loss, false, Severity::Warning, None),
+            (IncidentKind::Repeat, true, Severity::Warning, Some("file")),
+            (IncidentKind::Repeat, false, Severity::Info, Some("file")),
+            (IncidentKind::PossibleRepeat, true, Severity::Info, Some("file")),
+        ] {
+            let health = HealthReporter::default();
+            let at = Instant::now();
+            let incident = Incident { kind, message: "text".into(), at };
+
+            ShownIncidents::new("file", warns_about_repeats).update(vec![incident], &health, at);
+
+            let (condition, _) = &health.report().conditions[0];
+            assert_eq!((condition.severity, condition.setting.as_deref()), (severity, setting), "{kind:?}");
+        }
     }
 }

@@ -52,7 +52,7 @@ impl Sibling {
     }
 
     /// Returns whether `original` has all of the content. Of a compressed file, only the first bytes are compared.
-    fn is_copy_of(&self, original: &File) -> io::Result<bool> {
+    pub fn is_copy_of(&self, original: &File) -> io::Result<bool> {
         match self.version.is_compressed {
             true => {
                 let start = compressed::first_bytes(&self.open()?, COMPARED_BYTES)?;

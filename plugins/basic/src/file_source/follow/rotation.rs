@@ -251,6 +251,10 @@ impl FileFollower {
             return Ok(switched.is_ok());
         }
 
+        if let Some(rotated) = rotated.filter(|_| checkpoint.position > 0) {
+            self.report_if_possible_backup(rotated, &file, now);
+        }
+
         self.log_next_file(&self.path);
         self.switch_to_original(file, &checkpoint.successor(), now)
     }
@@ -543,7 +547,7 @@ impl FileFollower {
         if is_repeated {
             let message = format!(
                 "lines of {} are sent twice, because it was rotated to {}, which file.pattern also matches; use a \
-                 pattern that excludes rotated files",
+                 pattern that excludes rotated files, or accept the repeats with health.warnings.enable=false",
                 self.path.display(),
                 file.version.name
             );
@@ -551,6 +555,22 @@ impl FileFollower {
         }
 
         is_repeated
+    }
+
+    /// Reports a compressed version with whose lines `next` starts. A backup looks the same as the log of a job that
+    /// always writes the same lines, and skipping the start of `next` would lose those.
+    fn report_if_possible_backup(&mut self, version: &Sibling, next: &File, now: Instant) {
+        if !version.version.is_compressed || !version.is_copy_of(next).unwrap_or(false) {
+            return;
+        }
+
+        let message = format!(
+            "{} starts with all lines of {}, which counts as its rotated version, so these lines are sent again; if \
+             that file is a backup, keep backups in another directory",
+            self.path.display(),
+            version.path.display()
+        );
+        self.report(IncidentKind::PossibleRepeat, message, now);
     }
 
     fn log_next_file(&self, next: &Path) {

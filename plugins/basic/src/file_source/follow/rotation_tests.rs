@@ -442,6 +442,34 @@ fn compressed_copy_is_a_backup_if_the_file_continues_it_and_is_long() {
 }
 
 #[test]
+fn short_backup_that_counts_as_a_rotation_is_reported() {
+    let short = numbered_lines(2);
+    let long = numbered_lines(1000);
+
+    for task in [Task::Running, Task::Paused, Task::Stopped] {
+        for (old, kept, is_reported) in [(&short, &*short, true), (&short, &short[..100], false), (&long, &long, false)]
+        {
+            let mut log = LogFixture::new(old);
+            log.drain();
+
+            fs::write(log.sibling("app.log-20261201.gz"), gzip(old.as_bytes())).unwrap();
+            log.wait_for_new_timestamp();
+            append(&log.sibling("next"), &format!("{kept}new\n"));
+            log.rename("next", "app.log");
+            log.resume(task);
+            log.drain();
+
+            let kinds: Vec<_> = log.follower.incidents.iter().map(|incident| incident.kind).collect();
+            assert_eq!(kinds, Vec::from_iter(is_reported.then_some(IncidentKind::PossibleRepeat)), "{task:?}");
+
+            let message = log.incidents();
+            let names_both = message.contains("app.log starts") && message.contains("app.log-20261201.gz");
+            assert_eq!(names_both, is_reported, "{task:?}: {message}");
+        }
+    }
+}
+
+#[test]
 fn dated_file_beside_an_empty_log_is_not_sent() {
     for task in [Task::Running, Task::Stopped] {
         let mut log = LogFixture::new("");
