@@ -29,6 +29,9 @@ const BUFFER_MEMORY_BYTES_MAX: u64 = 1 << 30;
 /// Larger `max.poll.records` values are clamped to this limit.
 const POLL_RECORDS_MAX: usize = 100_000;
 
+const BY_DURATION_ERROR: &str = "by_duration is not supported; use earliest, latest or none, which apply only to \
+                                 partitions without a committed offset, and set the group's offsets to start at a time";
+
 /// The kind of Kafka client being configured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ClientKind {
@@ -255,6 +258,7 @@ fn apply(rule: &Rule, value: &str, props: &Props, translated: &mut ClientSetting
         Action::OffsetReset => match value.to_ascii_lowercase().as_str() {
             word @ ("earliest" | "latest") => set(rule.java, word.to_owned()),
             "none" => set(rule.java, "error".to_owned()),
+            word if word.starts_with("by_duration:") => return Err(BY_DURATION_ERROR.to_owned()),
             _ => return Err(format!("must be earliest, latest or none, but is {value:?}")),
         },
         Action::CompressionLevel(codec, max) => {

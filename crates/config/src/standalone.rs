@@ -61,7 +61,7 @@ impl StandaloneConfig {
         Self::parse(props, &LineNumbers::new(), &environment::variables())
     }
 
-    fn parse(mut props: Props, lines: &LineNumbers, variables: &BTreeMap<String, String>) -> Result<Self> {
+    pub(crate) fn parse(mut props: Props, lines: &LineNumbers, variables: &BTreeMap<String, String>) -> Result<Self> {
         props.retain(|name, _| name == OFFSET_FILE || !is_distributed_only_setting(name));
         let mut worker = WorkerConfig::parse_props(props, lines, variables)?;
         let offset_file = worker.props.get(OFFSET_FILE).map(|file| file.trim()).unwrap_or_default();
@@ -92,6 +92,11 @@ impl WorkerConfig {
 
         vec![&self.config_storage.name, &self.offset_storage.name, &self.status_storage.name, &self.history.topic]
     }
+}
+
+/// Returns whether these settings are meant for standalone mode.
+pub(crate) fn is_standalone(props: &Props) -> bool {
+    props.contains_key(OFFSET_FILE) && !props.contains_key("config.storage.topic")
 }
 
 /// Returns the support level of a setting in standalone mode, given its level in distributed mode.

@@ -29,9 +29,11 @@ pub(crate) mod access_names;
 mod definition;
 mod gossip;
 mod history;
+mod inspection;
 pub mod java;
 mod listeners;
 pub(crate) mod metrics_listeners;
+mod rejected;
 pub mod rest;
 pub mod table;
 
@@ -39,11 +41,13 @@ pub use access_names::check_access_spelling;
 use definition::definition;
 pub use gossip::{GossipConfig, SECRET_MIN_BYTES};
 pub use history::HistoryConfig;
+pub use inspection::Inspection;
 pub use java::JavaConfig;
 use listeners::parse_listeners;
 pub use listeners::{Listener, RestListener, Scheme};
 pub use metrics_listeners::MetricsListener;
 use metrics_listeners::MetricsListeners;
+pub use rejected::RejectedSetting;
 pub use rest::RestConfig;
 
 /// Smaller values of `session.timeout.ms` are raised to this one instead of being rejected, as earlier releases ignored
@@ -282,18 +286,14 @@ impl WorkerConfig {
         lines: &LineNumbers,
         variables: &BTreeMap<String, String>,
     ) -> Result<Self> {
-        let providers = Providers::new(&unresolved, variables)?;
-        let props =
-            jaas_file::with_jaas_credentials(providers.resolve_at_startup(&unresolved)?.into_settings(), variables)?;
+        let (providers, props) = resolve(&unresolved, variables)?;
         let definition = definition();
         access_names::check_settings(&props, &definition)?;
         let (mut props, metrics_listeners, environment_warnings) = apply_java_environment(props, variables);
         let timeout_warning = remove_invalid_session_timeout(&mut props);
         let config = definition.parse(&without_empty_port(&props))?;
-        let (clients, problems, client_warnings) = build_client_props(&props);
-        if !problems.is_empty() {
-            return Err(ConnectError::config(problems.join("; ")));
-        }
+        let (clients, client_problems, client_warnings) = build_client_props(&props);
+        rejected::fail_if_any(&rejected::find(&props, client_problems))?;
         let listeners = parse_listeners("listeners", config.list("listeners"))?;
         let teams = Teams::parse(&props)?;
         let value_warnings = unknown_provider_warnings(&providers, &unresolved, lines)
@@ -383,6 +383,15 @@ impl WorkerConfig {
     }
 }
 
+/// Resolves the references to config providers, and adds the credentials from a JAAS file.
+fn resolve(unresolved: &Props, variables: &BTreeMap<String, String>) -> Result<(Providers, Props)> {
+    let providers = Providers::new(unresolved, variables)?;
+    let resolved = providers.resolve_at_startup(unresolved)?.into_settings();
+    let props = jaas_file::with_jaas_credentials(resolved, variables)?;
+
+    Ok((providers, props))
+}
+
 /// Applies what a Java worker gets from its JVM options and agents. Returns the adjusted settings, the metrics
 /// listeners, and warnings about everything that has no effect.
 fn apply_java_environment(
@@ -436,7 +445,7 @@ struct AllClientProps {
 }
 
 /// Returns the settings of all clients, followed by their errors and warnings.
-fn build_client_props(props: &Props) -> (AllClientProps, Vec<String>, Vec<String>) {
+fn build_client_props(props: &Props) -> (AllClientProps, Vec<RejectedSetting>, Vec<String>) {
     let worker: Props = props
         .iter()
         .filter(|(name, _)| table::is_client_setting(name))
@@ -450,7 +459,8 @@ fn build_client_props(props: &Props) -> (AllClientProps, Vec<String>, Vec<String
     };
     let (mut problems, mut warnings) = (Vec::new(), Vec::new());
     if brokers(&clients.consumer) != brokers(&clients.worker) {
-        problems.push(format!("consumer.bootstrap.servers: {SINK_BROKERS_ERROR}"));
+        let problem = SettingProblem { name: "bootstrap.servers".to_owned(), reason: SINK_BROKERS_ERROR.to_owned() };
+        problems.push(RejectedSetting::of_client("consumer.", &problem));
     }
     let (_, worker_errors) = client_settings::translate(ClientKind::Admin, &clients.worker);
     for (prefix, kind, settings) in [
@@ -462,7 +472,8 @@ fn build_client_props(props: &Props) -> (AllClientProps, Vec<String>, Vec<String
         let (translated, errors) = client_settings::translate(kind, settings);
         // Errors in top-level settings are reported only once, without a prefix.
         let is_not_duplicate = |problem: &&SettingProblem| prefix.is_empty() || !worker_errors.contains(*problem);
-        problems.extend(errors.iter().filter(is_not_duplicate).map(|problem| format!("{prefix}{problem}")));
+        let own_errors = errors.iter().filter(is_not_duplicate);
+        problems.extend(own_errors.map(|problem| RejectedSetting::of_client(prefix, problem)));
         let is_set_for_this_client =
             |warning: &&SettingProblem| prefix.is_empty() || props.contains_key(&format!("{prefix}{}", warning.name));
         warnings.extend(

@@ -5,7 +5,6 @@ use connect_api::Props;
 use connect_keystores::{StoreError, identity, is_pkcs12, is_store, trusted};
 
 use super::login::{BUILT_IN_CLASSES, HANDLER, LoginSettings};
-use super::table::JAVA_CLASS_NOTE;
 use super::{ClientSettings, SettingProblem, SupportLevel, ciphers, jaas, pem};
 
 const PASSWORD_MECHANISMS: &[&str] = &["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
@@ -15,7 +14,10 @@ const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginMod
 
 const JVM_TLS_NOTE: &str = "This configures the JVM's TLS implementation; connect-node uses OpenSSL.";
 const FORMAT_NOTE: &str = "The format is detected from the contents of the file.";
-const SASL_CLASS_NOTE: &str = "only Kafka's default classes and the classes of Amazon MSK IAM are accepted";
+const SSL_ENGINE_NOTE: &str = "the worker process cannot load Java classes; supply the keys and certificates with the \
+                               ssl.keystore.* and ssl.truststore.* settings instead";
+const SASL_CLASS_NOTE: &str = "only Kafka's default classes and the classes of Amazon MSK IAM are accepted; put the \
+                               credentials in sasl.jaas.config instead, where a config provider can supply them";
 
 /// The support level and note of each security setting. A name ending in a dot is a prefix.
 pub const TABLE: &[(&str, SupportLevel, &str)] = &[
@@ -55,7 +57,7 @@ pub const TABLE: &[(&str, SupportLevel, &str)] = &[
         "Uses the Java names. Suites that OpenSSL does not support are skipped with a warning. The TLSv1.3 suites \
          are always offered.",
     ),
-    ("ssl.engine.factory.class", SupportLevel::Rejected, JAVA_CLASS_NOTE),
+    ("ssl.engine.factory.class", SupportLevel::Rejected, SSL_ENGINE_NOTE),
     ("ssl.protocol", SupportLevel::NoEffect, JVM_TLS_NOTE),
     ("ssl.provider", SupportLevel::NoEffect, JVM_TLS_NOTE),
     ("ssl.keymanager.algorithm", SupportLevel::NoEffect, JVM_TLS_NOTE),
@@ -366,7 +368,8 @@ impl<'a> SecurityTranslator<'a> {
         }
         let is_true = |text: &String| text.eq_ignore_ascii_case("true");
         if module.options.get("tokenauth").is_some_and(is_true) {
-            return self.reject("sasl.jaas.config", "delegation tokens (tokenauth) are not supported");
+            let reason = "delegation tokens (tokenauth) are not supported; log in as a SCRAM user instead";
+            return self.reject("sasl.jaas.config", reason);
         }
         match (module.options.get("username"), module.options.get("password")) {
             (Some(user), Some(password)) => {

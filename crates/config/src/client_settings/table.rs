@@ -41,6 +41,7 @@ pub enum Action {
     /// Has no effect and logs a warning with the given reason.
     Ignored(&'static str),
     /// Rejects any value except an empty one or `false`, because ignoring it would change the requested behaviour.
+    /// The text gives the reason and a workaround.
     Rejected(&'static str),
 }
 
@@ -67,10 +68,12 @@ const METADATA_AGE_MAX_MS: i64 = INT_MAX / 1000;
 const WAIT_MIN_MS: i64 = 10;
 /// The minimum metadata age. Sinks rescan for their topics at this interval.
 const METADATA_AGE_MIN_MS: i64 = 100;
-/// The note for settings that name a user-supplied class.
-pub const JAVA_CLASS_NOTE: &str = "the worker process cannot load Java classes";
-const INTERCEPTORS_NOTE: &str =
-    "the worker process cannot load Java classes, so interceptors cannot inspect or modify records";
+const PARTITIONER_CLASS_NOTE: &str = "the worker process cannot load Java classes; remove the setting to partition by \
+                                      key as Java does by default, or set the partition in a transformation";
+const INTERCEPTORS_NOTE: &str = "the worker process cannot load Java classes, so interceptors cannot inspect or modify \
+                                 records; if they add headers, mask or encrypt, do that in a transformation";
+const CONTROLLERS_NOTE: &str = "clients can only connect to brokers, not to controllers; use bootstrap.servers instead";
+const TWO_PHASE_COMMIT_NOTE: &str = "two-phase commit is not supported; remove the setting";
 const METRICS_NOTE: &str = "Java client metrics are not used; the worker serves its metrics at GET /metrics";
 const SERIALIZERS_NOTE: &str = "Converters serialize and deserialize records.";
 const NO_GROUP_NOTE: &str =
@@ -100,7 +103,7 @@ pub fn rule(kind: ClientKind, name: &str) -> Option<&'static Rule> {
 
 const COMMON: &[Rule] = &[
     new_rule("bootstrap.servers", Action::Brokers),
-    new_rule("bootstrap.controllers", Action::Rejected("clients can only connect to brokers, not to controllers")),
+    new_rule("bootstrap.controllers", Action::Rejected(CONTROLLERS_NOTE)),
     new_rule(
         "bootstrap.resolve.timeout.ms",
         Action::NoEffect("Kafka Connect ignores this setting too. Clients keep trying to resolve the brokers' names."),
@@ -157,7 +160,7 @@ const PRODUCER: &[Rule] = &[
     new_rule("transactional.id", Action::Ignored("the runtime generates transactional IDs")),
     // Applies to exactly-once sources. librdkafka's minimum is one second.
     number_rule("transaction.timeout.ms", &["transaction.timeout.ms"], 1000, INT_MAX),
-    new_rule("transaction.two.phase.commit.enable", Action::Rejected("two-phase commit is not supported")),
+    new_rule("transaction.two.phase.commit.enable", Action::Rejected(TWO_PHASE_COMMIT_NOTE)),
     new_rule("compression.type", Action::OneOf(&["none", "gzip", "snappy", "lz4", "zstd"])),
     new_rule("compression.gzip.level", Action::CompressionLevel("gzip", 9)),
     new_rule("compression.lz4.level", Action::CompressionLevel("lz4", 12)),
@@ -166,7 +169,7 @@ const PRODUCER: &[Rule] = &[
         "metadata.max.idle.ms",
         Action::NoEffect("Topic metadata is dropped when the task that wrote to the topic stops."),
     ),
-    new_rule("partitioner.class", Action::Rejected(JAVA_CLASS_NOTE)),
+    new_rule("partitioner.class", Action::Rejected(PARTITIONER_CLASS_NOTE)),
     new_rule("partitioner.ignore.keys", Action::Fixed(&["false"], "records with a key are always partitioned by key")),
     new_rule("partitioner.adaptive.partitioning.enable", Action::NoEffect(PARTITIONER_NOTE)),
     new_rule("partitioner.availability.timeout.ms", Action::NoEffect(PARTITIONER_NOTE)),

@@ -12,6 +12,7 @@ use connect_api::{ConfigDef, ConfigKey, ConnectError, Importance, ParsedConfig, 
 use fancy_regex::Regex;
 
 use super::listeners::{RestListener, parse_listeners};
+use super::rejected::RejectedSetting;
 use super::table;
 use crate::list::{elements, without_empty};
 pub use access::{AccessConfig, OidcClientConfig, OidcConfig};
@@ -26,6 +27,7 @@ pub use users::password_file;
 const HTTPS_PREFIX: &str = "listeners.https.";
 const ADMIN_HTTPS_PREFIX: &str = "admin.listeners.https.";
 
+const EXTENSIONS: &str = "rest.extension.classes";
 const ORIGINS: &str = "access.control.allow.origin";
 const HEADERS: &str = "response.http.headers.config";
 
@@ -146,17 +148,7 @@ pub(super) fn define(definition: ConfigDef) -> ConfigDef {
 
 pub(super) fn parse(config: &ParsedConfig, props: &Props, listeners: &[RestListener]) -> Result<RestConfig> {
     let extensions = without_empty(config.list("rest.extension.classes"));
-    if let Some(class) =
-        extensions.iter().find(|class| !is_basic_auth_extension(class) && !is_harmless_extension(class))
-    {
-        return Err(ConnectError::config(format!(
-            "rest.extension.classes: {class} is not supported. The REST server cannot load Java classes, and ignoring \
-             this one could leave the API unprotected. Use an authenticating proxy or {BASIC_AUTH_EXTENSION} \
-             instead, or remove the class if it is not needed for security"
-        )));
-    }
     let uses_basic_auth = extensions.iter().any(|class| is_basic_auth_extension(class));
-    reject_unsupported_authentication(props, uses_basic_auth)?;
     // Invalid admin listeners, origins and header rules become empty lists. `collect_warnings` reports them.
     let (admin_listeners, admin_tls) =
         parse_admin_listeners(config, props, listeners).map(Result::unwrap_or_default).unzip();
@@ -178,21 +170,38 @@ pub(super) fn parse(config: &ParsedConfig, props: &Props, listeners: &[RestListe
     })
 }
 
-/// Fails if a setting requires authentication that the worker cannot provide, because ignoring it would leave the API
-/// open.
-fn reject_unsupported_authentication(props: &Props, uses_basic_auth: bool) -> Result<()> {
+/// Returns the settings that may require authentication that the worker cannot provide. Ignoring them could leave the
+/// API open.
+pub(super) fn rejected_settings(props: &Props) -> Vec<RejectedSetting> {
+    let extensions = elements(props.get(EXTENSIONS).map_or("", String::as_str));
+    let (supported, unsupported): (Vec<&str>, Vec<&str>) =
+        extensions.partition(|class| is_basic_auth_extension(class) || is_harmless_extension(class));
+
+    let mut rejected = Vec::new();
+    for class in unsupported {
+        let message = format!(
+            "{EXTENSIONS}: {class} is not supported. The REST server cannot load Java classes, and ignoring this one \
+             could leave the API unprotected. Use an authenticating proxy or {BASIC_AUTH_EXTENSION} instead, or \
+             remove the class if it is not needed for security"
+        );
+        rejected.push(RejectedSetting::replaced(EXTENSIONS, &supported.join(","), message));
+    }
+
+    let uses_basic_auth = supported.iter().any(|class| is_basic_auth_extension(class));
     let is_enforced = |name: &str| {
         let is_basic = props.get(name).is_some_and(|method| method.trim().eq_ignore_ascii_case("basic"));
         name == table::AUTHENTICATION_METHOD && is_basic && uses_basic_auth
     };
-    match table::rejected_settings(props).find(|setting| !is_enforced(setting.name)) {
-        None => Ok(()),
-        Some(table::WorkerSetting { name, .. }) => Err(ConnectError::config(format!(
+    for name in table::rejected_settings(props).map(|setting| setting.name).filter(|name| !is_enforced(name)) {
+        let message = format!(
             "{name} is not supported, and ignoring it could leave the REST API open to everyone. Protect the API with \
-             rest.extension.classes={BASIC_AUTH_EXTENSION}, with listeners.https.ssl.client.auth=required, or with an \
+             {EXTENSIONS}={BASIC_AUTH_EXTENSION}, with listeners.https.ssl.client.auth=required, or with an \
              authenticating proxy, and then remove {name}"
-        ))),
+        );
+        rejected.push(RejectedSetting::removed(name, message));
     }
+
+    rejected
 }
 
 /// Parses the `/admin` listeners and the TLS config of the ones that are not also in `main_listeners`. Returns `None`
