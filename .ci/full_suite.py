@@ -28,6 +28,7 @@ GROUPS = {
     "crashes": "kills::|supervision::|callbacks::|exactly_once::",
     "mutations": "guards::",
     "own-worker": "own_worker::",
+    "upgrade": "upgrade::",
     "other": ".",
 }
 # These groups are divided into several parts.

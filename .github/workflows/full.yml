@@ -45,6 +45,9 @@ jobs:
           apt-get install -y -qq --no-install-recommends git ca-certificates
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
+        with:
+          # The upgrade test builds the previous release.
+          fetch-depth: 0
       - name: Restore CI tools, jars and third-party crates
         uses: actions/cache/restore@v4
         with:

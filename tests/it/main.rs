@@ -94,5 +94,7 @@ mod topics;
 mod transform;
 #[cfg(feature = "slow-tests")]
 mod truncation;
+#[cfg(feature = "slow-tests")]
+mod upgrade;
 mod vectors;
 mod workers;
