@@ -3,12 +3,14 @@
 //! * [`ChangeEvent`] reads the envelope: the operation, the table, and the row before and after the change.
 //! * [`FieldType`] says what a field holds, and converts its values to plain ones without losing precision.
 //! * [`Placeholder`] recognizes an omitted value: a large one that an update did not change, and does not repeat.
-//! * [`CopyMarker`], [`ShapeEvent`] and [`Stamp`] are our additions. Sources write them with this crate too.
+//! * [`CopyMarker`], [`InvalidDate`], [`ShapeEvent`] and [`Stamp`] are our additions. Sources write them with this crate
+//!   too.
 
 mod definition;
 mod event;
 mod field_type;
 mod geometry;
+mod invalid_dates;
 mod losses;
 mod placeholder;
 mod plain;
@@ -22,6 +24,7 @@ mod tests;
 pub use definition::{CopyMarker, generated_columns, generated_columns_header, key_columns, key_columns_header};
 pub use event::{ChangeEvent, KeyChange, Operation, SourceTable, is_change_record, is_own_table};
 pub use field_type::{FieldType, SourceColumn};
+pub use invalid_dates::{EventPart, InvalidDate};
 pub use losses::{encoding_loss, has_computed_default, new_column_loss};
 pub use placeholder::Placeholder;
 pub use plain::to_json;

@@ -14,6 +14,8 @@ pub enum Content {
     Float32,
     Float64,
     Temporal,
+    /// Dates or timestamps that are copied even if no calendar has them, as between MySQL servers.
+    AnyDate,
     /// Text whose spaces at the end have no meaning.
     PaddedText,
     Bytes,
@@ -42,9 +44,14 @@ pub struct ColumnRule {
     pub form: Form,
     /// Whether the source's own value is compared, so that a lossy event shows. Otherwise it is the record's value.
     pub uses_source_value: bool,
+    /// Whether the target tells a zero date from null.
+    pub keeps_zero_dates: bool,
 }
 
 impl ColumnRule {
+    /// The cell in which a source returns a zero date. No text of a database looks like it.
+    pub const ZERO_DATE_CELL: &[u8] = b"\0zero date";
+
     /// `source` is `None` if a transformation has produced the field.
     pub fn new(field_type: &FieldType, source: Option<&ColumnType>, target: &ColumnType) -> ColumnRule {
         let pair = ColumnPair {
@@ -57,6 +64,7 @@ impl ColumnRule {
         ColumnRule {
             form: pair.form(field_type),
             uses_source_value: source.is_some() && pair.is_comparable(field_type),
+            keeps_zero_dates: pair.source == Content::AnyDate && pair.target == Content::AnyDate,
         }
     }
 }

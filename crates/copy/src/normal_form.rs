@@ -128,7 +128,8 @@ fn decode(field_type: &FieldType, text: &str) -> Option<String> {
     field_type.to_plain(&value)?.as_str().map(str::to_owned)
 }
 
-/// Omits zeros at the end of the fraction, an offset of zero, and the time of a timestamp at midnight.
+/// Omits zeros at the end of the fraction, an offset of zero, and the time of a timestamp at midnight. MySQL's year 0
+/// becomes 1 BC, unless the month is zero too.
 fn write_time(text: &str, out: &mut Vec<u8>) -> Option<()> {
     let (text, era) = text.strip_suffix(" BC").map_or((text, ""), |text| (text, " BC"));
     let colon = text.find(':').unwrap_or(text.len());
@@ -140,7 +141,11 @@ fn write_time(text: &str, out: &mut Vec<u8>) -> Option<()> {
         _ => (local, offset.trim_end_matches(":00")),
     };
 
-    [local, offset, era].iter().try_for_each(|part| out.write_all(part.as_bytes())).ok()
+    let parts = match local.strip_prefix("0000-").filter(|rest| !rest.starts_with("00")) {
+        Some(rest) => ["0001-", rest, offset, " BC"],
+        None => ["", local, offset, era],
+    };
+    parts.iter().try_for_each(|part| out.write_all(part.as_bytes())).ok()
 }
 
 /// Returns the months and nanoseconds of an interval in PostgreSQL's format or in ISO 8601. A day has 24 hours, as in

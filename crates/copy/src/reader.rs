@@ -3,6 +3,7 @@
 use connect_api::{ConnectError, Result, Value};
 use twox_hash::XxHash3_64;
 
+use crate::column_rule::ColumnRule;
 use crate::interfaces::{EventKind, Key, RowStream, TargetTable};
 use crate::normal_form::Form;
 use crate::plan::{Destination, TablePlan, parts};
@@ -161,7 +162,10 @@ impl TableReader {
     }
 
     fn push_source_value(&self, column: usize, row: Row<'_>, origin: usize, out: &mut RowBatch) {
-        match row.cell(origin) {
+        let counts_as_null =
+            |cell: &[u8]| cell == ColumnRule::ZERO_DATE_CELL && !self.target.rule(column).keeps_zero_dates;
+
+        match row.cell(origin).filter(|cell| !counts_as_null(cell)) {
             Some(text) => out.push_with(|out| self.plan.source.normalize(origin, &self.forms[column], text, out)),
             None => out.push(None),
         }

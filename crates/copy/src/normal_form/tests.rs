@@ -39,6 +39,8 @@ fn times_keep_their_precision_and_offset() {
         &["1970-01-01 00:00:10"],
         &["0044-03-15 00:00:00+00 BC", "0044-03-15 00:00:00+00:00 BC", "0044-03-15 BC"],
         &["0044-03-15"],
+        &["0001-05-17 BC", "0000-05-17", "0000-05-17 00:00:00"],
+        &["0001-05-17"],
         &["infinity", "9223372036854775807"],
     ];
     assert_groups(&Form::Time(FieldType::Timestamp(TimeUnit::Micros)), timestamps);
