@@ -85,7 +85,10 @@ impl TopicAdmin for EmbeddedAdmin {
         let view = self.store.view();
         let found = names.iter().filter_map(|name| {
             let topic = view.meta.topics.get(name.as_str())?;
-            Some((name.clone(), FoundTopic { id: topic.id.into(), partitions: topic.partitions.len() as i32 }))
+            Some((
+                name.clone(),
+                FoundTopic { id: view.meta.public_id(topic), partitions: topic.partitions.len() as i32 },
+            ))
         });
         Ok(found.collect())
     }

@@ -91,6 +91,9 @@ pub(super) struct Meta {
     pub deleted: BTreeMap<u64, u64>,
     /// The last ID assigned to a topic or transaction.
     pub last_id: u64,
+    /// A random number of 32 bits that distinguishes this store's topics from those of other stores. It is 0 in a store
+    /// that was created before version 0.6.
+    pub topic_id_prefix: u64,
 }
 
 /// A single state change.
@@ -195,6 +198,11 @@ impl PartitionRef {
 }
 
 impl Meta {
+    /// Returns the ID that clients see. Sinks store it, and identify the store by the bits above the lowest 64.
+    pub(super) fn public_id(&self, topic: &Topic) -> u128 {
+        u128::from(self.topic_id_prefix) << u64::BITS | u128::from(topic.id)
+    }
+
     pub(super) fn partition(&self, name: &TopicPartition) -> Option<&Partition> {
         self.topics.get(&name.topic)?.partitions.get(usize::try_from(name.partition).ok()?)
     }

@@ -196,7 +196,8 @@ impl Planner {
         CleanupPolicy::parse(name, &config)?;
         set_explicit_retention(&mut config);
         if !self.meta.topics.contains_key(name) {
-            let id = self.meta.last_id + 1;
+            // A store that was restored from a backup must not repeat the IDs that it has assigned after that backup.
+            let id = self.meta.last_id + u64::from(fastrand::u32(1..));
             self.emit(Effect::TopicCreated { name: name.into(), id, partitions, config });
         }
         Ok(())

@@ -26,6 +26,9 @@ const DELETED: TableDefinition<u64, ()> = TableDefinition::new("deleted");
 /// Store-wide counters and identifiers.
 const NUMBERS: TableDefinition<&str, u64> = TableDefinition::new("numbers");
 
+/// The `NUMBERS` key of [`Meta::topic_id_prefix`].
+const TOPIC_ID_PREFIX: &str = "topic id prefix";
+
 /// The format version of these tables and their contents. Increment it on any format change, including a new version
 /// byte in `wire`. An older release then rejects the store when it opens it, instead of failing later when it reads a
 /// row.
@@ -93,6 +96,7 @@ pub(super) fn create_tables(database: &Database) -> StoreResult<u64> {
             None => {
                 numbers.insert("layout", LAYOUT)?;
                 numbers.insert("cluster", fastrand::u64(..))?;
+                numbers.insert(TOPIC_ID_PREFIX, u64::from(fastrand::u32(1..)))?;
             }
         }
         db_transaction.open_table(ROWS)?;
@@ -141,6 +145,7 @@ pub(super) fn load(database: &Database) -> StoreResult<Meta> {
     }
     let last_id = numbers.get("last id")?.map_or(0, |value| value.value());
     meta.last_id = meta.last_id.max(last_id);
+    meta.topic_id_prefix = numbers.get(TOPIC_ID_PREFIX)?.map_or(0, |value| value.value());
     Ok(meta)
 }
 

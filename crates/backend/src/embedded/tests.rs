@@ -17,7 +17,7 @@ use bytes::Bytes;
 
 use self::simulated_disk::SimulatedDisk;
 use super::store::CACHE_BYTES;
-use super::{EmbeddedBackend, OpenStore};
+use super::{EmbeddedBackend, OpenStore, open_store, wire};
 use crate::{
     Ack, Backend, ClientSettings, Isolation, NewTopic, ProducerRecord, ReadBatch, RecordWriter, Result, StartOffset,
     TopicPartition,
@@ -153,7 +153,60 @@ async fn topic_changes_and_deletions_survive_kill() {
     let deleted_topic_id = backend.store.view().meta.last_id;
     let backend = start(&disk.after_power_loss()).unwrap();
     create_topic(&backend, &[]).await;
-    assert!(backend.admin().find_topics(&topic_names).await.unwrap()[TOPIC].id > deleted_topic_id.into());
+    assert!(backend.store.view().meta.topics[TOPIC].id > deleted_topic_id);
+}
+
+async fn topic_id(backend: &EmbeddedBackend) -> u128 {
+    backend.admin().find_topics(&[TOPIC.to_owned()]).await.unwrap()[TOPIC].id
+}
+
+#[tokio::test]
+async fn topic_ids_identify_their_store_and_survive_restart() {
+    let mut prefixes = Vec::new();
+
+    for disk in [SimulatedDisk::new(), SimulatedDisk::new()] {
+        let backend = start(&disk).unwrap();
+        create_topic(&backend, &[]).await;
+        let id = topic_id(&backend).await;
+
+        assert_eq!(topic_id(&start(&disk.after_kill()).unwrap()).await, id);
+        prefixes.push(u32::try_from(id >> u64::BITS).unwrap());
+    }
+
+    assert_ne!(prefixes[0], prefixes[1]);
+}
+
+#[tokio::test]
+async fn restored_store_does_not_repeat_later_topic_ids() {
+    let disk = SimulatedDisk::new();
+    drop(start(&disk).unwrap());
+
+    let mut ids = Vec::new();
+    for backup in [disk.after_kill(), disk.after_kill()] {
+        let backend = start(&backup).unwrap();
+        create_topic(&backend, &[]).await;
+        ids.push(topic_id(&backend).await);
+    }
+
+    assert_ne!(ids[0], ids[1]);
+}
+
+#[tokio::test]
+async fn store_of_an_earlier_release_keeps_its_topic_ids() {
+    let directory = tempfile::tempdir().unwrap();
+    let topic = wire::TopicValue { id: 7, partitions: 1, config: Default::default() };
+
+    let database = redb::Database::create(directory.path().join("store.redb")).unwrap();
+    let transaction = database.begin_write().unwrap();
+    let numbers = redb::TableDefinition::<&str, u64>::new("numbers");
+    let topics = redb::TableDefinition::<&str, &[u8]>::new("topics");
+
+    transaction.open_table(numbers).unwrap().insert("layout", 1).unwrap();
+    transaction.open_table(topics).unwrap().insert(TOPIC, &*wire::encode_value(&topic)).unwrap();
+    transaction.commit().unwrap();
+    drop(database);
+
+    assert_eq!(topic_id(&EmbeddedBackend { store: open_store(directory.path()).unwrap() }).await, 7);
 }
 
 #[tokio::test]
