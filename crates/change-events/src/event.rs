@@ -114,6 +114,11 @@ impl<'a> ChangeEvent<'a> {
     pub fn is_within_snapshot(&self) -> bool {
         text(self.source, "snapshot") == Some("true")
     }
+
+    /// Returns whether this is known to be the last row of the table's snapshot.
+    pub fn ends_snapshot(&self) -> bool {
+        matches!(text(self.source, "snapshot"), Some("last" | "last_in_data_collection"))
+    }
 }
 
 fn text<'a>(parent: &'a Struct, field: &str) -> Option<&'a str> {

@@ -43,20 +43,23 @@ impl MemoryStore {
 }
 
 impl MemoryTable {
-    fn apply(&mut self, record: &SinkRecord, event: ChangeEvent<'_>) {
+    /// Returns whether it had the old row.
+    fn apply(&mut self, record: &SinkRecord, event: ChangeEvent<'_>) -> bool {
         let key = &record.key.value;
         let is_old_row = |row: &(Value, Struct)| match key {
             Value::Null => event.before.is_some_and(|before| before.values() == row.1.values()),
             key => row.0 == *key,
         };
 
+        let found = self.rows.iter().position(is_old_row);
         if event.operation == Operation::Truncate {
             self.rows.clear();
-        } else if let Some(index) = self.rows.iter().position(is_old_row) {
+        } else if let Some(index) = found {
             self.rows.remove(index);
         }
 
         self.rows.extend(event.after.map(|row| (key.clone(), row.clone())));
+        found.is_some()
     }
 
     fn has_duplicate(&self, column: &str) -> bool {
@@ -91,7 +94,11 @@ impl Contents {
 
         for record in work.writes.iter().map(|index| &work.records[*index]) {
             let event = read(record)?;
-            self.tables.entry(event.table.name.to_owned()).or_default().apply(record, event);
+            let had_row = self.tables.entry(event.table.name.to_owned()).or_default().apply(record, event);
+
+            if event.before.is_some() && !had_row && work.checked.iter().any(|table| table.name == event.table.name) {
+                return Err(failure(FailureKind::MissingRow, "a change has found no row"));
+            }
         }
 
         for (recopy, indexes) in &work.copied {

@@ -1,15 +1,19 @@
 //! Holds what a task knows about one partition, and compares it with the target and the topic.
 
+use std::sync::Arc;
+
 use connect_api::SinkRecord;
 use connect_api::tables::Difference;
-use connect_change_events::{ChangeEvent, CopyMarker, SourceTable};
+use connect_change_events::{ChangeEvent, CopyMarker, SourceTable, Stamp, is_own_table};
 
+use crate::alteration::AppliedShape;
 use crate::offset_set::OffsetSet;
 use crate::rule::Rule;
 use crate::state::{EarlierRows, Facts, History, SourceName, State, Table, TargetName};
 use crate::store::Row;
 
-const MISSED_RECORDS: &str = "the sink may have missed records, because of retention, a new topic or a changed offset";
+const MISSED_RECORDS: &str =
+    "the sink may have missed records, because of retention, a new or restored topic, or a changed offset";
 const LOST_TABLE: &str = "the target's table was dropped or replaced";
 const NEW_NAME: &str = "its earlier rows were written to a table with another name";
 const DEFERRED_COPY: &str = "it may have missed changes while it had rows from before this copy";
@@ -52,8 +56,12 @@ pub(crate) struct Found {
     pub has_rows: bool,
     /// Whether it exists, and is meant to have other rows too.
     pub is_merged: bool,
-    /// What an ended copy of the same name knew about these rows.
-    pub predecessor: Option<Table>,
+    /// Whether an ended copy of the same name has written these rows, and this one takes them over.
+    pub is_inherited: bool,
+    /// The shape that it got from records which the state does not cover.
+    pub shape: Option<Arc<AppliedShape>>,
+    /// See [`Table::shape_precedes`].
+    pub shape_precedes: Option<(u64, u64)>,
     /// Whether the sink compares the keys of these rows with those that the source sends.
     pub matches_keys: bool,
 }
@@ -124,6 +132,23 @@ impl Progress {
 
     pub fn table_of(&self, record: &SinkRecord) -> Option<usize> {
         self.find(record, ChangeEvent::read(record).ok()??.table)
+    }
+
+    /// Returns whether the state has the stamps or the times that [`Progress::is_unseen`] compares.
+    pub fn recognizes_records(&self) -> bool {
+        self.state.max_timestamp.is_some() || self.state.tables.iter().any(|table| table.stream.run() > 0)
+    }
+
+    /// Returns whether a record is a change event that is later than all those which the state covers.
+    pub fn is_unseen(&self, record: &SinkRecord, is_ordered: bool) -> bool {
+        let Ok(Some(event)) = ChangeEvent::read(record) else { return false };
+        let mut tables = self.state.tables.iter().filter(|table| table.source.as_table() == event.table);
+
+        match Stamp::of(record).filter(|_| is_ordered) {
+            _ if is_own_table(event.table.name) => false,
+            Some(stamp) => !tables.any(|table| table.stream.has_passed(&stamp)),
+            None => self.state.max_timestamp.is_some() && record.timestamp > self.state.max_timestamp,
+        }
     }
 
     /// Marks a table, so that a repeated copy which has already begun does not remove the mark.
@@ -282,6 +307,7 @@ impl Progress {
         table.facts = None;
         table.other_offsets = None;
         table.shaped_run = None;
+        table.coverage = None;
     }
 
     /// Has the parked tables with these IDs dropped, if they still exist.
@@ -318,13 +344,23 @@ impl Progress {
         // Retention also deletes the transaction marker after the last record.
         let is_marker = self.state.is_transactional && offset == self.cursor + 1 && offset > self.row.next_offset;
 
-        self.cursor = offset;
-        self.row.next_offset = offset;
-        self.is_dirty = true;
+        self.move_to(offset);
 
         if !is_marker {
             self.on_missed_records();
         }
+    }
+
+    /// Continues at `offset`, from which on the topic has other records than those that were written.
+    pub fn on_reused_offset(&mut self, offset: i64) {
+        self.move_to(offset);
+        self.on_missed_records();
+    }
+
+    fn move_to(&mut self, offset: i64) {
+        self.cursor = offset;
+        self.row.next_offset = offset;
+        self.is_dirty = true;
     }
 
     pub fn on_missed_records(&mut self) {
@@ -353,7 +389,7 @@ impl Progress {
 
     /// Adds the table of a record.
     pub fn add_table(&mut self, record: &SinkRecord, source: SourceTable<'_>, found: Found) {
-        let Found { target, facts, has_rows, is_merged, predecessor, matches_keys } = found;
+        let Found { target, facts, has_rows, is_merged, is_inherited, shape, shape_precedes, matches_keys } = found;
         let has_earlier_rows = self.had_earlier_rows && has_rows && matches_keys;
         let State { history, tables, .. } = &mut self.state;
 
@@ -366,8 +402,9 @@ impl Progress {
         let mut table = Table { source: SourceName::new(source), route, target, exists, facts, ..Table::default() };
         table.stream.expects_gap = is_known_source || !matches!(history, History::New | History::Replayed);
         table.is_rewound = *history == History::Rewound && exists;
-        table.shape = predecessor.as_ref().and_then(|predecessor| predecessor.shape.clone());
-        table.is_foreign = is_merged || (has_rows && predecessor.is_none() && *history == History::New);
+        table.shape = shape;
+        table.shape_precedes = shape_precedes;
+        table.is_foreign = is_merged || (has_rows && !is_inherited && *history == History::New);
         table.is_foreign |= has_earlier_rows;
         table.earlier_rows = has_earlier_rows.then_some(EarlierRows::Unlisted);
         tables.push(table);
@@ -387,7 +424,7 @@ impl Progress {
             History::Adopted if !exists => self.doubt(index, LOST_TABLE),
             History::Rewound if !(has_rows || is_merged) && record.original_offset > 0 => self.doubt(index, LOST_TABLE),
             History::Replayed if has_rows => self.doubt(index, REPLAYED),
-            History::New if predecessor.is_some() => self.doubt(index, "it has the rows of an ended copy"),
+            History::New if is_inherited => self.doubt(index, "it has the rows of an ended copy"),
             History::New if has_rows => {
                 self.mark(index, Difference::ExtraRows, HAD_ROWS.to_owned());
                 self.set_earlier_rows(index, matches_keys.then_some(EarlierRows::Unlisted));

@@ -7,6 +7,7 @@ mod check;
 mod earlier_rows;
 mod handover;
 mod partition;
+mod predecessor;
 mod write;
 
 use std::borrow::Cow;
@@ -30,6 +31,8 @@ pub const MEMO_PREFIX: &str = "__position:";
 const OFF: &str = "off";
 /// Ends the key of a partition's second memo, which exists while one of its tables has earlier rows.
 const EARLIER_ROWS_SUFFIX: &str = ":earlier";
+/// Ends the key of the memo that has the columns of a partition's tables.
+const SHAPES_SUFFIX: &str = ":shapes";
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// The check before an offset commit is skipped if the last one is younger than this.

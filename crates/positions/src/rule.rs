@@ -5,6 +5,7 @@ pub(crate) enum Rule {
     CompareToken,
     CheckWhileIdle,
     DoubtAfterReset,
+    DoubtAfterReusedOffset,
     DoubtAfterSequenceGap,
     DoubtAfterFork,
     DoubtAfterSecondSnapshot,

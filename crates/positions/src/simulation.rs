@@ -2,6 +2,7 @@
 //!
 //! `CONNECT_NODE_COPY_SEEDS` sets the number of seeds.
 
+mod lost_state;
 mod renames;
 mod sink;
 mod source;
@@ -23,6 +24,8 @@ use crate::rule::{REMOVED, Rule};
 const STEPS: usize = 200;
 /// The topic of both tables, in the histories that have only one.
 const MERGED: &str = "merged";
+/// The ID of a topic in an embedded store, which the histories with an even seed use.
+const EMBEDDED_TOPIC_ID: u128 = 1 << 64 | 1;
 const SECOND_COPY_ROW: Cells = [IDS, -1, 0];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,7 +85,8 @@ impl World {
         let empty = target.lock().clone();
 
         let names = if random.u8(..4) == 0 { &[MERGED][..] } else { &TABLES };
-        let topics = names.iter().map(|name| (TopicPartition::new(*name, 0), Log::default())).collect();
+        let log = Log { id: if seed.is_multiple_of(2) { EMBEDDED_TOPIC_ID } else { u128::MAX }, ..Log::default() };
+        let topics = names.iter().map(|name| (TopicPartition::new(*name, 0), log.clone())).collect();
         let health = HealthReporter::default();
         let settings = Settings { conflicts_max: if random.bool() { 3 } else { 1000 }, ..Settings::new("sink") };
 

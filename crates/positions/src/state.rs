@@ -5,7 +5,7 @@ use std::fmt;
 use std::ops::Not;
 use std::sync::Arc;
 
-use connect_change_events::SourceTable;
+use connect_change_events::{SourceTable, Stamp};
 use serde::{Deserialize, Serialize};
 
 use crate::alteration::AppliedShape;
@@ -30,6 +30,12 @@ pub(crate) struct State {
     pub leftovers: Vec<TargetName>,
     /// The tables whose marks are to be removed, each with the differences that remain.
     pub repaired: BTreeMap<String, BTreeSet<String>>,
+    /// The embedded store that has the topic, if its topic IDs identify it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub embedded_store: Option<u32>,
+    /// The highest timestamp among the change events whose stamps are missing or unordered.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_timestamp: Option<i64>,
 }
 
 impl State {
@@ -42,6 +48,8 @@ impl State {
             tables: Vec::new(),
             leftovers: Vec::new(),
             repaired: BTreeMap::new(),
+            embedded_store: None,
+            max_timestamp: None,
         }
     }
 
@@ -117,6 +125,9 @@ pub(crate) struct Table {
     /// The last shape that the source has stated.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shape: Option<Arc<AppliedShape>>,
+    /// Set if an earlier state has left that shape: the run and the sequence of an event that follows it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shape_precedes: Option<(u64, u64)>,
     /// The last run that has stated a shape, if the target's table has that shape.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shaped_run: Option<u64>,
@@ -125,6 +136,9 @@ pub(crate) struct Table {
     pub renames: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub parked: Vec<Parked>,
+    /// Set for a table without a key that is known to have its source's rows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub coverage: Option<Coverage>,
 }
 
 impl Table {
@@ -138,6 +152,15 @@ impl Table {
         matches!(self.earlier_rows, Some(EarlierRows::Unlisted | EarlierRows::Listed(_)))
     }
 
+    /// Takes the stamp of a shape event. A sink that has gone back must not take an old shape for a change.
+    pub fn forget_later_shape(&mut self, stamp: Option<Stamp>) {
+        let Some(next) = self.shape_precedes.take() else { return };
+
+        if stamp.is_none_or(|stamp| (stamp.run, stamp.sequence) < next) {
+            self.shape = None;
+        }
+    }
+
     pub fn remember_rename(&mut self, id: String) {
         if !self.renames.contains(&id) {
             self.renames.push(id);
@@ -147,6 +170,15 @@ impl Table {
             self.renames.remove(0);
         }
     }
+}
+
+/// When a table without a key has every row that its source can delete.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Coverage {
+    /// During this run, which has begun to read the table and sends no delete before it has finished.
+    Run(u64),
+    Always,
 }
 
 /// What is known about the rows that a table had before its first event.

@@ -1,5 +1,6 @@
 //! Decides what one transaction does with the next records of a partition.
 
+mod keyless;
 mod shapes;
 
 use std::borrow::Cow;
@@ -15,7 +16,7 @@ use crate::conflicts::supersede;
 use crate::progress::{Progress, REPLAYED, SHARED, Wish};
 use crate::replica::Settings;
 use crate::rule::Rule;
-use crate::state::{Recopy, Table, TargetName};
+use crate::state::{Coverage, Recopy, Table, TargetName};
 use crate::store::{Marker, Row, Work};
 
 /// What to do with records that belong in their table.
@@ -170,6 +171,10 @@ impl Planner<'_> {
         let stamp = Stamp::of(event.record).filter(|_| self.partitions == 1);
         step.work.may_repeat |= stamp.is_none();
 
+        if stamp.is_none() {
+            progress.state.max_timestamp = progress.state.max_timestamp.max(event.record.timestamp);
+        }
+
         let stream = &mut progress.state.tables[event.table].stream;
         let verdict = stamp.map(|stamp| stream.accept(&stamp, self.settings.may_miss_records));
 
@@ -184,10 +189,18 @@ impl Planner<'_> {
             return;
         }
 
+        if let Some(stamp) = &stamp {
+            self.check_keyless(step, event, stamp);
+        }
+
+        let progress = &mut step.progress;
         match event.change.operation {
             Operation::Define if Stamp::of(event.record).is_some_and(|stamp| stamp.is_announcement()) => {}
             Operation::Define => match ShapeEvent::of(event.record) {
-                Ok(Some(subject)) => self.follow(step, event, subject),
+                Ok(Some(subject)) => {
+                    progress.state.tables[event.table].forget_later_shape(stamp);
+                    self.follow(step, event, subject);
+                }
                 Ok(None) if progress.state.tables[event.table].is_absent && !step.is_alone => {}
                 Ok(None) => self.define(step, event),
                 Err(cause) => progress.doubt(event.table, cause),
@@ -370,6 +383,7 @@ impl Planner<'_> {
         } else {
             progress.state.tables[event.table].unwritten.remove(0..recopy.begin);
             progress.state.tables[event.table].is_foreign = false;
+            progress.state.tables[event.table].coverage = (!recopy.has_key).then_some(Coverage::Always);
             progress.set_earlier_rows(event.table, None);
         }
 
@@ -424,6 +438,7 @@ fn begin_recopy(progress: &mut Progress, event: Event<'_>, id: String) -> Option
     table.is_doubted = false;
     table.is_marked = false;
     table.is_abandoned = false;
+    table.coverage = None;
     table.last_copy = Some(id);
     table.recopy = Some(Recopy { begin, table: table.target.clone(), work_table, has_key, marks: BTreeSet::new() });
     table.recopy.clone()

@@ -54,6 +54,8 @@ pub struct Work<'a> {
     pub has_shapes: bool,
     /// Whether the records may repeat earlier ones, because they have no stamps.
     pub may_repeat: bool,
+    /// The tables without a key in which each update and delete must [find its row](FailureKind::MissingRow).
+    pub checked: Vec<TargetName>,
 }
 
 pub enum Marker {
@@ -77,6 +79,8 @@ pub enum FailureKind {
     Recopy { is_lost: bool },
     /// The table cannot take its new shape and keep its rows equal.
     NeedsCopy,
+    /// An update or a delete has found no row in a [checked](Work::checked) table.
+    MissingRow,
     /// The table cannot be written now.
     Blocked,
     /// No table can be written now.

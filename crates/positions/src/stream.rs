@@ -43,6 +43,16 @@ impl Stream {
         self.is_replaying
     }
 
+    /// Returns the run and the sequence of the next event.
+    pub fn next(&self) -> (u64, u64) {
+        (self.run, self.next_sequence)
+    }
+
+    /// Returns whether an event precedes the next one.
+    pub fn has_passed(&self, stamp: &Stamp) -> bool {
+        (stamp.run, stamp.sequence) < self.next()
+    }
+
     /// `is_filtered` says that the sink's worker may drop events on purpose.
     pub fn accept(&mut self, stamp: &Stamp, is_filtered: bool) -> Verdict {
         if stamp.run < self.run && stamp.sequence > 0 {

@@ -11,8 +11,10 @@ use connect_change_events::ChangeEvent;
 use tokio::time::Instant;
 use twox_hash::XxHash3_64;
 
-use super::{EARLIER_ROWS_SUFFIX, MEMO_PREFIX, Settings};
+use super::predecessor::ShapeMemo;
+use super::{EARLIER_ROWS_SUFFIX, MEMO_PREFIX, SHAPES_SUFFIX, Settings};
 use crate::progress::{Mark, Progress, Wish};
+use crate::rule::Rule;
 use crate::store::{Failure, Store};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -28,6 +30,14 @@ pub(super) struct Partition {
     pub id: String,
     /// Where it continues without a stored position: at first the consumer group's offset, and then the last commit's.
     pub fallback_offset: i64,
+    /// See [`embedded_store`].
+    pub embedded_store: Option<u32>,
+    /// The offset before which the topic is known to have the very records that were written.
+    ///
+    /// An embedded store that is restored from a backup assigns the later offsets again. Its consumer group's offset
+    /// comes from the same backup, so the task starts there, and checks the records up to its stored position.
+    checked_until: i64,
+    pub shapes: ShapeMemo,
     /// `None` while it is paused.
     pub progress: Option<Progress>,
     /// Whether this task has replaced the stored token.
@@ -65,13 +75,24 @@ pub(super) fn row_id(context: &SinkTaskContext, settings: &Settings, name: &Topi
     format!("{owner:016x}{log:016x}")
 }
 
+/// Returns the number of the embedded store that has a topic, which is 0 for any store from before version 0.6. Its IDs
+/// have that number above 64 bits of their own, whereas those of Kafka fill all 128 bits.
+fn embedded_store(topic_id: u128) -> Option<u32> {
+    u32::try_from(topic_id >> u64::BITS).ok()
+}
+
 impl Partition {
     pub fn new(context: &SinkTaskContext, settings: &Settings, name: &TopicPartition) -> Partition {
+        let group_offset = context.read_start(name).unwrap_or(0);
+
         Partition {
             context: context.clone(),
             name: name.clone(),
             id: row_id(context, settings, name),
-            fallback_offset: context.read_start(name).unwrap_or(0),
+            fallback_offset: group_offset,
+            embedded_store: context.topic_id(&name.topic).and_then(embedded_store),
+            checked_until: group_offset,
+            shapes: ShapeMemo::default(),
             progress: None,
             has_fenced: false,
             has_earlier_rows: false,
@@ -99,6 +120,10 @@ impl Partition {
 
     pub fn earlier_rows_key(&self) -> String {
         format!("{}{EARLIER_ROWS_SUFFIX}", self.memo_key())
+    }
+
+    pub fn shapes_key(&self) -> String {
+        format!("{}{SHAPES_SUFFIX}", self.memo_key())
     }
 
     pub fn set_earlier_rows_memo(&mut self, has_rows: bool) {
@@ -145,8 +170,10 @@ impl Partition {
 
     pub fn pause(&mut self) {
         if let Some(progress) = self.progress.take() {
-            self.limit = Some(progress.written_until());
-            self.seek(progress.written_until());
+            let limit = progress.written_until().min(self.checked_until);
+
+            self.limit = Some(limit);
+            self.seek(limit);
         }
 
         self.context.pause(slice::from_ref(&self.name));
@@ -156,7 +183,7 @@ impl Partition {
     pub fn forget(&mut self, stored: i64) {
         tracing::warn!(partition = %self.name, stored, "the target has another position than this task has written");
 
-        self.limit = self.progress.take().map(|progress| progress.written_until().min(stored));
+        self.limit = self.progress.take().map(|progress| progress.written_until().min(self.checked_until).min(stored));
         self.retry_at = Instant::now();
     }
 
@@ -166,7 +193,13 @@ impl Partition {
 
         self.has_earlier_rows = progress.had_earlier_rows;
 
-        self.seek(progress.cursor);
+        progress.state.embedded_store = self.embedded_store.filter(|number| *number != 0);
+
+        if !(self.embedded_store.is_some() && progress.recognizes_records()) {
+            self.checked_until = progress.row.next_offset;
+        }
+
+        self.seek(progress.cursor.min(self.checked_until));
         self.context.resume(slice::from_ref(&self.name));
 
         self.progress = Some(progress);
@@ -181,7 +214,15 @@ impl Partition {
     pub fn on_reset(&mut self, offset: i64) {
         // A paused partition meets the same reset when it seeks to its stored position.
         let Some(progress) = &mut self.progress else { return };
+
+        // Retention has only deleted records that were about to be checked.
+        if self.checked_until < offset && offset <= progress.cursor {
+            self.checked_until = offset;
+            return;
+        }
+
         progress.on_reset(offset);
+        self.checked_until = offset;
 
         if let Some(wait) = &mut self.wait {
             wait.until = 0;
@@ -192,6 +233,27 @@ impl Partition {
     pub fn end_deferral_if_due(&mut self) {
         if self.progress.as_ref().is_some_and(|it| it.is_deferring && !it.is_recopying() && self.is_due()) {
             self.pause();
+        }
+    }
+
+    /// Moves the position back if one of the records before it is not the one that was written.
+    pub fn check_offsets(&mut self, records: &[SinkRecord]) {
+        let Some(progress) = self.progress.as_mut().filter(|_| !self.has_moved) else { return };
+        let position = progress.row.next_offset;
+        let Some(last) = records.last().filter(|_| self.checked_until < position) else { return };
+
+        let is_ordered = self.context.partition_count(&self.name.topic).unwrap_or(1) == 1;
+        let mut unchecked = records.iter().filter(|it| (self.checked_until..position).contains(&it.original_offset));
+        let unseen = unchecked.find(|record| progress.is_unseen(record, is_ordered));
+
+        match unseen.filter(|_| Rule::DoubtAfterReusedOffset.applies()) {
+            Some(SinkRecord { original_offset: offset, .. }) => {
+                tracing::warn!(partition = %self.name, offset, position, "the topic has reused offsets, as after a restore");
+
+                progress.on_reused_offset(*offset);
+                self.checked_until = *offset;
+            }
+            None => self.checked_until = (last.original_offset + 1).clamp(self.checked_until, position),
         }
     }
 
@@ -233,6 +295,15 @@ impl Partition {
     pub fn on_commit(&mut self, mut progress: Progress) {
         self.stored_marks.retain(|mark| mark.offset > progress.cursor);
         self.fallback_offset = progress.written_until();
+
+        if self.progress.as_ref().is_some_and(|before| self.checked_until >= before.row.next_offset) {
+            self.checked_until = progress.row.next_offset;
+        }
+
+        if self.shapes.update(&progress.state.tables) {
+            self.tables().set_memo(&self.shapes_key(), self.shapes.encode());
+        }
+
         progress.marks.clear();
         self.set_earlier_rows_memo(progress.has_earlier_rows());
 

@@ -9,7 +9,6 @@ use tokio::time::Instant;
 
 use super::{Groups, Replica};
 use crate::progress::{Found, HAD_ROWS};
-use crate::state::History;
 use crate::step::{Planner, Step, Treatment};
 use crate::store::{Failure, FailureKind, Marker, Store};
 
@@ -30,7 +29,10 @@ impl<S: Store> Replica<S> {
     pub(super) async fn write(&mut self, mut groups: Groups<'_>) -> connect_api::Result<()> {
         let mut work = Vec::new();
         for (name, partition) in &mut self.partitions {
-            let records = partition.take_work(groups.remove(name).unwrap_or_default());
+            let records = groups.remove(name).unwrap_or_default();
+            partition.check_offsets(&records);
+
+            let records = partition.take_work(records);
             work.extend(records.map(|records| (name.clone(), records)));
         }
 
@@ -161,7 +163,8 @@ impl<S: Store> Replica<S> {
             };
 
             match failure.kind {
-                FailureKind::NeedsCopy => self.allow_loss(name, &records[0], failure).await?,
+                FailureKind::MissingRow if count > 1 => size = count / 2,
+                FailureKind::NeedsCopy | FailureKind::MissingRow => self.allow_loss(name, &records[0], failure).await?,
                 _ if alters => return Err(failure),
                 _ if failure.is_unstorable && writes_rows && count == 1 => {
                     self.mark_omitted(name, &records[0], failure).await?;
@@ -282,16 +285,23 @@ impl<S: Store> Replica<S> {
         }
 
         let mut predecessor = None;
-        if has_rows && self.settings.follows_shapes && self.progress(name).state.history == History::New {
-            let mut tables = self.stored_tables(source.name).await?.into_iter();
-            predecessor = tables
-                .find(|it| it.facts == facts && it.source.as_table() == source && !it.is_foreign && !it.is_shared);
+        let mut recalled = None;
+
+        if let Some(facts) = &facts {
+            if has_rows {
+                predecessor = self.find_predecessor(name, source, facts).await?;
+            }
+            recalled = self.recall_shape(name, source, facts).await?;
         }
+
+        let is_inherited = predecessor.is_some();
+        let shape_precedes = recalled.as_ref().map(|known| known.precedes);
+        let shape = recalled.map(|known| known.shape).or_else(|| predecessor?.shape);
 
         // A managed copy must not come to own, and later drop, a table because its keys happen to match.
         let matches_keys = self.store.matches_keys() && !self.settings.follows_shapes;
 
-        let found = Found { target, facts, has_rows, is_merged, predecessor, matches_keys };
+        let found = Found { target, facts, has_rows, is_merged, is_inherited, shape, shape_precedes, matches_keys };
         self.progress(name).add_table(record, source, found);
         Ok(())
     }
@@ -324,7 +334,7 @@ impl<S: Store> Replica<S> {
         Ok(())
     }
 
-    /// Asks for a copy, after which a table may take its new shape at the cost of its rows.
+    /// Asks for a copy, after which a table may take its new shape at the cost of its rows, and may lack a row.
     async fn allow_loss(
         &mut self,
         name: &TopicPartition,

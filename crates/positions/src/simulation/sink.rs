@@ -15,8 +15,10 @@ use crate::{Facts, Failure, FailureKind, Replica, Row, Settings, Store, TargetNa
 
 pub type Topics = BTreeMap<TopicPartition, Log>;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Log {
+    /// The topic's ID, or 0 if the brokers have none.
+    pub id: u128,
     pub records: Vec<Record>,
     /// Retention has deleted the records before this offset.
     pub start: i64,
@@ -36,6 +38,7 @@ impl Task {
         let context = SinkTaskContext::default().with_health(health.clone());
         let positions: Offsets = topics.iter().map(|(name, log)| (name.clone(), log.committed)).collect();
         context.set_read_starts(positions.clone());
+        context.set_topic_ids(topics.iter().map(|(name, log)| (name.topic.to_string(), log.id)).collect());
 
         let messages_left = Arc::new(AtomicI64::new(i64::MAX));
         let connection = Connection { store: store.clone(), messages_left: messages_left.clone() };

@@ -91,6 +91,12 @@ impl Database {
         }
     }
 
+    pub fn delete(&mut self, table: &'static str, row: Cells) {
+        let position = Position { commit: self.log.len() as u64 + 1, index: 1, time: self.tick() as u64 };
+
+        self.log.push(Change { table, before: Some(row), after: None, position });
+    }
+
     pub fn has_truncated(&self, table: &str) -> bool {
         self.log.iter().any(|change| change.table == table && change.before.is_none() && change.after.is_none())
     }

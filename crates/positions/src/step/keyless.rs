@@ -1,0 +1,49 @@
+//! Decides whether an update or a delete must find its row in a table without a key.
+//!
+//! Such a change identifies its row by all values, so a miss means that the table differs from its source. However, a
+//! source also sends the changes of a table whose rows it has yet to read.
+
+use connect_change_events::{Operation, Phase, Stamp, key_columns};
+
+use super::{Event, Planner, Step};
+use crate::state::Coverage;
+
+impl Planner<'_> {
+    /// Follows the table's first copy, and has the store check the event if the table must have its row.
+    pub(super) fn check_keyless(&self, step: &mut Step<'_>, event: Event<'_>, stamp: &Stamp) {
+        let table = &mut step.progress.state.tables[event.table];
+        if !event.record.key.value.is_null() && event.change.operation != Operation::Define {
+            table.coverage = None;
+            return;
+        }
+
+        // Between markers, only the end of the copy counts.
+        if table.is_stale() || table.is_abandoned {
+            return;
+        }
+
+        // Only PostgreSQL's source reads all tables before it streams.
+        let precedes_stream = stamp.phase == Phase::Snapshot && event.change.table.is_postgres();
+        let this_run = Some(Coverage::Run(stamp.run));
+
+        match event.change.operation {
+            Operation::Read if event.change.ends_snapshot() => table.coverage = Some(Coverage::Always),
+            // If this snapshot is interrupted, the same run may stream before it reads the table again.
+            Operation::Read if precedes_stream && event.change.is_within_snapshot() => table.coverage = None,
+            Operation::Read => table.coverage = this_run,
+            // An empty table has no read event.
+            Operation::Define if precedes_stream && key_columns(event.record).is_some_and(|key| key.is_empty()) => {
+                table.coverage = this_run;
+            }
+            Operation::Update | Operation::Delete if [this_run, Some(Coverage::Always)].contains(&table.coverage) => {
+                table.coverage = Some(Coverage::Always);
+
+                let gets_all_rows = !stamp.is_filtered && !self.settings.may_miss_records;
+                if gets_all_rows && self.settings.deletes_stale_rows && !step.work.checked.contains(&table.target) {
+                    step.work.checked.push(table.target.clone());
+                }
+            }
+            _ => {}
+        }
+    }
+}
