@@ -155,6 +155,11 @@ pub trait CopyTarget: CopyConnector {
         "each missing table and its primary key"
     }
 
+    /// Says what a sink with these settings creates for its own use, for the plan.
+    fn own_tables(&self, _config: &Props) -> Option<String> {
+        None
+    }
+
     /// Returns the schema of all tables, which is empty by default. Returns `None` if a user has chosen their names.
     fn schema(&self, _config: &Props) -> Option<String> {
         Some(String::new())

@@ -9,6 +9,7 @@ use connect_copy::{
 };
 use connect_database_url::{Client, DatabaseUrl, DriverOptions, Parameters, Product, TlsMode};
 
+use crate::position_table::{OWN_SCHEMA, TABLE_NAME};
 use crate::sink::{AIVEN, CONFLUENT, verification_target};
 
 const DEFAULT_SCHEMA: &str = "public";
@@ -102,6 +103,16 @@ impl CopyConnector for JdbcTarget {
 impl CopyTarget for JdbcTarget {
     fn endpoint(&self, database: &ReplicationDatabase, source: &dyn CopySource) -> Result<Endpoint, String> {
         server::endpoint(database, |url, endpoint| configure(url, source, endpoint))
+    }
+
+    fn own_tables(&self, config: &Props) -> Option<String> {
+        let name = match config.get(URL).and_then(|url| Product::of_url(url)) {
+            Some(Product::Postgres) => format!("{OWN_SCHEMA}.{TABLE_NAME} (or {TABLE_NAME} in the default schema)"),
+            _ => TABLE_NAME.to_owned(),
+        };
+
+        let stores_positions = is_enabled(config, connect_positions::ENABLE_SETTING);
+        stores_positions.then(|| format!("the table {name} for the sink's positions, unless it exists"))
     }
 
     fn schema(&self, config: &Props) -> Option<String> {

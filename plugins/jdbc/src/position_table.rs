@@ -1,6 +1,7 @@
 //! Reads and writes the table in which sinks store their positions. `docs/internals/copies.md` explains its purpose.
 
 mod location;
+mod publications;
 #[cfg(all(test, feature = "sqlite"))]
 mod tests;
 
@@ -9,6 +10,7 @@ use connect_copy::moving::PROMOTED_STATE;
 use connect_positions::Row;
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
+pub(crate) use self::location::OWN_SCHEMA;
 use crate::error::{ErrorReason, Result, SqlError};
 use crate::write::{Guard, Prelude};
 use crate::{Database, Dialect, Product, Select, TableName};
@@ -55,11 +57,14 @@ impl PositionTable {
         }
     }
 
-    /// Fails if [`open`](Self::open) would lack a privilege. Creates nothing.
-    pub async fn check_privileges(database: &Database) -> Result<()> {
+    /// Returns the table that [`open`](Self::open) would, or fails if that would lack a privilege. Creates nothing.
+    pub async fn plan(database: &Database, connector: &str) -> Result<PositionTable> {
         let locations = Box::pin(location::survey(database)).await?;
 
-        if locations.usable.is_empty() { locations.new.map(drop) } else { Ok(()) }
+        match PositionTable::choose(database, locations.usable, connector).await? {
+            Some(table) => Ok(table),
+            None => Ok(PositionTable { name: locations.new?.name }),
+        }
     }
 
     /// Returns the sinks whose copies were promoted, each with the statement that deletes this record.
@@ -169,7 +174,9 @@ impl PositionTable {
         };
 
         let ids: Vec<String> = rows.iter().map(|(_, row)| literal(&row.id)).collect();
-        Guard { sql, rows: rows.len() as u64, selection: format!("{table} WHERE id IN ({})", ids.join(",")) }
+        let selection = format!("{table} WHERE id IN ({})", ids.join(","));
+
+        Guard { sql, rows: rows.len() as u64, selection, checked_tables: Vec::new() }
     }
 
     /// Returns a prelude that locks a row and checks its token, but leaves it unchanged.
@@ -178,7 +185,8 @@ impl PositionTable {
         let filter = format!("WHERE id = {}", literal(id));
         let replace = |old: i64, new: i64| format!("UPDATE {table} SET token = {new} {filter} AND token = {old}");
 
-        let guard = Guard { sql: replace(token, !token), rows: 1, selection: format!("{table} {filter}") };
+        let selection = format!("{table} {filter}");
+        let guard = Guard { sql: replace(token, !token), rows: 1, selection, checked_tables: Vec::new() };
         Prelude { guard: Some(guard), statements: vec![replace(!token, token)] }
     }
 

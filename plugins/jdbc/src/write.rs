@@ -10,10 +10,13 @@ use num_bigint::BigInt;
 use crate::dialect::dml::StatementTarget;
 pub use crate::dialect::dml::WriteAction;
 use crate::error::{ErrorReason, Result, SqlError};
-use crate::table::{Column, Table};
+use crate::table::{Column, Table, TableName};
 
 /// How long a transaction with a [`Prelude`] may keep its locks while the server waits for the worker.
 pub(crate) const FROZEN_CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Our own SQLSTATE for a delete that has found no row in a [checked table](Guard::checked_tables).
+pub(crate) const MISSING_ROW: &str = "40Z02";
 
 /// An `UPDATE` that must change exactly `rows` rows, or else its transaction writes nothing.
 #[derive(Debug, Clone)]
@@ -23,6 +26,8 @@ pub(crate) struct Guard {
     /// The table and the `WHERE` clause that select those rows.
     #[cfg_attr(not(feature = "postgres"), allow(dead_code))]
     pub selection: String,
+    /// The transaction also writes nothing if a [`WriteAction::DeleteOne`] finds no row in one of these tables.
+    pub checked_tables: Vec<TableName>,
 }
 
 impl Guard {
@@ -37,6 +42,20 @@ pub(crate) struct Prelude {
     pub guard: Option<Guard>,
     /// Statements without parameters. On MySQL, each must be a single one, and DDL commits what precedes it.
     pub statements: Vec<String>,
+}
+
+impl Prelude {
+    /// Returns whether each row of a write has to delete one.
+    pub fn checks(&self, write: &Write<'_>) -> bool {
+        write.action == WriteAction::DeleteOne
+            && self.guard.as_ref().is_some_and(|guard| guard.checked_tables.contains(&write.table.name))
+    }
+}
+
+pub(crate) fn missing_row_error() -> SqlError {
+    let message = "it has no key, and lacks a row that the source has updated or deleted";
+
+    SqlError::new(ErrorReason::Rejected, message).with_codes(MISSING_ROW, None)
 }
 
 /// How a transaction ends.

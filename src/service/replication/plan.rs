@@ -187,6 +187,7 @@ impl<'a> Planner<'a> {
 
         let when = if self.source.states_definitions(source_config) { "" } else { ", when its first row arrives" };
         sink.creates.push(format!("{}{when}", self.target.new_tables()));
+        sink.creates.extend(self.target.own_tables(&sink.config));
         sink
     }
 

@@ -1,5 +1,6 @@
 //! Runs a transaction with a [`Prelude`] in two round trips: one for the guard, and one for all small statements.
 
+use mysql_async::Params;
 use mysql_async::prelude::Queryable;
 
 use super::Connection;
@@ -7,7 +8,7 @@ use super::errors::{to_sql_error, to_write_error};
 use super::literals::inline;
 use super::write::{PreparedWrite, row_size};
 use crate::error::{ErrorReason, Result};
-use crate::write::{FROZEN_CLIENT_TIMEOUT, Prelude, Write};
+use crate::write::{FROZEN_CLIENT_TIMEOUT, Prelude, Write, missing_row_error};
 
 /// A statement with more bytes of values keeps its parameters, which the server reads faster than literals.
 const INLINED_BYTES_MAX: usize = 64 << 10;
@@ -15,6 +16,8 @@ const INLINED_BYTES_MAX: usize = 64 << 10;
 const SCRIPT_BYTES_MAX: usize = 1 << 20;
 /// The number of statements that [`inexact_delete`] returns.
 const INEXACT_STATEMENTS: usize = 2;
+/// Follows those statements, to count the deletes that have found no row.
+const COUNT_MISS: &str = "SET @connect_missed = @connect_missed + (@connect_deleted = 0 AND ROW_COUNT() = 0)";
 
 /// Statements that are sent in one request. The server stops at the first one that fails.
 #[derive(Default)]
@@ -44,15 +47,28 @@ impl Connection {
             self.append(&mut script, statement, None).await?;
         }
 
+        let has_checks = prepared.iter().any(|(_, write)| prelude.checks(write));
+        if has_checks {
+            self.append(&mut script, "SET @connect_missed = 0", None).await?;
+        }
+
         for (statement, write) in prepared {
+            let is_checked = prelude.checks(write);
+
             let Some(statements) = without_params(&statement, write, self.script_limit()) else {
                 self.flush(&mut script).await?;
-                self.send(statement, write).await?;
+
+                match is_checked {
+                    true => self.delete_existing(statement, write).await?,
+                    false => self.send(statement, write).await?,
+                }
                 continue;
             };
 
             for sql in statements {
+                let sql = if is_checked { format!("{sql}; {COUNT_MISS}") } else { sql };
                 self.append(&mut script, &sql, Some(write)).await?;
+                script.writes.extend(is_checked.then_some(Some(write)));
 
                 if statement.inexact_sql.is_some() {
                     script.writes.extend([Some(write); INEXACT_STATEMENTS]);
@@ -60,9 +76,34 @@ impl Connection {
             }
         }
 
+        if has_checks {
+            self.flush(&mut script).await?;
+
+            let missed = self.conn.query_first("SELECT @connect_missed > 0").await;
+            if missed.map_err(|error| to_sql_error(&error))? == Some(true) {
+                return Err(missing_row_error());
+            }
+        }
+
         let commit = self.end_statements("COMMIT");
         self.append(&mut script, &commit, None).await?;
         self.flush(&mut script).await
+    }
+
+    /// Runs the deletes for a table without a key, and fails if one finds no row.
+    async fn delete_existing(&mut self, statement: PreparedWrite, write: &Write<'_>) -> Result<()> {
+        'rows: for row in statement.rows {
+            for sql in [&statement.sql].into_iter().chain(&statement.inexact_sql) {
+                let result = self.conn.exec_drop(sql.as_str(), Params::Positional(row.clone())).await;
+                result.map_err(|error| to_write_error(write, &error))?;
+
+                if self.conn.affected_rows() > 0 {
+                    continue 'rows;
+                }
+            }
+            return Err(missing_row_error());
+        }
+        Ok(())
     }
 
     /// Starts the transaction and checks the guard.

@@ -8,7 +8,7 @@ use crate::grants::{self, Grant, Privilege, query, text};
 use crate::{Database, Dialect, Product, TableName};
 
 /// On PostgreSQL, this schema keeps the table apart from the user's own.
-const OWN_SCHEMA: &str = "__connect";
+pub(crate) const OWN_SCHEMA: &str = "__connect";
 
 /// Describes our schema `$1`, and then the schemas in the search path. `$2` is the name of the table.
 const POSTGRES_SCHEMAS: &str = "\
@@ -38,18 +38,23 @@ pub(super) struct NewTable {
 
 impl NewTable {
     pub fn statement(&self, dialect: Dialect) -> String {
-        let (id, text, options) = match dialect.product {
-            Product::MySql => ("CHAR(32)", "LONGTEXT", " ENGINE=InnoDB CHARACTER SET utf8mb4 COLLATE utf8mb4_bin"),
-            Product::Postgres | Product::Sqlite => ("TEXT", "TEXT", ""),
-        };
+        let table = create_table(dialect, &self.name);
 
-        let table = format!(
-            "CREATE TABLE {} (id {id} NOT NULL PRIMARY KEY, connector {text} NOT NULL, topic {text} NOT NULL, \
-             token BIGINT NOT NULL, next_offset BIGINT NOT NULL, state {text} NOT NULL){options}",
-            dialect.quote_table(&self.name)
-        );
         if self.needs_schema { format!("CREATE SCHEMA {OWN_SCHEMA}; {table}") } else { table }
     }
+}
+
+pub(super) fn create_table(dialect: Dialect, name: &TableName) -> String {
+    let (id, text, options) = match dialect.product {
+        Product::MySql => ("CHAR(32)", "LONGTEXT", " ENGINE=InnoDB CHARACTER SET utf8mb4 COLLATE utf8mb4_bin"),
+        Product::Postgres | Product::Sqlite => ("TEXT", "TEXT", ""),
+    };
+
+    format!(
+        "CREATE TABLE {} (id {id} NOT NULL PRIMARY KEY, connector {text} NOT NULL, topic {text} NOT NULL, \
+         token BIGINT NOT NULL, next_offset BIGINT NOT NULL, state {text} NOT NULL){options}",
+        dialect.quote_table(name)
+    )
 }
 
 pub(super) async fn survey(database: &Database) -> Result<Locations> {

@@ -47,6 +47,8 @@ pub(super) enum Step {
 pub(super) enum Failure {
     Request(Stage, Error),
     Copy(usize, CopyFailure),
+    /// A checked write has changed no row.
+    MissingRow,
 }
 
 /// Owns its data, so that it can run on another tokio task. The first step begins the transaction.
@@ -60,9 +62,7 @@ impl Transaction {
     pub async fn run(mut self, client: &Client) -> Result<(), Failure> {
         let mut sender = StepSender { client, pipeline: Pipeline::new(self.limits.in_flight), limits: self.limits };
 
-        for step in &mut self.steps {
-            let Err(failure) = sender.send(step).await else { continue };
-
+        if let Err(failure) = sender.send_all(&mut self.steps).await {
             // The caller closes the session after a rejected copy.
             if !matches!(failure, Failure::Copy(_, CopyFailure::Rejected(_))) {
                 // This only fails if the connection is closed, which also rolls back.
@@ -84,6 +84,17 @@ struct StepSender<'a> {
 }
 
 impl<'a> StepSender<'a> {
+    async fn send_all(&mut self, steps: &'a mut [Step]) -> Result<(), Failure> {
+        let has_checks = steps.iter().any(|step| matches!(step, Step::Execute(_, write) if write.is_checked));
+
+        for step in steps {
+            self.send(step).await?;
+        }
+
+        // A missing row is no error to the server, so the commit has to wait for the row counts.
+        if has_checks { self.pipeline.flush().await } else { Ok(()) }
+    }
+
     /// Responses may still be in flight on return, except after a failure.
     async fn send(&mut self, step: &'a mut Step) -> Result<(), Failure> {
         match step {
@@ -103,13 +114,14 @@ impl<'a> StepSender<'a> {
         let PreparedWrite { sql, types, executions, .. } = write;
         let client = self.client;
         let failed = move |error| Failure::Request(Stage::Write(index), error);
+        let check = move |rows: u64| if write.is_checked && rows == 0 { Err(Failure::MissingRow) } else { Ok(()) };
 
         if executions.len() <= self.limits.unnamed_executions {
             for arrays in executions {
                 let with_type = |(array, array_type): (&'a ColumnArray, &Type)| (array as _, array_type.clone());
                 let params: Vec<(&(dyn ToSql + Sync), Type)> = arrays.iter().zip(types).map(with_type).collect();
 
-                let request = async move { client.execute_typed(sql, &params).await.map(drop).map_err(failed) };
+                let request = async move { check(client.execute_typed(sql, &params).await.map_err(failed)?) };
                 self.pipeline.push(request).await?;
             }
             return Ok(());
@@ -120,7 +132,7 @@ impl<'a> StepSender<'a> {
 
         for arrays in executions {
             let statement = statement.clone();
-            let request = async move { client.execute_raw(&statement, arrays).await.map(drop).map_err(failed) };
+            let request = async move { check(client.execute_raw(&statement, arrays).await.map_err(failed)?) };
             self.pipeline.push(request).await?;
         }
 

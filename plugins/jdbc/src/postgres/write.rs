@@ -20,7 +20,7 @@ use super::{Connection, guard, session};
 use crate::dialect::dml::ArrayParam;
 use crate::error::{ErrorReason, Result, SqlError};
 use crate::settings::Settings;
-use crate::write::{Prelude, TransactionEnd, Write, WriteAction};
+use crate::write::{Prelude, TransactionEnd, Write, WriteAction, missing_row_error};
 
 /// With the default cost, the planner reads a table of a million rows in full to find a few thousand keys.
 const PREFER_INDEX: &str = "SET LOCAL random_page_cost = 0.2";
@@ -31,6 +31,8 @@ pub(super) struct PreparedWrite {
     pub types: Vec<Type>,
     /// The parameters of each execution, one array per column.
     pub executions: Vec<Vec<ColumnArray>>,
+    /// Whether each execution has to change a row.
+    pub is_checked: bool,
     /// Whether values are cast to a type that may lose precision.
     may_round: bool,
 }
@@ -67,13 +69,14 @@ impl Connection {
 
         loop {
             let mut steps = opening_steps(prelude, writes, &self.settings);
-            let encoders = self.add_writes(&mut steps, writes, &batchings, may_copy).await?;
+            let encoders = self.add_writes(&mut steps, prelude, writes, &batchings, may_copy).await?;
 
             match self.run(Transaction { steps, end, limits }, encoders).await? {
                 None => break,
                 Some(Failure::Request(stage, error)) => {
                     return Err(self.handle_error(stage, &error, prelude, writes).await);
                 }
+                Some(Failure::MissingRow) => return Err(missing_row_error()),
                 Some(Failure::Copy(_, CopyFailure::NeedsCast)) => {}
                 Some(Failure::Copy(index, CopyFailure::Unsupported)) => suspect_table = Some(writes[index].table),
                 Some(Failure::Copy(index, CopyFailure::Rejected(error))) => {
@@ -101,6 +104,7 @@ impl Connection {
     async fn add_writes<'a>(
         &mut self,
         steps: &mut Vec<Step>,
+        prelude: Option<&Prelude>,
         writes: &[Write<'a>],
         batchings: &[Batching],
         may_copy: bool,
@@ -119,7 +123,10 @@ impl Connection {
             }
 
             for part in write.split_case_conflicts() {
-                steps.push(Step::Execute(index, self.prepare_write(&part, *batching).await?));
+                let mut prepared = self.prepare_write(&part, *batching).await?;
+                prepared.is_checked = prelude.is_some_and(|prelude| prelude.checks(write));
+
+                steps.push(Step::Execute(index, prepared));
             }
         }
         Ok(encoders)
@@ -245,7 +252,7 @@ fn prepare(write: &Write<'_>, batching: Batching, settings: &Settings) -> Result
         Batching::Ordered => write.runs_of_distinct_keys().iter().map(|run| arrays_for(run)).collect::<Result<_>>()?,
         Batching::PerRow => rows.chunks(1).map(arrays_for).collect::<Result<_>>()?,
     };
-    Ok(PreparedWrite { sql, types, executions, may_round })
+    Ok(PreparedWrite { sql, types, executions, is_checked: false, may_round })
 }
 
 /// Returns the chain of casts for a column's values. The server rejects a direct cast of `12.5` from text to an

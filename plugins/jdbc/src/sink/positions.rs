@@ -3,16 +3,18 @@
 mod alter;
 mod earlier_rows;
 mod recopy;
+mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use connect_api::tables::{Difference, TableState, TableStatus};
-use connect_api::{Condition, Props, SinkRecord, TopicPartition, async_trait};
+use connect_api::{Props, SinkRecord, TopicPartition, async_trait};
 use connect_change_events::{Operation, SourceTable};
 use connect_positions::{Facts, Failure, FailureKind, Marker, Row, Store, TargetName, Work};
 
 use self::earlier_rows::match_failure;
 use self::recopy::{CopiedRows, recopy_failure};
+use self::warnings::TargetWarnings;
 use super::batch::{Batch, BatchRows};
 use super::claims::Claims;
 use super::grouping::regroup;
@@ -25,16 +27,13 @@ use crate::dialect::Origin;
 use crate::error::{ErrorReason, SqlError};
 use crate::login::JDBC_LOGIN;
 use crate::position_table::PositionTable;
-use crate::write::Prelude;
+use crate::write::{MISSING_ROW, Prelude, missing_row_error};
 use crate::{Database, TableName};
-
-const ROW_SECURITY: &str = "row security";
-/// The most tables that the condition for row security names.
-const NAMED_TABLES_MAX: usize = 100;
 
 pub(super) struct SqlStore {
     connector: String,
     follows_shapes: bool,
+    accepts_rounding: bool,
     targets: TargetCache,
     writer: BatchWriter,
     claims: Claims,
@@ -46,6 +45,7 @@ pub(super) struct SqlStore {
     /// The transactions that run in the background, by the ID of their row.
     sweeps: HashMap<String, Sweep>,
     with_row_security: BTreeSet<String>,
+    warnings: TargetWarnings,
 }
 
 /// Why a transaction was not committed.
@@ -72,6 +72,7 @@ impl SqlStore {
         SqlStore {
             connector: settings.name.clone(),
             follows_shapes: settings.follows_shapes,
+            accepts_rounding: settings.accepts_rounding,
             targets: TargetCache::new(settings),
             writer,
             written_topics: claims.topics().map(|(_, topic)| topic.to_owned()).collect(),
@@ -80,6 +81,7 @@ impl SqlStore {
             tokens: HashMap::new(),
             sweeps: HashMap::new(),
             with_row_security: BTreeSet::new(),
+            warnings: TargetWarnings::new(settings),
         }
     }
 
@@ -164,7 +166,9 @@ impl SqlStore {
         }
 
         let positions: Vec<_> = works.iter().map(|work| (work.expected_token, work.row.clone())).collect();
-        let guard = self.position_table().await?.guard(self.writer.database.dialect(), &positions);
+        let mut guard = self.position_table().await?.guard(self.writer.database.dialect(), &positions);
+        guard.checked_tables = self.checked_tables(works);
+
         let mut prelude = Prelude { guard: Some(guard), statements: Vec::new() };
 
         match works {
@@ -182,9 +186,19 @@ impl SqlStore {
         let is_only_copy = !further.is_empty() && works.iter().all(|work| work.writes.is_empty());
 
         match self.writer.commit_guarded(prelude, parts, &further).await {
+            Err(error) if error.sqlstate() == MISSING_ROW => {
+                Err(Failure::new(FailureKind::MissingRow, missing_row_error().into()).into())
+            }
             Err(error) if is_only_copy && error.is_row_error() => Err(recopy_failure(error).into()),
             result => Ok(result?),
         }
+    }
+
+    /// Returns the tables in which each delete must find its row. A row with rounded values may not match its event.
+    fn checked_tables(&self, works: &[Work<'_>]) -> Vec<TableName> {
+        let names = works.iter().flat_map(|work| &work.checked).filter(|_| !self.accepts_rounding);
+
+        names.filter_map(|name| self.writer.tables.resolved_name(&table_name(name)).cloned()).collect()
     }
 
     /// Returns the index of the work whose table has caused the error, so that the others can still commit together.
@@ -217,18 +231,7 @@ impl SqlStore {
     }
 
     fn report_row_security(&self) {
-        let health = &self.writer.database.settings().health;
-        if self.with_row_security.is_empty() {
-            return health.clear(ROW_SECURITY);
-        }
-
-        let names: Vec<&str> = self.with_row_security.iter().take(NAMED_TABLES_MAX).map(String::as_str).collect();
-        let message = format!(
-            "row security can silently prevent updates and deletes in {}. Give the sink's user BYPASSRLS or disable \
-             row security, and then copy these tables again",
-            names.join(", ")
-        );
-        health.set(ROW_SECURITY, Condition::warning(message));
+        self.warnings.report_row_security(&self.with_row_security);
     }
 }
 
@@ -266,6 +269,10 @@ impl Store for SqlStore {
             };
         }
         self.report_row_security();
+
+        if let Some(positions) = &self.positions {
+            Box::pin(self.warnings.check_publications(&self.writer.database, positions)).await;
+        }
 
         Ok(found
             .into_iter()

@@ -32,6 +32,7 @@ const BATCH_SIZE: &str = "batch.size";
 pub(super) const DELETE_ENABLED: &str = "delete.enabled";
 pub(super) const DELETE_STALE_ROWS: &str = "delete.stale.rows";
 pub(super) const POSITIONS_ENABLE: &str = connect_positions::ENABLE_SETTING;
+pub(super) const HEALTH_WARNINGS_ENABLE: &str = "health.warnings.enable";
 pub(super) const TABLE_NAME_FORMAT: &str = "table.name.format";
 const TABLE_NAME_NORMALIZE: &str = "table.name.normalize";
 pub(super) const TOPICS_TO_TABLES: &str = "topics.to.tables.mapping";
@@ -94,6 +95,8 @@ pub(super) struct SinkSettings {
     pub name: String,
     /// `health.checks.enabled`
     pub checks_health: bool,
+    /// `health.warnings.enable`
+    pub warns_about_row_security: bool,
     /// The setting that keeps `auto.evolve` from changing existing columns outside replicate mode, with its value.
     pub columns_fixed_by: Option<&'static str>,
     /// Whether `auto.evolve.existing.columns` is false.
@@ -172,6 +175,7 @@ impl SinkSettings {
             checks_health: props
                 .get(HEALTH_CHECKS_ENABLED)
                 .is_none_or(|value| !value.trim().eq_ignore_ascii_case("false")),
+            warns_about_row_security: config.bool(HEALTH_WARNINGS_ENABLE),
             stores_positions: config.bool(POSITIONS_ENABLE),
             follows_shapes: config.bool(SCHEMA_FOLLOW) && unmet_for_shapes.is_none(),
             unmet_for_shapes,
@@ -395,6 +399,13 @@ fn write_keys() -> Vec<ConfigKey> {
             Medium,
             "With insert.mode=replicate, whether the target stores its position with the rows, so that each change is \
              applied once. The sink creates a table for that.",
+        ),
+        bool_key(
+            HEALTH_WARNINGS_ENABLE,
+            true,
+            Importance::Low,
+            "With positions.enable=true, whether row security in the target makes the sink at_risk. Turn this off if \
+             the policies hide no copied row. The warning then becomes a note.",
         ),
         bool_key(
             connect_copy::moving::PROMOTED_SETTING,

@@ -9,7 +9,7 @@ use super::{Connection, to_sql_error};
 use crate::dialect::Dialect;
 use crate::error::{Result, SqlError};
 use crate::table::TableName;
-use crate::write::{Prelude, TransactionEnd, Write};
+use crate::write::{Prelude, TransactionEnd, Write, missing_row_error};
 
 struct PreparedWrite {
     table: TableName,
@@ -29,6 +29,8 @@ impl Connection {
     async fn run_transaction(&mut self, prelude: Prelude, writes: &[Write<'_>], end: TransactionEnd) -> Result<()> {
         let dialect = self.settings.dialect();
         let prepared = writes.iter().map(|write| prepare(write, dialect)).collect::<Result<Vec<_>>>()?;
+        let checks: Vec<bool> = writes.iter().map(|write| prelude.checks(write)).collect();
+
         self.run(move |conn| {
             // Take the write lock immediately, because a deferred transaction may fail when it upgrades from a read
             // lock to a write lock.
@@ -36,11 +38,14 @@ impl Connection {
             let transaction = begin_result.map_err(|error| to_sql_error(&error))?;
             run_prelude(&transaction, &prelude)?;
 
-            for PreparedWrite { table, sql, rows } in prepared {
+            for (PreparedWrite { table, sql, rows }, is_checked) in prepared.into_iter().zip(checks) {
                 let add_context = |error| to_sql_error(&error).in_table(&table);
                 let mut statement = transaction.prepare(&sql).map_err(add_context)?;
                 for row in rows {
-                    statement.execute(params_from_iter(row)).map_err(add_context)?;
+                    let changed_rows = statement.execute(params_from_iter(row)).map_err(add_context)?;
+                    if is_checked && changed_rows == 0 {
+                        return Err(missing_row_error());
+                    }
                 }
             }
             let end_result = match end {

@@ -1,5 +1,6 @@
 //! Tests for a sink that stores its positions in the target.
 
+mod checks;
 mod histories;
 
 use std::collections::{BTreeMap, BTreeSet};

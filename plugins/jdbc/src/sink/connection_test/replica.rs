@@ -11,9 +11,16 @@ impl SinkTest<'_> {
         let stores_positions = self.settings.replicates() && self.settings.stores_positions;
         let Some(database) = self.database.as_ref().filter(|_| stores_positions) else { return Ok(()) };
 
-        let denial = match PositionTable::check_privileges(database).await {
+        let denial = match PositionTable::plan(database, &self.settings.name).await {
+            Ok(table) => {
+                // A server that only speaks PostgreSQL's protocol may have no catalog of publications.
+                if let Ok(Some(warning)) = table.check_publications(database).await {
+                    self.test.warning("positions", POSITIONS_ENABLE, warning.message, warning.remedy);
+                }
+                return Ok(());
+            }
             Err(error) if error.is_denied() => error,
-            result => return result,
+            Err(error) => return Err(error),
         };
 
         let message = format!("{denial}, so the sink may repeat changes, and cannot notice if the target loses some");

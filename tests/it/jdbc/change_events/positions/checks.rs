@@ -1,0 +1,68 @@
+//! Tests what a sink with positions notices about its target: missing rows, and publications of its own table.
+
+use super::*;
+
+/// A large value takes another path to MariaDB.
+async fn check_missing_row(product: Product, note: &str) {
+    let row = |op, n| event_of("t", op, &[], &[int("n", n), text("note", note)]);
+    let replica = Replica::with(product, SETTINGS).await;
+
+    // The source may send a delete before it reads the table.
+    let mut topics = Topics::of([row("c", 1), row("d", 1), row("d", 9)]);
+    topics.append([1, 2, 3, 4].map(|n| row("r", n)));
+    topics.append([row("d", 1)]);
+
+    let mut consumer = Consumer::caught_up(&replica, &topics).await;
+    replica.assert_equal("n", &["2", "3", "4"]).await;
+
+    replica.run("DELETE FROM t WHERE n = 3").await;
+    topics.append([row("c", 5), row("d", 2), row("d", 3), row("c", 6)]);
+    consumer.catch_up(&topics).await;
+
+    replica.assert_rows("n", &["4", "5", "6"]).await;
+    let marks = replica.tables().marks();
+    assert!(marks.len() == 1 && marks[0].2.contains("lacks a row"), "{product:?}: {marks:?}");
+}
+
+#[tokio::test]
+async fn delete_that_finds_no_row_marks_a_table_without_a_key() {
+    for product in [Product::Sqlite, Product::Postgres, Product::MySql] {
+        Box::pin(check_missing_row(product, "short")).await;
+    }
+
+    Box::pin(check_missing_row(Product::MySql, &"long".repeat(20_000))).await;
+}
+
+#[tokio::test]
+async fn postgres_publication_of_the_position_table_gets_a_notice() {
+    let shop = Shop::new(Product::Postgres).await;
+    shop.run("CREATE SCHEMA __connect AUTHORIZATION USER_NAME; GRANT CREATE ON SCHEMA public TO USER_NAME");
+    shop.run("CREATE TABLE other (id int PRIMARY KEY); CREATE PUBLICATION unrelated FOR TABLE other");
+
+    let config = shop.props(&SETTINGS);
+    let test = async || problems(JdbcSinkConnector::default(), &config, ConnectionTest::default()).await;
+    assert_eq!(test().await, []);
+
+    let mut scopes = vec!["ALL TABLES", "TABLE __connect.__connect_positions"];
+    scopes.extend((postgres().version() >= 15).then_some("TABLES IN SCHEMA __connect"));
+
+    for scope in scopes {
+        shop.run(&format!("CREATE PUBLICATION wide FOR {scope}"));
+        let findings = test().await;
+        assert_eq!(summarize(&findings), ["Warning positions.enable"], "{scope}");
+
+        let topics = Topics::of([event("c", 1, &[])]);
+        let mut consumer = Consumer::start(&config, &SinkTaskContext::default(), &topics, 0).await;
+        consumer.catch_up(&topics).await;
+
+        let conditions = consumer.conditions();
+        let is_notice = |it: &Condition| it.severity == Severity::Info && it.message.contains("publication wide");
+        assert!(conditions.len() == 1 && is_notice(&conditions[0]), "{scope}: {conditions:?}");
+
+        let subscriber = Shop::new(Product::Postgres).await;
+        subscriber.run(findings[0].remedy.split_once(": ").unwrap().1);
+        assert_eq!(subscriber.run("SELECT count(*) FROM __connect.__connect_positions"), "0");
+
+        shop.run("DROP PUBLICATION wide");
+    }
+}
