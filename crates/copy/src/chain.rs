@@ -44,13 +44,16 @@ pub struct Chain {
     pub(crate) selects_rows: bool,
     /// Whether it drops deletes, or the update with which a row stops passing a filter.
     pub(crate) keeps_old_rows: bool,
+    /// Whether a column may have another name in the target.
+    pub(crate) may_rename: bool,
 }
 
 impl Chain {
     /// Fails if the chain's result for a row cannot be reproduced, or is spread over several tables.
     pub fn new(connector: &str, steps: &[ChainStep<'_>], apply: Box<Apply>) -> Result<Chain> {
-        let mut chain =
-            Chain { apply, depends_on_rows: false, selects_rows: false, keeps_old_rows: keeps_old_rows(steps) };
+        let keeps_old_rows = keeps_old_rows(steps);
+        let may_rename = steps.iter().any(ChainStep::may_rename);
+        let mut chain = Chain { apply, depends_on_rows: false, selects_rows: false, keeps_old_rows, may_rename };
 
         for step in steps {
             if let Some(obstacle) = step.obstacle() {
@@ -91,6 +94,13 @@ impl ChainStep<'_> {
         let class = self.class.rsplit('.').next().unwrap_or_default();
 
         class.split('$').next().unwrap_or_default()
+    }
+
+    fn may_rename(&self) -> bool {
+        let name = self.name();
+        let is_known = STRUCTURAL.contains(&name) || VALUE_CHANGING.contains(&name);
+
+        !is_known || matches!(name, "Flatten" | "ReplaceField")
     }
 
     fn obstacle(&self) -> Option<&'static str> {

@@ -40,6 +40,8 @@ pub(crate) struct Findings {
     /// False if the sink would duplicate the rows that are sent again.
     pub is_repairable: bool,
     pub intended: Vec<Difference>,
+    /// The [marked columns](crate::Pipeline::marked_columns) of which the target has no values.
+    pub cleared_columns: Vec<String>,
     /// Not every sink removes extra rows in a new copy, so they are repaired by key even if there is one.
     extra_keys: Vec<Key>,
     other_keys: Vec<Key>,
@@ -47,7 +49,14 @@ pub(crate) struct Findings {
 
 impl Findings {
     pub fn new(table: VerifiedTable) -> Findings {
-        Findings { table, is_repairable: false, intended: vec![], extra_keys: vec![], other_keys: vec![] }
+        Findings {
+            table,
+            is_repairable: false,
+            intended: vec![],
+            cleared_columns: vec![],
+            extra_keys: vec![],
+            other_keys: vec![],
+        }
     }
 
     pub fn add(&mut self, reader: &TableReader, key: &[u8], verdict: &Verdict) {

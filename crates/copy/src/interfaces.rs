@@ -156,6 +156,16 @@ pub trait TargetTable: Send + Sync {
         Vec::new()
     }
 
+    /// Returns the table's columns that get no field of the records, or `None` if the target cannot tell.
+    fn other_columns(&self) -> Option<Vec<String>> {
+        None
+    }
+
+    /// Returns whether one of [those columns](TargetTable::other_columns) has a value that is not null.
+    async fn has_values(&self, _column: &str) -> Result<bool> {
+        Ok(true)
+    }
+
     /// Returns the result of [`ColumnRule::new`] for a column.
     fn rule(&self, column: usize) -> &ColumnRule;
 
@@ -199,6 +209,12 @@ pub trait Pipeline: Send + Sync {
 
     /// Called before a table is read. Returns whether the connectors must catch up first, as during a repair.
     fn begin(&mut self, table: &VerifiedTable) -> bool;
+
+    /// Returns the columns of that table which the source has marked, because it had sent them before their exclusion.
+    fn marked_columns(&self, table: &VerifiedTable) -> Vec<String>;
+
+    /// Removes the marks of such columns, whose values an equal table no longer has.
+    async fn unmark_columns(&mut self, table: &VerifiedTable, columns: &[String]) -> Result<()>;
 
     /// Waits until the sink has written what the source table had at the time of the call.
     async fn catch_up(&self, source: &dyn Source, table: &VerifiedTable, topic: &str) -> Result<()>;

@@ -18,6 +18,7 @@ mod chain;
 mod column_rule;
 mod contract;
 mod endpoint;
+mod excluded;
 mod findings;
 mod interfaces;
 mod jobs;

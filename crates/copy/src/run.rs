@@ -73,14 +73,19 @@ impl Verifier {
         self.job.set_tables(tables.clone());
 
         for (index, table) in tables.into_iter().enumerate() {
-            let findings = match plans.remove(&table.name).filter(|_| table.reason.is_none()) {
+            let mut findings = match plans.remove(&table.name).filter(|_| table.reason.is_none()) {
                 Some(Ok(plan)) => self.compare_until_stable(plan, table).await,
                 _ => Findings::new(table),
             };
 
             let faults = findings.faults();
             let are_all_faults = findings.kinds().count() == faults.len();
+            let cleared_columns = std::mem::take(&mut findings.cleared_columns);
             let (table, repair) = findings.conclude();
+
+            if table.outcome == VerifiedTable::EQUAL && !cleared_columns.is_empty() {
+                self.pipeline.unmark_columns(&table, &cleared_columns).await?;
+            }
 
             self.pipeline.finish(&table, &faults, repair.as_ref().filter(|_| are_all_faults)).await?;
             self.job.set_result(index, table, repair);

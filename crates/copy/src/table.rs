@@ -4,6 +4,7 @@ use connect_api::Result;
 use connect_api::tables::Difference;
 use connect_rest_model::VerifiedTable;
 
+use crate::excluded::cleared_columns;
 use crate::findings::Findings;
 use crate::interfaces::{Key, RowStream};
 use crate::plan::TablePlan;
@@ -53,6 +54,16 @@ impl Verifier {
         if must_catch_up || !target.is_complete() || !target.mismatched_columns(&fields, generated).is_empty() {
             self.catch_up(table, &plan).await?;
             target = self.target.open(&plan.sample, &fields).await?;
+        }
+
+        // Records with the values of an excluded column may still be on their way. If the sink cannot take them now,
+        // the marks stay.
+        let marked_columns = self.pipeline.marked_columns(table);
+        if !marked_columns.is_empty() && self.catch_up(table, &plan).await.is_ok() {
+            target = self.target.open(&plan.sample, &fields).await?;
+
+            let may_rename = self.source_chain.may_rename || self.sink_chain.may_rename;
+            findings.cleared_columns = cleared_columns(&*target, marked_columns, may_rename).await;
         }
 
         table.mismatched_columns = target.mismatched_columns(&fields, generated);

@@ -82,10 +82,7 @@ pub(super) async fn remove_disproved(
         return Ok(());
     }
 
-    let current = table_notes::marks(&**store, connector).await?;
-    earlier.retain(|key, mark| current.get(key) == Some(&*mark));
-
-    table_notes::remove_marks(&**store, connector, &earlier).await?;
+    remove_unchanged(&**store, connector, &mut earlier).await?;
 
     // The store has no conditional write, so the removal may have overtaken a renewal.
     if wants_new_check(&**store, connector, table, check_id).await? {
@@ -94,6 +91,26 @@ pub(super) async fn remove_disproved(
         earlier.into_iter().for_each(|(key, mark)| offsets.notes().queue(key, Some(mark)));
         offsets.flush_notes().await?;
     }
+    Ok(())
+}
+
+/// Returns the column whose exclusion has caused a source's mark. Such a mark has the name `TABLE.COLUMN`.
+pub(super) fn excluded_column<'a>(key: &'a NoteKey, table: &str) -> Option<&'a str> {
+    let column = key.table.strip_prefix(table)?.strip_prefix('.')?;
+
+    (key.difference.as_deref() == Some(Difference::WrongValues.name())).then_some(column)
+}
+
+/// Removes the marks that have not changed since they were read.
+pub(super) async fn remove_unchanged(
+    store: &dyn OffsetStore,
+    connector: &str,
+    marks: &mut Notes,
+) -> Result<(), OffsetError> {
+    let current = table_notes::marks(store, connector).await?;
+    marks.retain(|key, mark| current.get(key) == Some(&*mark));
+
+    table_notes::remove_marks(store, connector, marks).await?;
     Ok(())
 }
 

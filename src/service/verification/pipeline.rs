@@ -85,6 +85,8 @@ pub(super) struct RunningPipeline {
     shared_tables: BTreeSet<String>,
     /// The marks that the current table had in the source and in the sink before it was read.
     earlier_marks: [Notes; 2],
+    /// The source's marks for its excluded columns at that time.
+    column_marks: Notes,
     /// The check that the source wanted for it at that time.
     check_id: Option<String>,
     /// The sink's stored results when the verification started.
@@ -111,6 +113,7 @@ impl RunningPipeline {
             backend: context.consumer_backend(sink_config)?,
             finder: Mutex::new(RecordFinder::new(context.sink_reader(&sink, sink_config)?)),
             earlier_marks: Default::default(),
+            column_marks: Notes::new(),
             check_id: None,
             last_results: context.last_verifications(&sink),
             round: None,
@@ -241,6 +244,11 @@ impl Pipeline for RunningPipeline {
             marks
         });
 
+        // The name of another table may have a dot too.
+        let is_table = |name: &str| self.source_tables.iter().any(|it| it.name == name && it.topic.is_some());
+        self.column_marks = table_notes::cached_marks(&*self.context.stores.offsets, &self.source);
+        self.column_marks.retain(|key, _| marks::excluded_column(key, &table.name).is_some() && !is_table(&key.table));
+
         // A row may still be on its way to the target, although the source has since lost it without an event.
         let is_marked = !self.earlier_marks[0].is_empty();
         if self.check_id.is_some() && (is_marked || self.round.is_some()) {
@@ -252,6 +260,20 @@ impl Pipeline for RunningPipeline {
             listed.copy_requested_ms.is_some()
                 || TableState::from_name(&listed.state).is_some_and(TableState::awaits_rows)
         })
+    }
+
+    fn marked_columns(&self, table: &VerifiedTable) -> Vec<String> {
+        self.column_marks.keys().filter_map(|key| marks::excluded_column(key, &table.name)).map(Into::into).collect()
+    }
+
+    async fn unmark_columns(&mut self, table: &VerifiedTable, columns: &[String]) -> Result<()> {
+        let is_cleared = |name: &str| columns.iter().any(|column| column == name);
+
+        let mut cleared = std::mem::take(&mut self.column_marks);
+        cleared.retain(|key, _| marks::excluded_column(key, &table.name).is_some_and(is_cleared));
+
+        let removal = marks::remove_unchanged(&*self.context.stores.offsets, &self.source, &mut cleared);
+        removal.await.map_err(to_connect_error)
     }
 
     async fn catch_up(&self, source: &dyn Source, table: &VerifiedTable, topic: &str) -> Result<()> {

@@ -206,6 +206,30 @@ impl TargetTable for SinkTable {
         names
     }
 
+    fn other_columns(&self) -> Option<Vec<String>> {
+        let Some(table) = &self.table else { return Some(Vec::new()) };
+
+        let fields = &self.target.layout.fields;
+        let written: Vec<&Column> = fields.iter().filter_map(|field| find_column(table, field, fields)).collect();
+        let others = table.columns.iter().filter(|column| written.iter().all(|it| it.name != column.name));
+
+        Some(others.map(|column| column.name.clone()).collect())
+    }
+
+    async fn has_values(&self, column: &str) -> Result<bool> {
+        // For a composite value, `IS NOT NULL` would require all of its fields.
+        let condition = format!("NOT ({} IS NULL) LIMIT 1", self.dialect.quote(column));
+        let query = |from| Query { columns: vec!["'1' AS c0".to_owned()], from, condition, is_scan: false };
+
+        let mut rows = self.scanner.read(self.from.clone().map(query)).await?;
+        let mut count = 0;
+
+        while let Some(batch) = rows.next().await? {
+            count += batch.rows().len();
+        }
+        Ok(count > 0)
+    }
+
     fn rule(&self, column: usize) -> &ColumnRule {
         &self.columns[column].rule
     }
