@@ -34,6 +34,12 @@ pub trait Mover: Send + Sync {
     /// Advances the target's sequences or other counters to the source's values, and returns how many have changed.
     async fn copy_counters(&self) -> Result<usize>;
 
+    /// Gives the target the settings with which the source's sessions start. If it returns findings, it has changed
+    /// nothing.
+    async fn copy_settings(&self) -> Result<Vec<Finding>> {
+        Ok(Vec::new())
+    }
+
     /// Replaces a stopped sink's positions with a row in [`PROMOTED_STATE`], so that no copy overwrites the target.
     async fn release_target(&self, sink: &str) -> Result<()>;
 }

@@ -4,8 +4,8 @@
 //!
 //! 1. A dry run notes the state of the source in a *checkpoint*, and waits until the target has all earlier changes.
 //! 2. The client runs a verification.
-//! 3. A request with the checkpoint checks that result, copies the counters, and stops the copy unless the source has
-//!    changed since step 1.
+//! 3. A request with the checkpoint checks that result, and copies the counters. Unless the source has changed since
+//!    step 1, it then copies the database's settings and stops the copy.
 //!
 //! The ends of the tables' topics show writes exactly, whereas the server's log also covers other databases.
 
@@ -167,6 +167,11 @@ impl Promoter<'_> {
         }
 
         promotion.writes = self.source_state().await?.writes_after(checkpoint);
+
+        // These come last, because they would also apply to the sink of a copy that keeps running.
+        if !is_dry_run && !promotion.has_obstacles() {
+            promotion.findings = self.mover.copy_settings().await.map_err(failed("copy the settings"))?;
+        }
         Ok(promotion)
     }
 

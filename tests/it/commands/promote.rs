@@ -156,6 +156,53 @@ async fn late_writes_and_wrong_rows_prevent_a_promotion_but_heartbeats_do_not() 
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
+async fn settings_are_copied_to_the_target_database_once_nothing_prevents_that() {
+    let shop = Move::new(ORDERS, &[]).await;
+    let Move { source, target, user, .. } = &shop;
+    let settings = |database: &Database| {
+        database.run(
+            "SELECT setrole::regrole, lower(setting) FROM pg_db_role_setting, pg_database d, unnest(setconfig) setting \
+             WHERE d.oid = setdatabase AND datname = current_database() AND setting !~ 'read_only' ORDER BY 1, 2",
+        )
+    };
+    shop.replicate(&[]).await.expect(0, &[]);
+
+    let [old, new] = [&source.name, &target.name];
+    source.run(&format!(
+        r#"CREATE ROLE {user}_web; ALTER ROLE {user}_web IN DATABASE {old} SET statement_timeout = '7s';
+           ALTER ROLE {user} IN DATABASE {old} SET search_path = "$user", "A, b", public;
+           ALTER DATABASE {old} SET DateStyle = ISO, DMY; ALTER DATABASE {old} SET work_mem = '8MB';
+           ALTER DATABASE {old} SET app.key = 'planted-s3cret'; ALTER DATABASE {new} SET work_mem = '9MB';
+           ALTER DATABASE {old} SET default_transaction_read_only = on"#
+    ));
+
+    for option in ["--rehearse", "--yes"] {
+        let finished = shop.promote(option).await.expect(3, &["search_path of the role", "another value"]);
+        assert!(!format!("{finished:?}").contains("planted-s3cret"), "{finished:#?}");
+        assert_eq!(settings(target), "-|work_mem=9mb");
+    }
+
+    let result = shop.promote("--rehearse").await.json();
+    let findings = result["findings"].as_array().unwrap();
+    let names: Vec<&str> = findings.iter().map(|finding| finding["name"].as_str().unwrap()).collect();
+    let timeout = format!("statement_timeout of the role {user}_web");
+    assert_eq!(names, ["app.key of the database", "work_mem of the database", &timeout]);
+
+    for statement in findings.iter().filter_map(|finding| finding["statement"].as_str()) {
+        target.run(statement);
+    }
+    target.run(&format!("ALTER DATABASE {new} SET app.key = 'planted-s3cret'"));
+
+    shop.promote("--yes").await.expect(0, &["default_transaction_read_only of the database: not copied"]);
+    assert_eq!(settings(target), settings(source));
+    assert_eq!(target.run("SHOW default_transaction_read_only"), "off");
+
+    target.run(&format!("ALTER DATABASE {old} RESET default_transaction_read_only"));
+    shop.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
 async fn moving_needs_the_role_edit_on_both_connectors_and_is_audited() {
     let directory = tempfile::tempdir().unwrap();
     let [users, roles] = ["users", "roles"].map(|name| directory.path().join(name).display().to_string());

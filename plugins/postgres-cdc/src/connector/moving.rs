@@ -2,10 +2,12 @@
 //!
 //! * `prepare` gives the target its schema. It runs `programs`, which log in as `libpq` describes.
 //! * `objects` compares the two schemas, and `relations` the rows that the connectors do not copy.
+//! * `parameters` copies the settings of the database and its roles.
 //! * `sequences` reads and advances sequences.
 
 mod libpq;
 mod objects;
+mod parameters;
 mod prepare;
 mod programs;
 mod relations;
@@ -131,10 +133,13 @@ impl Mover for PostgresMover {
         }
 
         let rows = relations::compare(&source, &target, &copied).await?;
+        let settings = parameters::copy(&source, &target).await?;
         source.end_check().await;
         target.end_check().await;
 
-        Ok(Comparison { findings: [self.sink.deviations.clone(), findings, rows].concat(), notes, copied_tables })
+        let findings = [self.sink.deviations.clone(), findings, settings.findings, rows].concat();
+        notes.extend(settings.notes);
+        Ok(Comparison { findings, notes, copied_tables })
     }
 
     async fn activity(&self) -> Result<Activity> {
@@ -168,6 +173,20 @@ impl Mover for PostgresMover {
 
         target.execute("SET LOCAL synchronous_commit = on; COMMIT").await?;
         Ok(count)
+    }
+
+    async fn copy_settings(&self) -> Result<Vec<Finding>> {
+        let (source, target) = try_join!(self.open_source(), self.open_target())?;
+
+        let Comparison { findings, .. } = parameters::copy(&source, &target).await?;
+        source.end_check().await;
+
+        if findings.is_empty() {
+            target.execute("SET LOCAL synchronous_commit = on; COMMIT").await?;
+        } else {
+            target.end_check().await;
+        }
+        Ok(findings)
     }
 
     async fn release_target(&self, sink: &str) -> Result<()> {

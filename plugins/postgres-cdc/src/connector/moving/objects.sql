@@ -185,9 +185,3 @@ WHERE id >= 16384 AND (catalog, id) NOT IN (TABLE implied) AND coalesce(o.schema
 UNION ALL
 SELECT 'database setting', 'locale', NULL, pg_encoding_to_char(encoding) || ' ' || datcollate, '{}', NULL
 FROM pg_database WHERE datname = current_database()
-
--- A value may be a secret, so only the names are compared.
-UNION ALL
-SELECT 'database setting', split_part(setting, '=', 1), NULL, '', '{}', NULL
-FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase, unnest(setconfig) setting
-WHERE datname = current_database() AND setrole = 0 AND setting !~ '^default_transaction_read_only='
