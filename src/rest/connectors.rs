@@ -20,15 +20,16 @@ use connect_storage::config_records::TargetState;
 /// The setting that repeats the connector's name.
 const NAME_SETTING: &str = "name";
 
-/// Lists connector names. With `?expand=info`, `status` or `change`, returns a map from each name to the requested
-/// details. As in Java, any `expand` parameter selects the map, and unknown values are ignored.
+/// Lists connector names. With `?expand=info`, `status`, `change` or `target_state`, returns a map from each name to
+/// the requested details. As in Java, any `expand` parameter selects the map, and unknown values are ignored.
 pub(super) async fn list(call: ApiCall) -> ApiResult {
     if call.query.all("expand").next().is_none() {
         let mut names = call.service().connectors().await?;
         names.retain(|name| call.caller.can(Role::View, name));
         return ok(&names);
     }
-    let [info, status] = ["info", "status"].map(|part| call.query.all("expand").any(|requested| requested == part));
+    let [info, status, target_state] =
+        ["info", "status", "target_state"].map(|part| call.query.all("expand").any(|requested| requested == part));
     // Masking a status requires the configuration.
     let needs_info = info || (status && call.hides_some_secrets());
     // Fetch the changes first. If a connector is changed in between, its ETag is then outdated and matches nothing.
@@ -43,6 +44,7 @@ pub(super) async fn list(call: ApiCall) -> ApiResult {
             call.text_mask(name, &info.config).mask_status(status);
         }
         connector.change = changes.remove(name);
+        connector.target_state.take_if(|_| !target_state);
         connector.info = connector.info.take().filter(|_| info).map(|info| call.masked_info(info));
     }
     ok(&connectors)

@@ -18,6 +18,7 @@ use connect_rest_model::{
     TaskInfo, TaskStatus, UnitStatus,
 };
 use connect_storage::ClusterState;
+use connect_storage::config_records::TargetState;
 use connect_storage::records::non_null_settings;
 use connect_storage::status_records::{StatusRecord, UnitId, UnitState};
 use connect_storage::status_store::StatusState;
@@ -63,7 +64,13 @@ impl RequestContext {
                 continue;
             }
             let info = info.then(|| self.connector_info(&name)).transpose()?;
-            all.insert(name, ExpandedConnector { info, status: status?, change: None });
+            let target_state = match self.state.target_state(&name) {
+                TargetState::Started => UnitState::Running.as_str(),
+                other => other.as_str(),
+            };
+
+            let target_state = Some(target_state.to_owned());
+            all.insert(name, ExpandedConnector { info, status: status?, change: None, target_state });
         }
         Ok(all)
     }

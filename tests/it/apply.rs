@@ -182,6 +182,10 @@ async fn export_hides_secrets_and_apply_keeps_them() {
     let file = fixture.directory.path().join("out/%2E.%2Fodd%20name.json");
     let exported = fs::read_to_string(&file).unwrap();
     assert!(!exported.contains(SECRET) && exported.contains("STOPPED"), "{exported}");
+    assert_eq!(
+        fixture.get("/connectors?expand=target_state").await,
+        json!({"../odd name": {"target_state": "STOPPED"}})
+    );
     fixture.run("diff out").await.expect(0, &["1 unchanged"]);
 
     fs::write(&file, exported.replace("/shop?", "/store?")).unwrap();

@@ -38,7 +38,8 @@ pub(crate) fn connector(client: &Client, name: &str) -> Result<(ConnectorHealth,
     match client.fetch(&Request::get(&["connectors", name, "health"]).query("secrets", "hidden")) {
         Err(error) if error.status() == Some(404) => {
             let status: ConnectorStatus = client.get(&["connectors", name, "status"])?;
-            let mut expanded = ExpandedConnector { info: Some(info), status: Some(status), change: None };
+            let mut expanded =
+                ExpandedConnector { info: Some(info), status: Some(status), change: None, target_state: None };
             hide_secrets_in_traces(&mut expanded);
             match connect_health::health_from_status(&expanded, now_ms()) {
                 Some(health) => Ok((health, config)),

@@ -108,8 +108,7 @@ pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
 
 fn read(client: &Client, arguments: &Arguments, console: &Console) -> Result<Vec<Exported>> {
     let progress = console.progress("Reading the connectors");
-    let request = Request::get(&["connectors"]).query("expand", "info").query("expand", "status");
-    let connectors: BTreeMap<String, ExpandedConnector> = client.fetch(&request.query("secrets", "hidden"))?;
+    let connectors = read_connectors(client)?;
     let all: Vec<String> = connectors.keys().cloned().collect();
     let file_names = file_names(&all, if arguments.format == Format::Json { "json" } else { "yaml" });
     let (mut passwords, mut exported) = (PasswordSettings::new(client), Vec::new());
@@ -123,8 +122,7 @@ fn read(client: &Client, arguments: &Arguments, console: &Console) -> Result<Vec
         config.remove("name");
         let hidden = config.iter().filter(|(name, value)| rules.is_placeholder(name, value));
         let hidden = hidden.map(|(name, _)| name.clone()).collect();
-        let state = connector.status.as_ref().map(|status| status.connector.state.as_str());
-        let initial_state = state.filter(|state| matches!(*state, "PAUSED" | "STOPPED"));
+        let initial_state = connector.target_state.as_deref().filter(|state| matches!(*state, "PAUSED" | "STOPPED"));
 
         let document = Document { name: &name, config, initial_state };
         let content = match arguments.format {
@@ -141,6 +139,25 @@ fn read(client: &Client, arguments: &Arguments, console: &Console) -> Result<Vec
         console.warn(format!("the cluster does not describe {class}, so its secrets were recognized only by name"));
     }
     Ok(exported)
+}
+
+/// Returns the configurations and target states. If the worker does not tell the latter, the reported states stand in.
+fn read_connectors(client: &Client) -> Result<BTreeMap<String, ExpandedConnector>> {
+    let list = |part| Request::get(&["connectors"]).query("expand", part).query("secrets", "hidden");
+    let mut connectors: BTreeMap<String, ExpandedConnector> =
+        client.fetch(&list("info").query("expand", "target_state"))?;
+
+    if connectors.values().any(|connector| connector.target_state.is_none()) {
+        // This list omits the connectors that have no status yet.
+        let mut reported: BTreeMap<String, ExpandedConnector> = client.fetch(&list("status"))?;
+
+        for (name, connector) in &mut connectors {
+            let status = reported.remove(name).and_then(|it| it.status);
+            connector.target_state = status.map(|status| status.connector.state);
+        }
+    }
+
+    Ok(connectors)
 }
 
 /// Writes a file under another name and renames it, which leaves no partial file and follows no link.

@@ -68,6 +68,10 @@ pub struct ExpandedConnector {
     /// Requested with `expand=change`. Java workers and the first 0.2.0 release never send it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub change: Option<ChangeInfo>,
+    /// The state that was last requested, which the status may not show yet: `RUNNING`, `PAUSED` or `STOPPED`.
+    /// Requested with `expand=target_state`. Java workers and releases before 0.6.0 never send it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub target_state: Option<String>,
 }
 
 /// One element of the response to `GET /connectors/{name}/tasks`.

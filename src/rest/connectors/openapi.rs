@@ -18,7 +18,8 @@ pub fn example_config() -> Value {
 }
 
 pub fn configuration() -> Vec<Operation> {
-    let parts = json!({"type": "array", "items": {"type": "string", "enum": ["info", "status", "change"]}});
+    let parts =
+        json!({"type": "array", "items": {"type": "string", "enum": ["info", "status", "change", "target_state"]}});
     let change = "what the request would do.";
     vec![
         Operation::new("GET /connectors", "listConnectors", "List the connectors")

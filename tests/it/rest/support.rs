@@ -753,7 +753,7 @@ impl ManagementApi for FakeService {
 fn expanded(with_info: bool, with_status: bool) -> BTreeMap<String, ExpandedConnector> {
     let info = with_info.then(|| info("a", BTreeMap::new()));
     let status = with_status.then(|| status("a"));
-    [("a".to_owned(), ExpandedConnector { info, status, change: None })].into()
+    [("a".to_owned(), ExpandedConnector { info, status, change: None, target_state: Some("RUNNING".into()) })].into()
 }
 
 fn logger(last_modified: Option<u64>) -> LoggerInfo {

@@ -125,6 +125,27 @@ fn exported_yaml_matches_the_cluster() {
 }
 
 #[test]
+fn export_prefers_the_target_state_to_the_reported_one() {
+    for (target_state, reported, expected) in [
+        (Some("PAUSED"), "RUNNING", Some("PAUSED")),
+        (Some("STOPPED"), "FAILED", Some("STOPPED")),
+        (Some("RUNNING"), "PAUSED", None),
+        (None, "PAUSED", Some("PAUSED")),
+        (None, "RUNNING", None),
+    ] {
+        let connector = json!({
+            "info": {"name": "a", "config": {"connector.class": "X"}, "tasks": []},
+            "status": {"name": "a", "connector": {"state": reported, "worker_id": "a:1"}, "tasks": []},
+            "target_state": target_state,
+        });
+        let worker = MockWorker::start();
+        worker.state.lock().responses.insert("GET /connectors", json!({"a": connector}));
+
+        assert_eq!(worker.run("export -").expect(0, &[]).json()["initial_state"].as_str(), expected);
+    }
+}
+
+#[test]
 fn what_only_strimzi_would_do_is_reported_for_an_unchanged_connector() {
     let resource = "kind: KafkaConnector\nmetadata: {name: a}\nspec:\n  class: X\n  state: paused\n  autoRestart: {}\n  \
                     config: {topics: orders, password: '[hidden]'}";
