@@ -6,6 +6,8 @@ mod copy_requests;
 mod dependencies;
 mod modes;
 mod rate_limits;
+#[cfg(feature = "slow-tests")]
+mod restarts;
 mod tables;
 mod verdicts;
 

@@ -11,6 +11,7 @@ use connect_rest_model::{
 
 use crate::cause::{NO_MESSAGE, grouping_key, shorten};
 use crate::facts::{ConnectorFacts, LatestRejections, StallFacts, UnitFacts, UsageGap};
+use crate::probation::{FailedRun, run_to_outlast};
 use crate::remedy::{Fix, Symptoms, find_fix, find_stall_fix};
 use crate::{headline, reports, round_rate};
 
@@ -79,6 +80,19 @@ impl Finding {
         Finding { error: Some(error), is_from_connector: true, ..Finding::problem(health, message, Some(*since_ms)) }
     }
 
+    /// A single failure is not a problem yet.
+    fn of_failed_run(run: FailedRun, has_evidence: bool) -> Self {
+        let (health, failures) = match (run.is_repeated, has_evidence) {
+            (false, _) => (Health::Quiet, "a failure"),
+            (true, true) => (Health::AtRisk, "repeated failures"),
+            (true, false) => (Health::Stalled, "repeated failures"),
+        };
+
+        let length = describe_duration(run.length_ms);
+        let reason = format!("restarted after {failures}, and may fail again: its last run failed after {length}");
+        Finding::problem(health, &reason, Some(run.ended_ms))
+    }
+
     fn of_stall(stall: &StallFacts, since_ms: Option<i64>) -> Self {
         // A stall does not say which converter or transformation a setting belongs to.
         let is_in_chain = matches!(stall.view.phase.as_deref(), Some("convert" | "transform"));
@@ -105,7 +119,7 @@ fn is_note(condition: &ConditionView) -> bool {
 /// Returns a connector's health. Of its instance and tasks, the one whose health is first in [`Health::ALL`] decides.
 pub fn assess(facts: &ConnectorFacts, criteria: Criteria) -> Assessment {
     let findings: Vec<Finding> = facts.units().map(|unit| assess_unit(unit, facts, criteria)).collect();
-    let health = overall_health(facts, &findings);
+    let health = overall_health(facts, &findings, criteria);
     let affected = || facts.units().zip(&findings).filter(move |(_, finding)| finding.health == health);
 
     let lag_ms = facts.tasks.iter().filter_map(|task| task.usage.as_ref()?.lag_ms).max();
@@ -178,22 +192,20 @@ fn with_rate_limit(reason: Option<String>, health: Health, conditions: &[Conditi
     Some(reason.map_or_else(|| limit.message.clone(), |reason| format!("{reason}; {}", limit.message)))
 }
 
-fn overall_health(facts: &ConnectorFacts, findings: &[Finding]) -> Health {
+fn overall_health(facts: &ConnectorFacts, findings: &[Finding], criteria: Criteria) -> Health {
     let health = findings.iter().map(|finding| finding.health).min_by_key(|health| health.precedence());
 
     // Some tasks of a connector that moves records may have nothing to do. One whose flush failed has work.
     let mut tasks = facts.units().zip(findings).filter(|(unit, _)| unit.task.is_some());
     let has_working_task = tasks.any(|(_, finding)| finding.health == Health::Healthy);
     let has_all_reports = facts.tasks.iter().all(|task| task.usage_gap.is_none());
+    let has_recent_failure = describe_flush_failure(&facts.tasks).is_some()
+        || facts.units().any(|unit| run_to_outlast(unit, criteria.now_ms).is_some());
 
     let is_confirmed = !facts.expects_reports || facts.reports.iter().any(|report| report.is_caught_up);
 
     match health {
-        Some(Health::Quiet)
-            if has_working_task && has_all_reports && describe_flush_failure(&facts.tasks).is_none() =>
-        {
-            Health::Healthy
-        }
+        Some(Health::Quiet) if has_working_task && has_all_reports && !has_recent_failure => Health::Healthy,
         Some(Health::Healthy) if facts.tasks.is_empty() && !is_confirmed => Health::Quiet,
         health => health.unwrap_or(Health::Unknown),
     }
@@ -332,13 +344,15 @@ fn assess_progress(
         return Finding::of_condition(Health::AtRisk, warning);
     }
 
+    let failed_run = run_to_outlast(unit, criteria.now_ms);
+
     let Some(usage) = &unit.usage else {
         return match unit.usage_gap {
             Some(UsageGap::NoResponse) => {
                 Finding::problem(Health::Quiet, "its worker has not reported whether records flow", None)
             }
             Some(UsageGap::NotStarted) => Finding::problem(Health::Stalled, "about to start", unit.since_ms),
-            None => Finding::plain(Health::Healthy),
+            None => failed_run.map_or(Finding::plain(Health::Healthy), |run| Finding::of_failed_run(run, true)),
         };
     };
 
@@ -350,11 +364,17 @@ fn assess_progress(
         return Finding::problem(Health::Stalled, reason, Some(restart.since_ms));
     }
 
+    // A lag takes precedence over a health that is not a problem.
+    let is_behind = usage.lag_ms > Some(criteria.lag_max_ms);
+    if let Some(run) = failed_run.filter(|run| run.is_repeated || !is_behind) {
+        return Finding::of_failed_run(run, usage.quiet_ms.is_none());
+    }
+
     let quiet_reason = describe_flush_failure(std::slice::from_ref(unit)).or(usage.quiet_ms.map(describe_quiet));
     let failing_since_ms = usage.flush_failure.as_ref().map(|failure| failure.since_ms);
 
     match (usage.lag_ms, quiet_reason) {
-        (Some(lag_ms), _) if lag_ms > criteria.lag_max_ms => {
+        (Some(lag_ms), _) if is_behind => {
             Finding::problem(Health::Behind, &describe_lag(lag_ms, facts.connector_type), usage.behind_since_ms)
         }
         (_, Some(reason)) => Finding::problem(Health::Quiet, &reason, failing_since_ms),

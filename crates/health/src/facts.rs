@@ -61,6 +61,8 @@ pub struct UnitFacts {
     /// The time at which the unit entered its state. For a failed unit, the time of the first of its failures that only
     /// automatic restarts separate.
     pub since_ms: Option<i64>,
+    /// How long its previous run lasted, if that has failed.
+    pub failed_run_ms: Option<i64>,
     pub usage: Option<TaskUsage>,
     /// Why there is no usage, if the task's worker was asked for it.
     pub usage_gap: Option<UsageGap>,

@@ -17,6 +17,7 @@ mod headline;
 pub mod legacy;
 pub mod logs;
 mod overview;
+mod probation;
 mod problems;
 pub mod rates;
 mod remedy;

@@ -303,6 +303,28 @@ fn restarted_task_stays_a_problem_until_it_shows_that_it_works() {
 }
 
 #[test]
+fn task_that_fails_slowly_is_not_healthy_until_it_has_outlasted_its_failed_run() {
+    for (attempt, failed_run_ms, running_ms, quiet_ms, health) in [
+        (1, 40_000, 35_000, None, Health::Quiet),
+        (2, 40_000, 35_000, None, Health::AtRisk),
+        (2, 40_000, 35_000, Some(35_000), Health::Stalled),
+        (2, 40_000, 79_000, None, Health::AtRisk),
+        (2, 40_000, 81_000, None, Health::Healthy),
+        (2, 300_000, 361_000, None, Health::Healthy),
+        (2, 3_000_000, 6000, None, Health::Healthy),
+        (0, 40_000, 6000, None, Health::Healthy),
+    ] {
+        let restart = json!({"restart": {"breaker": "closed", "attempt": attempt, "since_ms": 7, "reason": "failure"}});
+        let mut facts = connector("c", &[restart, json!({})]);
+        facts.tasks[0].since_ms = Some(NOW_MS - running_ms);
+        facts.tasks[0].failed_run_ms = Some(failed_run_ms);
+        usage(&mut facts, 0).quiet_ms = quiet_ms;
+
+        assert_eq!(verdict(&facts).0, health, "failure {attempt} after {failed_run_ms} ms, {running_ms} ms ago");
+    }
+}
+
+#[test]
 fn monitor_warns_and_measures_in_every_state() {
     let backlog = BacklogView { age_ms: Some(70), retained_bytes: Some(9), ..BacklogView::default() };
     let warning = PluginReport { backlog: Some(backlog), ..report(ConditionSeverity::Warning, "slot is full", None) };

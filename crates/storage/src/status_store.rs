@@ -45,8 +45,14 @@ impl UnitStatus {
     /// Returns the time at which the unit entered its reported state, as far as the uncompacted records show. For a
     /// failed unit, this is the first of the failures that only automatic restarts separate.
     pub fn since_ms(&self) -> Option<i64> {
-        let StateTimes { entered_ms, first_failure_ms } = self.times;
+        let StateTimes { entered_ms, first_failure_ms, .. } = self.times;
         Some(if self.reported.state == UnitState::Failed { first_failure_ms } else { entered_ms }).filter(|ms| *ms > 0)
+    }
+
+    /// Returns how long the unit's last finished run lasted, if it ended in a failure and the uncompacted records show
+    /// both its start and its end.
+    pub fn failed_run_ms(&self) -> Option<i64> {
+        Some(self.times.failed_run_ms).filter(|ms| *ms > 0)
     }
 
     fn home_ownership(&self) -> OwnershipRecord {
@@ -59,6 +65,8 @@ impl UnitStatus {
 struct StateTimes {
     entered_ms: i64,
     first_failure_ms: i64,
+    /// The time between the start of the last finished run and its failure.
+    failed_run_ms: i64,
 }
 
 impl StateTimes {
@@ -71,8 +79,17 @@ impl StateTimes {
         let is_repeated =
             record.restart.as_ref().is_some_and(|restart| restart.attempt > 1) && times.first_failure_ms > 0;
         let is_first_failure = record.state == UnitState::Failed && !is_repeated;
+
+        let was_running = previous.is_some_and(|previous| previous.reported.state == UnitState::Running);
+        let failed_run_ms = match (was_running, record.state) {
+            (true, UnitState::Failed) if times.entered_ms > 0 => timestamp.saturating_sub(times.entered_ms),
+            (true, _) | (false, UnitState::Failed) => 0,
+            (false, _) => times.failed_run_ms,
+        };
+
         StateTimes {
             entered_ms: timestamp,
+            failed_run_ms,
             first_failure_ms: if is_first_failure { timestamp } else { times.first_failure_ms },
         }
     }

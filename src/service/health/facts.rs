@@ -91,7 +91,8 @@ impl UnitReader<'_> {
         }
 
         let since_ms = status.and_then(|status| status.since_ms());
-        let mut facts = UnitFacts { task, since_ms, ..UnitFacts::default() };
+        let failed_run_ms = status.and_then(|status| status.failed_run_ms());
+        let mut facts = UnitFacts { task, since_ms, failed_run_ms, ..UnitFacts::default() };
         let Some(record) = record else { return facts };
 
         // The trace is not masked, so it must not reach a response from here.
