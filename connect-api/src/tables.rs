@@ -118,12 +118,23 @@ pub struct TableStatus {
     pub statement: Option<String>,
     /// The setting that an operator should check.
     pub setting: Option<String>,
+    /// Whether reading its existing rows keeps failing for a reason that does not pass by itself, such as a missing
+    /// privilege. `replicate` does not wait for such a table.
+    pub is_unreadable: bool,
 }
 
 impl TableStatus {
     /// Creates a status without a problem.
     pub fn new(state: TableState) -> Self {
-        TableStatus { state, topic: None, progress: None, problem: None, statement: None, setting: None }
+        TableStatus {
+            state,
+            topic: None,
+            progress: None,
+            problem: None,
+            statement: None,
+            setting: None,
+            is_unreadable: false,
+        }
     }
 
     /// Sets [`TableStatus::topic`].

@@ -42,6 +42,9 @@ pub struct TableView {
     pub statement: Option<String>,
     /// The setting to check.
     pub setting: Option<String>,
+    /// Present if reading its existing rows keeps failing for a reason that does not pass by itself.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unreadable: bool,
     /// How the copy is known to differ.
     pub marks: Vec<TableMark>,
     /// The time of the latest request to copy its rows again, while the source still has that request.

@@ -65,6 +65,7 @@ fn table_view(name: String, table: TableReport, mask: &dyn Fn(String) -> String)
         problem: status.problem.map(mask),
         statement: status.statement.map(mask),
         setting: status.setting,
+        unreadable: status.is_unreadable,
         ..TableView::default()
     }
 }

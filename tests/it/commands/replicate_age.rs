@@ -316,3 +316,38 @@ async fn workers_that_cannot_reach_each_other_know_the_age_of_an_exactly_once_co
     }
     shop.delete().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn replicate_ends_after_the_snapshot_of_a_source_that_does_not_stream() {
+    for option in ["--managed", "--tables=t,u"] {
+        let shop = Shop::new(Setup::memory().start().await).await;
+
+        shop.replicate(&[option, "--source-setting=snapshot.mode=initial_only"], 0, "no further changes").await;
+        assert_eq!(shop.rows(), 2);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn replicate_gives_up_on_an_unreadable_table_until_it_can_be_read() {
+    let mut shop = Shop::new(Setup::memory().start().await).await;
+    let user = shop.name.clone();
+    (shop.source)(&format!(
+        "CREATE ROLE {user} LOGIN REPLICATION; ALTER DATABASE {user} OWNER TO {user}; \
+         ALTER TABLE t OWNER TO {user}; ALTER TABLE u OWNER TO {user}"
+    ));
+    shop.source_url = shop.source_url.replace("//postgres:", &format!("//{user}:"));
+
+    let arguments = ["replicate", &shop.source_url, &format!("sqlite:{}/copy.db", shop.directory.path().display())];
+    let arguments = [&arguments[..], &["--name", &shop.name, "--managed", "--yes"]].concat();
+    run(&shop.node.url, &arguments).await.expect(0, &["has caught up"]);
+
+    (shop.source)("ALTER TABLE t ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY");
+    run(&shop.node.url, &["snapshot", &shop.connector("source"), "public.t"]).await.expect(0, &[]);
+    run(&shop.node.url, &arguments).await.expect(3, &["public.t in", "row-level security", "--exclude-tables"]);
+
+    (shop.source)("ALTER TABLE t NO FORCE ROW LEVEL SECURITY");
+    run(&shop.node.url, &arguments).await.expect(0, &["has caught up"]);
+    shop.delete().await;
+}

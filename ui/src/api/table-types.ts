@@ -100,6 +100,7 @@ export interface TableView {
   /** The SQL statement that fixes the problem. */
   statement: string | null;
   setting: string | null;
+  unreadable?: boolean;
   marks: TableMark[];
   copy_requested_ms: number | null;
   verification: LastVerification | null;

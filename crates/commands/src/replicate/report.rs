@@ -9,6 +9,9 @@ use connect_rest_model::{ConnectorHealth, ConnectorSummary, Health, MissingWorke
 use crate::cluster::fetch_patiently;
 use crate::{Console, Line, Style};
 
+const UNREADABLE_REMEDY: &str =
+    "Let the source's user read every row of such a table, or omit the table with --update --exclude-tables.";
+
 /// What the cluster reports about one connector.
 pub(super) struct Report {
     pub summary: ConnectorSummary,
@@ -55,6 +58,20 @@ impl Report {
         self.tables.iter().filter_map(|table| table.rows_done).sum()
     }
 
+    /// If only unreadable tables are left to copy, returns the number of rows that have been read from them.
+    pub fn rows_of_unreadable_tables(&self) -> Option<u64> {
+        let awaits_rows = |table: &&TableView| TableState::from_name(&table.state).is_some_and(TableState::awaits_rows);
+        let left: Vec<&TableView> = self.tables.iter().filter(awaits_rows).collect();
+
+        let are_all_unreadable = !left.is_empty() && left.iter().all(|table| table.unreadable);
+        are_all_unreadable.then(|| left.iter().filter_map(|table| table.rows_done).sum())
+    }
+
+    /// Returns whether a sink has yet to write some of the existing rows that it has been sent.
+    pub fn is_writing_rows(&self) -> bool {
+        self.count_tables(&[TableState::Copying]) > 0 && self.summary.lag_records != Some(0)
+    }
+
     pub fn has_halted(&self) -> bool {
         matches!(self.summary.health, Health::Failed | Health::Paused | Health::Stopped)
     }
@@ -91,6 +108,10 @@ impl Report {
             let marks = table.marks.iter().map(|mark| &mark.message);
             let details = table.problem.iter().chain(&table.statement).chain(marks);
             lines.extend(details.map(|text| Line::from(format!("  {text}"))));
+        }
+
+        if self.tables.iter().any(|table| table.unreadable) {
+            lines.push(UNREADABLE_REMEDY.into());
         }
 
         let is_explained = !lines.is_empty() && self.summary.health == Health::AtRisk;

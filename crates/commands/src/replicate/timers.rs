@@ -13,7 +13,7 @@ use connect_rest_model::{ActiveTopics, Health, MissingWorker, ReplicationPlan};
 use serde_json::Value;
 
 use super::report::Report;
-use super::watch::{Phase, Status, publish};
+use super::watch::{Phase, Status, follows_changes, publish};
 use crate::cluster::fetch_patiently;
 use crate::{Console, ProblemsFound};
 
@@ -245,6 +245,7 @@ fn observe(
     let is_in_snapshot = !offset["snapshot"].is_null() && offset["snapshot_completed"] != true;
 
     let read_until_ms = match source.summary.backlog {
+        _ if !follows_changes(plan) => Some(source.time_ms),
         Some(backlog) if backlog.bytes == Some(0) => Some(source.time_ms),
         Some(backlog) => backlog.age_ms.map(|age| source.time_ms.saturating_sub_unsigned(age)),
         None => offset["ts_sec"].as_i64().map(|seconds| seconds.saturating_mul(1000)),

@@ -41,6 +41,25 @@ pub(super) struct Status {
     pub sink: Report,
 }
 
+/// Tells a table that cannot be read from one whose next attempt is succeeding.
+#[derive(Default)]
+struct UnreadableTables {
+    /// The most rows that an attempt has reached.
+    rows_max: u64,
+}
+
+impl UnreadableTables {
+    /// Returns whether they are all that the copy is waiting for.
+    fn block_the_copy(&mut self, source: &Report, sink: &Report) -> bool {
+        let Some(rows) = source.rows_of_unreadable_tables() else { return false };
+
+        let has_advanced = rows > self.rows_max;
+        self.rows_max = self.rows_max.max(rows);
+
+        !has_advanced && !sink.is_writing_rows()
+    }
+}
+
 pub(super) fn until_caught_up(
     client: &Client,
     console: &Console,
@@ -52,6 +71,10 @@ pub(super) fn until_caught_up(
     let at_start = read_age(client, console, &plan.source.name)?;
     let has_commit_interval = read_age(client, console, &plan.sink.name)?.commit_interval_ms.is_some();
 
+    // The age of a copy that no longer follows changes only grows.
+    let has_age = at_start.has_positions && follows_changes(plan);
+
+    let mut unreadable = UnreadableTables::default();
     let mut needs_publishing = has_commit_interval;
     let mut timers = TimedWait::new(has_commit_interval);
     let mut missing = MissingWorkers::default();
@@ -59,13 +82,13 @@ pub(super) fn until_caught_up(
 
     loop {
         let polled_at = Instant::now();
-        let age = if at_start.has_positions { read_age(client, console, &plan.sink.name)? } else { CopyAge::default() };
+        let age = if has_age { read_age(client, console, &plan.sink.name)? } else { CopyAge::default() };
 
         if age.has_positions && std::mem::take(&mut needs_publishing) {
             publish(client, console, &plan.sink.name)?;
         }
 
-        let is_age_expected = at_start.has_positions && started.elapsed() < FIRST_REPORT_WAIT;
+        let is_age_expected = has_age && started.elapsed() < FIRST_REPORT_WAIT;
         let Status { phase, is_blocked, source, sink } = match age.state {
             CopyState::Unknown if !is_age_expected => timers.poll(client, console, plan)?,
             _ => {
@@ -81,6 +104,7 @@ pub(super) fn until_caught_up(
         progress.set(progress_text(phase, &source, &sink));
 
         let is_done = phase == Phase::Done;
+        let is_blocked = unreadable.block_the_copy(&source, &sink) || is_blocked;
         if !is_done && !is_blocked {
             last_unblocked = Instant::now();
         }
@@ -100,6 +124,11 @@ pub(super) fn until_caught_up(
     }
 }
 
+/// Returns whether the source reads the database's log after its snapshot.
+pub(super) fn follows_changes(plan: &ReplicationPlan) -> bool {
+    plan.source.config.get("snapshot.mode").is_none_or(|mode| !mode.trim().eq_ignore_ascii_case("initial_only"))
+}
+
 fn read_age(client: &Client, console: &Console, connector: &str) -> Result<CopyAge> {
     match fetch_patiently(client, console, &Request::get(&["connectors", connector, "age"])) {
         Err(error) if error.downcast_ref().is_some_and(Error::is_unknown_path) => Ok(CopyAge::default()),
@@ -114,7 +143,6 @@ pub(super) fn publish(client: &Client, console: &Console, sink: &str) -> Result<
 /// A busy database is never copied completely, so the wait is for the changes before `start_ms`.
 fn status_by_age(age: &CopyAge, start_ms: i64, source: Report, sink: Report) -> Status {
     let is_reading_rows = source.count_tables(&[TableState::Pending, TableState::Copying]) > 0;
-    let is_writing_rows = sink.count_tables(&[TableState::Copying]) > 0 && sink.summary.lag_records != Some(0);
 
     let phase = match age.state {
         CopyState::CaughtUp | CopyState::Behind if age.complete_through_ms >= Some(start_ms) => Phase::Done,
@@ -125,7 +153,7 @@ fn status_by_age(age: &CopyAge, start_ms: i64, source: Report, sink: Report) -> 
     let is_blocked = match age.state {
         CopyState::Waiting => true,
         // The state lasts until the sink has written the copy that a user has requested.
-        CopyState::NeedsCopy => !is_reading_rows && !is_writing_rows,
+        CopyState::NeedsCopy => !is_reading_rows && !sink.is_writing_rows(),
         // The sink has another source, which does not run.
         CopyState::NotRunning => {
             [&source, &sink].iter().all(|it| it.summary.tasks.running >= it.summary.tasks.total.max(1))
@@ -180,7 +208,11 @@ fn conclude(console: &Console, plan: &ReplicationPlan, phase: Phase, source: &Re
             false => "the tables".to_owned(),
         };
 
-        return Ok(console.line(format!("The copy of {tables} has caught up, and follows further changes."))?);
+        let outcome = match follows_changes(plan) {
+            true => "has caught up, and follows further changes",
+            false => "has caught up. With snapshot.mode=initial_only, it follows no further changes",
+        };
+        return Ok(console.line(format!("The copy of {tables} {outcome}."))?);
     }
 
     let verdict = if phase == Phase::Done { "needs attention" } else { "has not caught up" };
@@ -207,6 +239,26 @@ mod tests {
             is_running: true,
             missing: Vec::new(),
         }
+    }
+
+    #[test]
+    fn unreadable_table_blocks_the_wait_once_nothing_else_advances() {
+        let source = |rows, other_state| {
+            let mut source = report(other_state);
+            let state = "pending".to_owned();
+            source.tables.push(TableView { state, unreadable: true, rows_done: Some(rows), ..TableView::default() });
+            source
+        };
+        let mut tables = UnreadableTables::default();
+
+        assert!(tables.block_the_copy(&source(0, "streaming"), &report("streaming")));
+        assert!(!tables.block_the_copy(&source(0, "pending"), &report("streaming")));
+        assert!(!tables.block_the_copy(&source(0, "streaming"), &report("copying")));
+        assert!(!tables.block_the_copy(&report("streaming"), &report("streaming")));
+
+        // An attempt that fails at the same row as the one before has not advanced.
+        let blocks = [500, 0, 500, 900].map(|it| tables.block_the_copy(&source(it, "streaming"), &report("streaming")));
+        assert_eq!(blocks, [false, true, true, false]);
     }
 
     #[test]

@@ -281,6 +281,7 @@ impl Backfill {
 
             let mut status = TableStatus::new(TableState::Copying).with_topic(copy.plan.scan.records.topic());
             status.problem = self.queue.problem(copy.oid());
+            status.is_unreadable = self.queue.is_unreadable(copy.oid());
             processor.ledger().set_snapshot_status(copy.name(), Some(status.with_progress(rows, total)));
         }
 

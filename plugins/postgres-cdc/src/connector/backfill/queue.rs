@@ -253,6 +253,10 @@ impl CopyQueue {
         self.failures.get(&oid)?.problem()
     }
 
+    pub fn is_unreadable(&self, oid: u32) -> bool {
+        self.failures.get(&oid).is_some_and(Failures::is_permanent)
+    }
+
     /// Lists the tables that wait for their turn.
     pub fn report(&self, active: Option<u32>, processor: &ChangeProcessor) {
         let copies = &processor.offset().copies;
@@ -264,6 +268,7 @@ impl CopyQueue {
 
             let mut status = TableStatus::new(TableState::Pending).with_topic(topic).with_progress(rows, None);
             status.problem = self.problem(shape.oid);
+            status.is_unreadable = self.is_unreadable(shape.oid);
             processor.ledger().set_snapshot_status(&shape.table_name(), Some(status));
         }
     }
