@@ -4,10 +4,15 @@ use anyhow::Result;
 use connect_api::TableState;
 use connect_client::{Client, Request};
 use connect_positions::names_other_rows;
-use connect_rest_model::{ConnectorHealth, ConnectorSummary, Health, MissingWorker, TableList, TableView};
+use connect_rest_model::{
+    ConditionSeverity, ConnectorHealth, ConnectorSummary, Health, MissingWorker, TableList, TableView,
+};
 
 use crate::cluster::fetch_patiently;
 use crate::{Console, Line, Style};
+
+/// The setting of a sink condition that may be intended, such as row security.
+const ACCEPTING_SETTING: &str = "health.warnings.enable";
 
 const UNREADABLE_REMEDY: &str =
     "Let the source's user read every row of such a table, or omit the table with --update --exclude-tables.";
@@ -96,6 +101,17 @@ impl Report {
             matches!(self.summary.health, Health::AtRisk | Health::Behind | Health::Quiet | Health::Healthy);
 
         writes_all_records && tables.peek().is_some() && tables.all(has_other_rows)
+    }
+
+    /// Returns whether it is at risk only because of conditions that the user may intend.
+    pub fn only_has_acceptable_warnings(&self) -> bool {
+        let mut warnings =
+            self.summary.conditions.iter().filter(|it| it.severity != ConditionSeverity::Info).peekable();
+
+        self.summary.health == Health::AtRisk
+            && !self.tables.iter().any(TableView::needs_attention)
+            && warnings.peek().is_some()
+            && warnings.all(|it| it.setting.as_deref() == Some(ACCEPTING_SETTING))
     }
 
     /// Describes each table that is not copied correctly, and the connector's own problem.

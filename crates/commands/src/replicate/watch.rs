@@ -200,7 +200,8 @@ fn conclude(console: &Console, plan: &ReplicationPlan, phase: Phase, source: &Re
 
     // Scripts merge databases, or copy into filled tables, on purpose. Only a managed copy owns its tables.
     let is_managed = is_enabled(&plan.sink.config, FOLLOW_SCHEMA);
-    let is_sink_right = sink_problems.is_empty() || (!is_managed && sink.only_has_other_rows());
+    let may_be_intended = sink.only_has_other_rows() || sink.only_has_acceptable_warnings();
+    let is_sink_right = sink_problems.is_empty() || (!is_managed && may_be_intended);
 
     if phase == Phase::Done && source_problems.is_empty() && is_sink_right {
         let tables = match source.missing.is_empty() || sink.missing.is_empty() {
@@ -259,6 +260,21 @@ mod tests {
         // An attempt that fails at the same row as the one before has not advanced.
         let blocks = [500, 0, 500, 900].map(|it| tables.block_the_copy(&source(it, "streaming"), &report("streaming")));
         assert_eq!(blocks, [false, true, true, false]);
+    }
+
+    #[test]
+    fn only_a_warning_that_a_setting_accepts_may_be_intended() {
+        let is_acceptable = |settings: &[Option<&str>]| {
+            let mut sink = report("streaming");
+            let warning = |setting| json!({"severity": "warning", "message": "", "since_ms": 0, "setting": setting});
+
+            sink.summary.conditions = serde_json::from_value(settings.iter().map(warning).collect()).unwrap();
+            sink.only_has_acceptable_warnings()
+        };
+
+        assert!(is_acceptable(&[Some("health.warnings.enable")]));
+        assert!(!is_acceptable(&[Some("health.warnings.enable"), None]));
+        assert!(!is_acceptable(&[]));
     }
 
     #[test]
