@@ -16,10 +16,11 @@ use std::time::Duration;
 use connect_access::Role;
 use connect_api::ConnectError;
 use connect_config::providers::hide;
-use connect_copy::moving::{Comparison, Finding, Mover, PROMOTED_SETTING};
+use connect_copy::moving::{Comparison, Finding, Mover, NOTE_PREFIX, PROMOTED_SETTING};
 use connect_copy::settings::is_enabled;
 use connect_rest_model::{CopyState, Promotion, PromotionRequest, Verification, VerifiedTable};
 use connect_storage::config_records::TargetState;
+use connect_storage::table_notes;
 use futures_util::FutureExt;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
@@ -176,7 +177,13 @@ impl Promoter<'_> {
     }
 
     async fn compare(&self) -> HerderResult<Comparison> {
-        self.mover.compare().await.map_err(failed("compare the databases"))
+        let mut comparison = self.mover.compare().await.map_err(failed("compare the databases"))?;
+
+        let memos = table_notes::cached_memos(&*self.context.stores.offsets, &self.copy.sink);
+        let notes = memos.into_iter().filter(|(key, _)| key.table.starts_with(NOTE_PREFIX));
+        comparison.notes.extend(notes.map(|(_, note)| note.text));
+
+        Ok(comparison)
     }
 
     async fn source_state(&self) -> HerderResult<SourceState> {
