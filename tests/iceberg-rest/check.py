@@ -273,7 +273,7 @@ def check_large_file(cluster):
     expected = cluster.source.execute("TABLE large.documents ORDER BY n").fetchall()
     assert sorted(cluster.engines.read_with_pyiceberg("large.documents")) == expected
     assert cluster.store_gateway.counts["uploads in parts"] > 0
-    assert not [key for key in cluster.store.keys("lake", "large/") if key.endswith(".upload")]
+    assert not [key for key in cluster.store.keys("lake", "large/") if ".upload" in key]
 
 
 STEPS = [

@@ -17,7 +17,7 @@ use iceberg_parquet::file::properties::WriterProperties;
 use roaring::RoaringTreemap;
 
 pub(crate) use self::deletes::{Deletes, sole_target};
-pub(crate) use self::layout::{FILE_PREFIX, Layout, file_name};
+pub(crate) use self::layout::{Layout, file_name, is_sink_file};
 use self::writer::Writer;
 pub(crate) use self::writer::properties as writer_properties;
 use crate::catalog::Table;

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 pub(crate) use self::location::Location;
 use self::location::strip_directory;
 pub(crate) use self::stores::Stores;
-use self::writer::MARKER_SUFFIX;
+use self::writer::is_marker;
 use crate::error::{Error, ErrorKind, Result};
 
 #[derive(Clone)]
@@ -111,7 +111,7 @@ impl Scope {
 
     async fn delete(&self, urls: &[String]) -> Result<()> {
         let paths = urls.iter().filter_map(|url| self.own_path(url).ok());
-        let (markers, files): (Vec<_>, Vec<_>) = paths.partition(|path| path.ends_with(MARKER_SUFFIX));
+        let (markers, files): (Vec<_>, Vec<_>) = paths.partition(|path| is_marker(path));
 
         self.store.delete(&files).await?;
         for marker in markers {

@@ -154,7 +154,7 @@ impl Manifests {
             list.extend(kept);
 
             for chunk in entries.chunks(MANIFEST_ENTRIES) {
-                let output = io.new_output(layout.new_avro_path("manifest"))?;
+                let output = io.new_output(layout.new_manifest_path())?;
                 let spec = PartitionSpec::clone(metadata.default_partition_spec());
                 let builder = ManifestWriterBuilder::new(output, Some(snapshot_id), schema.clone(), spec);
                 let mut writer = match content {
@@ -167,7 +167,7 @@ impl Manifests {
             }
         }
 
-        let path = layout.new_avro_path("list");
+        let path = layout.new_manifest_list_path(snapshot_id);
         let output = io.new_output(&path)?.writer().await?;
         let parent_id = metadata.current_snapshot_id();
         let mut writer = ManifestListWriter::v2(output, snapshot_id, parent_id, metadata.next_sequence_number());

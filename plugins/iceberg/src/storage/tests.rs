@@ -3,7 +3,7 @@ use std::fs;
 use bytes::Bytes;
 use connect_api::Props;
 
-use super::writer::PART_BYTES;
+use super::writer::{PART_BYTES, marker_of};
 use super::*;
 use crate::settings::{Settings, URI, WAREHOUSE};
 
@@ -110,4 +110,15 @@ async fn file_is_complete_whatever_its_number_of_parts() {
         assert_eq!(writer.close().await.unwrap().size, size as u64);
         assert!(fs::read(path).unwrap() == contents[..size]);
     }
+}
+
+#[test]
+fn upload_marker_has_the_extension_of_a_data_file() {
+    let marker = marker_of("data/cn-1-data.parquet").unwrap();
+
+    assert_eq!(marker, "data/cn-1-data.upload.parquet");
+    assert_eq!(marker_of("metadata/1-m0.avro"), None);
+
+    assert!(is_marker(&marker) && is_marker("data/cn-1-data.parquet.upload"));
+    assert!(!is_marker("data/cn-1-data.parquet"));
 }

@@ -1,7 +1,7 @@
 //! Streams a new file to a store.
 //!
 //! No reader knows a file before a commit names it, so a file system writes it in place. A bucket receives a small file
-//! in one request, and a large one as a multipart upload.
+//! in one request, and a large data file as a multipart upload.
 
 use std::mem;
 use std::sync::Arc;
@@ -14,8 +14,11 @@ use iceberg::io::{FileMetadata, FileWrite};
 use super::adapter::wrap;
 use crate::error::Error;
 
-/// Ends the name of the file that records a multipart upload. Upkeep aborts an abandoned upload by deleting that file.
-pub(super) const MARKER_SUFFIX: &str = ".upload";
+/// Ends the name of a marker, which records a multipart upload. Upkeep aborts an abandoned upload by deleting its marker.
+/// Some table buckets accept only the extensions of data files.
+const MARKER_SUFFIX: &str = ".upload.parquet";
+/// Followed the whole name of the uploaded file up to release 0.5.0.
+const FORMER_MARKER_SUFFIX: &str = ".upload";
 
 /// The size of all parts but the last. Some services reject parts of different sizes.
 pub(super) const PART_BYTES: usize = 8 << 20;
@@ -27,21 +30,33 @@ struct OpenFile {
     store: Arc<dyn Store>,
     file: StagedFile,
     is_in_place: bool,
+    part_bytes: usize,
     buffer: Vec<u8>,
     upload: Option<Box<dyn Upload>>,
     parts: usize,
     needs_cleanup: bool,
 }
 
+/// Returns `None` for a metadata file, beside which a table bucket would accept no marker.
+pub(super) fn marker_of(path: &str) -> Option<String> {
+    Some(format!("{}{MARKER_SUFFIX}", path.strip_suffix(".parquet")?))
+}
+
+pub(super) fn is_marker(path: &str) -> bool {
+    path.ends_with(MARKER_SUFFIX) || path.ends_with(FORMER_MARKER_SUFFIX)
+}
+
 impl Writer {
     pub fn new(store: Arc<dyn Store>, path: String, is_in_place: bool) -> Writer {
-        let staging = if is_in_place { path.clone() } else { format!("{path}{MARKER_SUFFIX}") };
-        let file = StagedFile { path, staging, exclusive: true, ..StagedFile::default() };
+        let staging = if is_in_place { Some(path.clone()) } else { marker_of(&path) };
+        let part_bytes = if staging.is_some() { PART_BYTES } else { usize::MAX };
+        let file = StagedFile { path, staging: staging.unwrap_or_default(), exclusive: true, ..StagedFile::default() };
 
         Writer(Some(OpenFile {
             store,
             file,
             is_in_place,
+            part_bytes,
             buffer: Vec::new(),
             upload: None,
             parts: 0,
@@ -78,11 +93,11 @@ impl OpenFile {
         self.file.size += contents.len() as u64;
 
         while !contents.is_empty() {
-            if self.buffer.len() == PART_BYTES {
+            if self.buffer.len() == self.part_bytes {
                 self.upload = Some(self.write_part().await?);
             }
 
-            let (head, rest) = contents.split_at(contents.len().min(PART_BYTES - self.buffer.len()));
+            let (head, rest) = contents.split_at(contents.len().min(self.part_bytes - self.buffer.len()));
             self.buffer.extend_from_slice(head);
             contents = rest;
         }

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use connect_object_store::store::local::{if_exists, rename_exclusively, sync_directory};
 
-use crate::files::FILE_PREFIX;
+use crate::files::is_sink_file;
 
 pub(super) const METADATA: &str = "metadata";
 
@@ -64,7 +64,7 @@ pub(super) fn newest(table: &Path) -> io::Result<Option<Version>> {
 /// Finds a file that a new table must not adopt, because dropping the table would delete it.
 pub(super) fn find_foreign_file(table: &Path) -> io::Result<Option<String>> {
     let is_unrelated = |name: &str| !name.starts_with('.') && ![METADATA, "data"].contains(&name);
-    let is_own = |name: &str| name.starts_with(FILE_PREFIX) || name == HINT || Version::parse(name).is_some();
+    let is_own = |name: &str| is_sink_file(name) || name == HINT || Version::parse(name).is_some();
     let is_foreign = |name: &str| !name.starts_with('.') && !is_own(name);
 
     let mut names = list(table, |name| is_unrelated(name).then(|| name.to_owned()))?;
