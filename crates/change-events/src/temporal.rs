@@ -17,6 +17,11 @@ const LAST_DAY: i128 = 2_145_042_905;
 
 const FINITE_NANOS: Range<i128> = FIRST_DAY * NANOS_PER_DAY..(LAST_DAY + 1) * NANOS_PER_DAY;
 
+/// The first and last day and microsecond of the years 1 to 9999. Trino and ClickHouse cannot read DuckDB's numbers for
+/// the infinities, so these stand for them.
+const END_DAYS: [i32; 2] = [-719_162, 2_932_896];
+const END_MICROS: [i64; 2] = [-62_135_596_800_000_000, 253_402_300_799_999_999];
+
 const TIMESTAMP_BYTES: usize = "2024-02-29 12:34:56.123456789+00:00".len();
 
 /// The unit of a time that arrives as a number.
@@ -38,26 +43,40 @@ impl TimeUnit {
 }
 
 impl FieldType {
-    /// Returns the day of a date or timestamp, counted from 1970. As in DuckDB, the infinities are `±i32::MAX`.
+    /// Returns the day of a date or timestamp, counted from 1970. The infinities become 0001-01-01 and 9999-12-31.
     pub fn to_epoch_day(&self, value: &Value) -> Option<i32> {
         let nanos = self.to_epoch_nanos(value)?;
         if !FINITE_NANOS.contains(&nanos) {
-            return Some(nanos.signum() as i32 * i32::MAX);
+            return Some(END_DAYS[usize::from(nanos > 0)]);
         }
 
         i32::try_from(nanos.div_euclid(NANOS_PER_DAY)).ok()
     }
 
-    /// Returns a date or timestamp as microseconds since 1970, if that is exact. The infinities are `±i64::MAX`.
+    /// Returns a date or timestamp as microseconds since 1970, if that is exact. The infinities become the first and
+    /// last microsecond of the years 1 to 9999.
     pub fn to_epoch_micros(&self, value: &Value) -> Option<i64> {
         let nanos = self.to_epoch_nanos(value)?;
         if !FINITE_NANOS.contains(&nanos) {
-            return Some(nanos.signum() as i64 * i64::MAX);
+            return Some(END_MICROS[usize::from(nanos > 0)]);
         }
 
         // A division of 128 bits is slow, and only distant years need it.
         let micros = i64::try_from(nanos).map(|nanos| nanos / 1000).or_else(|_| i64::try_from(nanos / 1000)).ok()?;
         (i128::from(micros) * 1000 == nanos).then_some(micros)
+    }
+
+    /// Returns whether a date or timestamp is one of the infinities.
+    pub fn is_infinite(&self, value: &Value) -> bool {
+        self.to_epoch_nanos(value).is_some_and(|nanos| !FINITE_NANOS.contains(&nanos))
+    }
+
+    /// Returns whether a date or timestamp gets the number of an infinity, as 9999-12-31 does too.
+    pub fn has_number_of_infinity(&self, value: &Value) -> bool {
+        match self {
+            FieldType::Date => self.to_epoch_day(value).is_some_and(|day| END_DAYS.contains(&day)),
+            _ => self.to_epoch_micros(value).is_some_and(|micros| END_MICROS.contains(&micros)),
+        }
     }
 
     fn to_epoch_nanos(&self, value: &Value) -> Option<i128> {

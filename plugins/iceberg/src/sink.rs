@@ -7,6 +7,7 @@
 
 mod changes;
 mod draft;
+mod key_collisions;
 mod keys;
 mod omitted;
 mod reports;

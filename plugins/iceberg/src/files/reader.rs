@@ -20,6 +20,7 @@ use iceberg_parquet::file::page_index::offset_index::OffsetIndexMetaData;
 use iceberg_parquet::schema::types::Type;
 
 use super::{Files, REBUILD, read_error};
+use crate::columns::replace_former_infinities;
 use crate::error::{Error, Result};
 
 const FOOTER_BYTES_HINT: usize = 64 << 10;
@@ -151,7 +152,7 @@ impl Reader {
         Ok(batches.boxed())
     }
 
-    /// Orders the columns, promotes their types and adds the missing ones.
+    /// Orders the columns, promotes their types and values, and adds the missing ones.
     fn project(&self, batch: &RecordBatch) -> Result<RecordBatch> {
         let strict = CastOptions { safe: false, ..CastOptions::default() };
         let mut columns = Vec::with_capacity(self.sources.len());
@@ -164,7 +165,9 @@ impl Reader {
 
             // Arrow's message may quote a value.
             let mismatch = |_| format!("column `{}` does not have the table's type; {REBUILD}", field.name());
-            columns.push(column.map_err(mismatch).map_err(Error::other)?);
+            let column = column.map_err(mismatch).map_err(Error::other)?;
+
+            columns.push(replace_former_infinities(column)?);
         }
 
         let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));

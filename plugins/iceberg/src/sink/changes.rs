@@ -21,7 +21,7 @@ pub(super) struct Event<'a> {
     pub record: &'a SinkRecord,
     pub change: ChangeEvent<'a>,
     pub row_schema: Option<&'a SchemaRef>,
-    key: Option<&'a Struct>,
+    pub key: Option<&'a Struct>,
 }
 
 impl<'a> Event<'a> {

@@ -19,6 +19,7 @@ pub(super) use self::jobs::Job;
 pub(super) use self::schedule::{Schedule, Unpublished};
 use super::changes::{Changes, Event, blocked, is_same};
 use super::draft::Draft;
+use super::key_collisions::{KEY_COLLISION, KeyCollisions};
 use super::reports::Reports;
 use crate::catalog::{Catalog, Table};
 use crate::columns::{Encoder, Fit, SourceColumns, evolve};
@@ -94,6 +95,7 @@ struct Encoding {
     /// What the rows have lost before they reach the sink, until that has been reported.
     loss: Option<String>,
     has_marked_repeats: bool,
+    key_collisions: KeyCollisions,
 }
 
 pub(super) struct Writer {
@@ -247,6 +249,7 @@ impl Writer {
             encoder: Encoder::new(target.files.schema(), &columns)?,
             loss: columns.encoding_loss(),
             has_marked_repeats: false,
+            key_collisions: KeyCollisions::default(),
         });
         Ok(None)
     }
@@ -304,6 +307,11 @@ impl Writer {
         if !self.draft.accepts(&changes) {
             return Ok(Some(Job::Publish));
         }
+
+        if encoding.key_collisions.check(events, &changes) {
+            self.shared.reports.mark(name, Difference::MissingRows, KEY_COLLISION);
+        }
+
         if changes.has_omitted_values() {
             return Ok(Some(Job::Fill(changes, work.row.clone())));
         }
