@@ -10,10 +10,11 @@ use connect_copy::name_format::{self, TOPIC_PLACEHOLDER};
 use connect_positions::TargetName;
 use tokio::time::{Instant, timeout_at};
 
-use crate::catalog::{self, Catalog, Table};
+use crate::catalog::{self, Catalog};
 use crate::error::{Error, Result};
+use crate::ownership::{Ownership, has_rows};
 use crate::position;
-use crate::settings::{CatalogSettings, Settings, URI, WAREHOUSE, value};
+use crate::settings::{CatalogSettings, Settings, TAKE_OVER, URI, WAREHOUSE, value};
 
 const CATALOG: &str = "catalog";
 const TABLES: &str = "tables";
@@ -32,8 +33,12 @@ type TableNames = BTreeSet<(Option<String>, String)>;
 enum TableState {
     Missing,
     Empty,
-    /// It has rows, and the positions of these sinks.
-    Filled(BTreeSet<String>),
+    Used {
+        ownership: Ownership,
+        has_rows: bool,
+        /// The sinks whose positions it has.
+        sinks: BTreeSet<String>,
+    },
     Unchecked,
 }
 
@@ -93,13 +98,13 @@ impl SinkTest<'_> {
 
         for (schema, name) in names {
             let name = TargetName { schema, name };
-            let state = inspect(catalog, &name, deadline).await?;
+            let state = self.inspect(catalog, &name, deadline).await?;
 
             groups.entry(state).or_default().push(name.to_string());
         }
 
         for (state, tables) in groups {
-            self.report(&state, &list(&tables), planned.is_some());
+            self.report(&state, &tables, planned.is_some());
         }
         Ok(())
     }
@@ -181,59 +186,79 @@ impl SinkTest<'_> {
         Ok(names)
     }
 
-    /// The rows of a planned table are not this sink's, even if an ended copy had its name.
-    fn report(&self, state: &TableState, tables: &str, is_planned: bool) {
-        let replica = &self.settings.replica;
+    async fn inspect(&self, catalog: &dyn Catalog, name: &TargetName, deadline: Instant) -> Result<TableState> {
+        if Instant::now() >= deadline {
+            return Ok(TableState::Unchecked);
+        }
 
-        let problem = match state {
+        let Ok(loaded) = timeout_at(deadline, catalog.load(name)).await else { return Ok(TableState::Unchecked) };
+        let Some(table) = loaded? else { return Ok(TableState::Missing) };
+        table.check_writable()?;
+
+        let has_rows = has_rows(&table.metadata);
+        let sinks = position::rows(&table.metadata).into_iter().map(|row| row.connector).collect();
+        let ownership = Ownership::of(&table, &self.settings, |row| row.connector == self.settings.replica.connector);
+
+        Ok(match ownership {
+            Ownership::Own | Ownership::Vacant | Ownership::Merged if !has_rows => TableState::Empty,
+            _ => TableState::Used { ownership, has_rows, sinks },
+        })
+    }
+
+    /// The rows of a planned table are not this sink's, even if an ended copy had its name.
+    fn report(&self, state: &TableState, names: &[String], is_planned: bool) {
+        let tables = list(names);
+
+        let (ownership, has_rows, sinks) = match state {
             TableState::Missing => return self.test.passed(TABLES, format!("these will be created: {tables}")),
             TableState::Empty => return self.test.passed(TABLES, format!("these exist and are empty: {tables}")),
-            TableState::Filled(sinks) if !is_planned && sinks.contains(&replica.connector) => {
+            TableState::Used { ownership: Ownership::Own, .. } if !is_planned => {
                 return self.test.passed(TABLES, format!("these have this sink's rows: {tables}"));
             }
-            TableState::Filled(sinks) if sinks.is_empty() => "already have rows".to_owned(),
-            TableState::Filled(sinks) => {
-                format!("already have rows from the sink {}", list(&Vec::from_iter(sinks.iter().cloned())))
+            TableState::Unchecked => {
+                let message = format!("these were not checked for rows in time: {tables}");
+                let remedy = format!("A table with rows from elsewhere waits until {TAKE_OVER} hands it over.");
+                return self.test.warning(TABLES, self.address, message, remedy);
             }
-            TableState::Unchecked => "were not checked for rows in time".to_owned(),
+            TableState::Used { ownership, has_rows, sinks } => (*ownership, *has_rows, sinks),
         };
 
-        let deletion = match (replica.deletes_stale_rows, replica.follows_shapes) {
-            (false, _) => "",
-            (true, false) => " Copying a table again deletes them.",
-            (true, true) => {
-                " Copying a table again deletes them, which happens at once if an ended copy of this name wrote it."
+        let sinks = list(&Vec::from_iter(sinks.iter().cloned()));
+        let problem = match has_rows {
+            true if sinks.is_empty() => "already have rows".to_owned(),
+            true => format!("already have rows from the sink {sinks}"),
+            false => format!("belong to the sink {sinks}"),
+        };
+
+        let setting = if ownership >= Ownership::HandedOver { TAKE_OVER } else { self.address };
+        self.test.warning(TABLES, setting, format!("these {problem}: {tables}"), self.remedy(ownership, names));
+    }
+
+    fn remedy(&self, ownership: Ownership, names: &[String]) -> String {
+        let consequence = match ownership {
+            Ownership::Foreign => {
+                let value = if names.len() <= NAMES_MAX { names.join(",") } else { "TABLES".to_owned() };
+                format!(
+                    "they stay untouched and wait, until you hand them over with the sink's setting \
+                     {TAKE_OVER}={value}, which replaces their rows and columns."
+                )
+            }
+            Ownership::HandedOver => format!("their rows and columns are replaced, as {TAKE_OVER} permits."),
+            _ => {
+                let replica = &self.settings.replica;
+                let deletion = match (replica.deletes_stale_rows, replica.follows_shapes) {
+                    (false, _) => "",
+                    (true, false) => " Copying a table again deletes them.",
+                    (true, true) => {
+                        " Copying a table again deletes them, which happens at once if an ended copy of this name wrote it."
+                    }
+                };
+                format!("rows with the same key are overwritten, and the others stay.{deletion}")
             }
         };
 
-        let remedy = format!(
-            "Drop them first, or choose another target schema. Otherwise rows with the same key are overwritten, and \
-             the others stay.{deletion}"
-        );
-        self.test.warning(TABLES, self.address, format!("these {problem}: {tables}"), remedy);
+        format!("Drop them first, or choose another target schema. Otherwise {consequence}")
     }
-}
-
-async fn inspect(catalog: &dyn Catalog, name: &TargetName, deadline: Instant) -> Result<TableState> {
-    if Instant::now() >= deadline {
-        return Ok(TableState::Unchecked);
-    }
-
-    let Ok(loaded) = timeout_at(deadline, catalog.load(name)).await else { return Ok(TableState::Unchecked) };
-    let Some(table) = loaded? else { return Ok(TableState::Missing) };
-    table.check_writable()?;
-
-    if !has_rows(&table) {
-        return Ok(TableState::Empty);
-    }
-
-    Ok(TableState::Filled(position::rows(&table.metadata).into_iter().map(|row| row.connector).collect()))
-}
-
-fn has_rows(table: &Table) -> bool {
-    let summary = table.metadata.current_snapshot().map(|snapshot| &snapshot.summary().additional_properties);
-
-    summary.is_some_and(|summary| summary.get("total-records").is_none_or(|count| count != "0"))
 }
 
 fn list(names: &[String]) -> String {

@@ -8,6 +8,7 @@ mod copy;
 mod error;
 mod files;
 mod names;
+mod ownership;
 mod position;
 mod settings;
 mod sink;

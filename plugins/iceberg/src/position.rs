@@ -79,6 +79,11 @@ pub(crate) fn store(edit: &mut Edit, table: &Table, row: &Row) {
     edit.summary.insert("connect.offset".to_owned(), row.next_offset.to_string());
 }
 
+/// Makes a commit remove a position.
+pub(crate) fn remove(edit: &mut Edit, row: &Row) {
+    edit.removed_properties.push(format!("{PROPERTY_PREFIX}{}", row.id));
+}
+
 /// Makes a stopped sink continue at the offsets that a user is about to set. Returns whether it has found the table of
 /// each topic, which the catalog may hide.
 pub(crate) async fn invalidate(catalog: &dyn Catalog, connector: &str, topics: &[&str]) -> Result<bool> {

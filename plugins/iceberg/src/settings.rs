@@ -33,6 +33,8 @@ pub(crate) struct Settings {
     /// The user's properties for new tables.
     pub table_properties: HashMap<String, String>,
     pub does_upkeep: bool,
+    /// The foreign tables that the user has handed over.
+    pub taken_over: Vec<String>,
     pub names: Names,
     pub replica: connect_positions::Settings,
 }
@@ -98,6 +100,7 @@ impl Settings {
             commit_interval: millis(config, COMMIT_INTERVAL),
             table_properties: table_properties::parse(props)?,
             does_upkeep: config.bool(UPKEEP),
+            taken_over: config.list(TAKE_OVER).to_vec(),
             names,
             replica: replica(config, props),
         })

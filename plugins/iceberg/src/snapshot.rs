@@ -3,6 +3,7 @@
 //! In the sink's snapshots, a data file has at most one delete file, which applies to no other data file.
 
 pub(crate) mod manifests;
+mod prepared;
 mod request;
 pub(crate) mod summary;
 #[cfg(test)]
@@ -12,17 +13,19 @@ use std::collections::{HashMap, HashSet};
 use std::mem::take;
 use std::sync::Arc;
 
-use connect_failpoints::Failpoint;
 use futures_util::future::try_join_all;
-use iceberg::spec::{DataFile, Operation, SchemaRef, Snapshot, TableMetadata, TableProperties};
+use iceberg::spec::{DataFile, Operation, SchemaRef, TableMetadata, TableProperties};
 use roaring::RoaringTreemap;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use self::manifests::Manifests;
+use self::prepared::{Parent, PreparedCommit};
+pub(crate) use self::prepared::{PendingCommit, TRUSTED_AGE};
 use self::request::Request;
 use crate::catalog::{Catalog, Table};
 use crate::columns::Evolution;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, Result};
 use crate::files::{Deletes, Files};
 
 /// A data file up to this size is rewritten instead of getting a delete file, which would slow down each scan.
@@ -57,6 +60,7 @@ pub(crate) struct Edit {
     pub files: Vec<LiveFile>,
     pub schema: Option<SchemaRef>,
     pub properties: HashMap<String, String>,
+    pub removed_properties: Vec<String>,
     pub summary: HashMap<String, String>,
     table: Table,
     manifests: Manifests,
@@ -73,6 +77,7 @@ impl Edit {
             files: manifests.live_files(),
             schema: None,
             properties: HashMap::new(),
+            removed_properties: Vec::new(),
             summary: HashMap::new(),
             table: Table { storage: table.storage.tracking_writes(), ..table.clone() },
             manifests,
@@ -89,54 +94,32 @@ impl Edit {
         Ok(())
     }
 
-    /// Rewrites the files with the given indexes, and commits a snapshot that is marked as changing no rows.
-    pub async fn compact(mut self, indexes: &HashSet<usize>, catalog: &dyn Catalog) -> Result<Table> {
-        self.rewrite(indexes, None).await?;
+    /// Rewrites the files with the given indexes, and marks the snapshot as changing no rows.
+    pub async fn compact(&mut self, indexes: &HashSet<usize>) -> Result<()> {
         self.is_compaction = true;
 
-        self.commit(catalog).await
+        self.rewrite(indexes, None).await
     }
 
-    /// Adds one snapshot, on the condition that the table's snapshot and schema have not changed.
-    pub async fn commit(mut self, catalog: &dyn Catalog) -> Result<Table> {
-        let metadata = self.table.metadata.clone();
-        let request = match self.prepare(&metadata).await {
-            Ok(request) => request,
-            Err(error) => return Err(self.abort(error).await),
+    /// Adds one snapshot, on the condition that the table's snapshot and schema have not changed. A caller that tries
+    /// again needs a [`PendingCommit`].
+    pub async fn commit(self, catalog: &dyn Catalog) -> Result<Table> {
+        let table = self.table.clone();
+
+        self.prepare().await?.send(catalog, &table).await
+    }
+
+    /// Writes the snapshot's remaining files. After an error, none of the edit's files are left.
+    async fn prepare(mut self) -> Result<PreparedCommit> {
+        let written = match self.store_deletes().await {
+            Ok(()) => self.write_snapshot().await,
+            Err(error) => Err(error),
         };
 
-        Failpoint::IcebergCommit.hit();
-        let table = match catalog.commit(&self.table, request.requirements, request.updates).await {
-            Err(error) if self.is_rejected(&error, catalog).await => return Err(self.abort(error).await),
-            result => result?,
-        };
-        Failpoint::IcebergCommitted.hit();
-
-        if let Err(error) = table.storage.delete(&self.superseded).await {
-            tracing::debug!(table = %table.name, %error, "cannot delete unused files; upkeep will remove them");
+        match written {
+            Ok(commit) => Ok(commit),
+            Err(error) => Err(self.abort(error).await),
         }
-
-        Ok(table)
-    }
-
-    /// Writes the snapshot's remaining files.
-    async fn prepare<'a>(&mut self, metadata: &'a TableMetadata) -> Result<Request<'a>> {
-        self.table.check_writable()?;
-        self.store_deletes().await?;
-
-        let mut request = Request::new(metadata);
-        let schema = request.set_schema(self.current_schema())?;
-        request.add_snapshot(self.write_snapshot(&schema).await?)?;
-        request.set_properties(take(&mut self.properties));
-
-        Ok(request)
-    }
-
-    /// Returns whether a commit has certainly failed. After other errors, it may still be on its way.
-    async fn is_rejected(&self, error: &Error, catalog: &dyn Catalog) -> bool {
-        let is_unchanged = |table: Table| table.metadata == self.table.metadata;
-
-        error.kind == ErrorKind::Denied && catalog.load(&self.table.name).await.ok().flatten().is_some_and(is_unchanged)
     }
 
     /// Deletes the files that this edit has written. It cannot be used afterwards.
@@ -210,13 +193,18 @@ impl Edit {
         Ok(())
     }
 
-    async fn write_snapshot(&self, schema: &SchemaRef) -> Result<Snapshot> {
+    async fn write_snapshot(&self) -> Result<PreparedCommit> {
+        self.table.check_writable()?;
+
         let metadata = &self.table.metadata;
         let (high, low) = Uuid::now_v7().as_u64_pair();
         let snapshot_id = ((high ^ low) >> 1) as i64;
 
+        // Manifests state the ID of their schema.
+        let numbered_schema = Request::new(metadata).set_schema(self.current_schema())?;
+
         let difference = self.manifests.difference(&self.files);
-        let manifest_list = self.manifests.write(&self.table, schema, snapshot_id, &difference).await?;
+        let manifest_list = self.manifests.write(&self.table, &numbered_schema, snapshot_id, &difference).await?;
 
         let mut summary = summary::summarize(metadata, &difference);
         summary.additional_properties.extend(self.summary.clone());
@@ -224,18 +212,18 @@ impl Edit {
             summary.operation = Operation::Replace;
         }
 
-        // Time travel needs rising timestamps, even if the previous writer's clock was ahead.
-        let timestamp_ms = jiff::Timestamp::now().as_millisecond().max(metadata.last_updated_ms() + 1);
-
-        Ok(Snapshot::builder()
-            .with_snapshot_id(snapshot_id)
-            .with_parent_snapshot_id(metadata.current_snapshot_id())
-            .with_sequence_number(metadata.next_sequence_number())
-            .with_timestamp_ms(timestamp_ms)
-            .with_manifest_list(manifest_list)
-            .with_summary(summary)
-            .with_schema_id(schema.schema_id())
-            .build())
+        Ok(PreparedCommit {
+            parent: Parent::of(metadata),
+            snapshot_id,
+            manifest_list,
+            summary,
+            schema: self.current_schema().clone(),
+            properties: self.properties.clone(),
+            removed_properties: self.removed_properties.clone(),
+            storage: self.table.storage.clone(),
+            superseded: self.superseded.clone(),
+            prepared_at: Instant::now(),
+        })
     }
 }
 

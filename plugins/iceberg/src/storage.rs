@@ -49,6 +49,18 @@ impl TableStorage {
         }
     }
 
+    /// Returns whether all files that it has written still exist.
+    pub async fn has_written_files(&self) -> Result<bool> {
+        let urls = self.scope.written.as_ref().map(|written| written.lock().clone());
+
+        for url in urls.unwrap_or_default() {
+            if !self.io.exists(url).await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     fn with_scope(scope: Scope) -> TableStorage {
         TableStorage { io: FileIOBuilder::new(Arc::new(scope.clone())).build(), scope }
     }

@@ -9,10 +9,11 @@ use std::collections::HashMap;
 use iceberg::spec::TableMetadata;
 
 use self::compaction::{FileStats, Policy};
+pub(crate) use self::expiry::expire;
 use crate::catalog::{Catalog, Table};
 use crate::error::{Error, ErrorKind, Result};
 use crate::snapshot::summary::{TOTAL_DATA_FILES, TOTAL_DELETE_FILES};
-use crate::snapshot::{Edit, is_copy_on_write, target_file_bytes};
+use crate::snapshot::{Edit, PendingCommit, is_copy_on_write, target_file_bytes};
 
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 
@@ -34,12 +35,15 @@ pub(crate) fn default_properties() -> HashMap<String, String> {
 }
 
 /// Remembers what has been done for one table. Losing this state only changes the timing.
-#[derive(Debug, Clone, Default)]
+#[derive(Default)]
 pub(crate) struct Upkeep {
     /// The last situation that needed no compaction.
     inspected: Option<Situation>,
     /// The commits up to this sequence number have paid for a full compaction, or precede the first run.
     spent_sequence: Option<i64>,
+    compaction: PendingCommit,
+    /// The commits that pay for that compaction.
+    compaction_credit: u64,
     expired_at_ms: i64,
     snapshots_after_expiry: usize,
     swept_at_ms: i64,
@@ -104,23 +108,37 @@ impl Upkeep {
     }
 
     async fn compact(&mut self, catalog: &dyn Catalog, table: &Table, now_ms: i64) -> Result<()> {
+        self.compaction.review(table).await?;
+        if !self.compaction.is_prepared() {
+            self.prepare_compaction(table, now_ms).await?;
+        }
+
+        if self.compaction.is_prepared() {
+            self.compaction.send(catalog, table).await?;
+            self.spent_sequence = self.spent_sequence.map(|sequence| sequence + self.compaction_credit as i64);
+        }
+        Ok(())
+    }
+
+    /// Prepares nothing if the table needs no compaction.
+    async fn prepare_compaction(&mut self, table: &Table, now_ms: i64) -> Result<()> {
         let Some(situation) = self.uninspected(&table.metadata, now_ms) else { return Ok(()) };
         let target_bytes = target_file_bytes(&table.metadata)?;
         let policy = Policy { target_bytes, is_copy_on_write: situation.is_copy_on_write };
 
-        let edit = Edit::load(table).await?;
+        let mut edit = Edit::load(table).await?;
         let files: Vec<FileStats> = edit.files.iter().map(FileStats::of).collect();
 
-        if let Some(chosen) = policy.full(&files, situation.credit) {
-            edit.compact(&chosen, catalog).await?;
-            self.spent_sequence = self.spent_sequence.map(|sequence| sequence + situation.credit as i64);
-        } else if let Some(chosen) = policy.routine(&files) {
-            edit.compact(&chosen, catalog).await?;
-        } else {
-            self.inspected = Some(situation);
-        }
+        let full = policy.full(&files, situation.credit);
+        self.compaction_credit = if full.is_some() { situation.credit } else { 0 };
 
-        Ok(())
+        let Some(chosen) = full.or_else(|| policy.routine(&files)) else {
+            self.inspected = Some(situation);
+            return Ok(());
+        };
+
+        edit.compact(&chosen).await?;
+        self.compaction.prepare(edit).await
     }
 
     fn is_expiry_due(&self, metadata: &TableMetadata, now_ms: i64) -> bool {
@@ -137,7 +155,7 @@ impl Upkeep {
 
         // A commit cannot assert that there is no new tag, so the metadata must be fresh.
         let table = reload(catalog, table).await?;
-        let count = expiry::expire(catalog, &table, now_ms).await?;
+        let count = expire(catalog, &table, now_ms).await?;
 
         self.snapshots_after_expiry = table.metadata.snapshots().len() - count;
         self.expired_at_ms = if count < expiry::BATCH_SNAPSHOTS { now_ms } else { 0 };

@@ -32,6 +32,7 @@ pub(crate) const SIGNING_REGION: &str = "iceberg.catalog.rest.signing-region";
 
 pub(crate) const COMMIT_INTERVAL: &str = "iceberg.control.commit.interval-ms";
 pub(crate) const UPKEEP: &str = "iceberg.tables.upkeep-enabled";
+pub(crate) const TAKE_OVER: &str = "iceberg.tables.take-over";
 pub(crate) const PLACEHOLDER: &str = "unavailable.value.placeholder";
 pub(crate) const RETRY_BACKOFF: &str = "retry.backoff.ms";
 pub(crate) const HEALTH_CHECKS: &str = "health.checks.enabled";
@@ -121,6 +122,8 @@ fn table_keys() -> Vec<ConfigKey> {
                       tables also get rows from elsewhere.";
     let upkeep = "Whether the sink compacts files, expires snapshots and deletes its unused files. Turn this off if \
                   the catalog does so.";
+    let take_over = "The existing tables, as NAMESPACE.TABLE or * for all, whose rows and columns the sink may replace. \
+                     Any other table waits if it has rows from elsewhere, or belongs to another copy.";
     let placeholder = "What the source sends instead of a large value that an update did not change.";
 
     vec![
@@ -128,6 +131,7 @@ fn table_keys() -> Vec<ConfigKey> {
         string(name_format::SETTING, Medium, format).default_value(DEFAULT_FORMAT),
         flag(FOLLOW_SCHEMA, false, Medium, follow),
         flag(DELETE_STALE_ROWS, true, Low, stale_rows),
+        ConfigKey::new(TAKE_OVER, Type::List, Medium, take_over).default_value(""),
         flag(UPKEEP, true, Medium, upkeep),
         string(PLACEHOLDER, Low, placeholder).default_value(Placeholder::DEFAULT).validator(Validator::non_empty()),
         duration(RETRY_BACKOFF, 1000, Low, "The shortest delay before a retry, in milliseconds."),

@@ -26,6 +26,11 @@ const SLOW_DELAY_MAX: Duration = Duration::from_secs(60);
 /// This many conflicts in a row are not reported, because other engines may commit too.
 const QUIET_CONFLICTS: u32 = 3;
 
+/// How often snapshots expire while a job fails, because they may fill the disk or exceed a limit of the catalog.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
+/// The same while the catalog or the store seems to be down or overloaded.
+const OUTAGE_EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
+
 pub(super) struct Slot {
     shared: Arc<Shared>,
     pub partition: TopicPartition,
@@ -175,7 +180,7 @@ impl Slot {
     }
 }
 
-/// Repeats a job until it succeeds. Meanwhile, the table is reported as waiting.
+/// Repeats a job until it succeeds. Meanwhile, the table is reported as waiting, and its snapshots still expire.
 async fn run(
     mut writer: Box<Writer>,
     job: Job,
@@ -186,6 +191,7 @@ async fn run(
     let reports = &shared.reports;
     let table = job.table().or(writer.table()).map_or_else(|| partition.topic.to_string(), TargetName::to_string);
     let earlier_status = reports.tables.status(&table);
+    let mut expired_at = Instant::now();
 
     for attempt in 0.. {
         let rewrite_permit = if job.rewrites_table() { Some(shared.rewrite_permit.acquire().await) } else { None };
@@ -207,6 +213,16 @@ async fn run(
 
         reports.tables.set(&table, waiting_status(&error).with_topic(&*partition.topic));
         sleep(delay.max((started.elapsed() * DELAY_FACTOR).min(SLOW_DELAY_MAX))).await;
+
+        let interval = if error.kind == ErrorKind::Unreachable { OUTAGE_EXPIRY_INTERVAL } else { EXPIRY_INTERVAL };
+        if expired_at.elapsed() >= interval {
+            let _permit = shared.permits.acquire().await;
+
+            if let Err(error) = Box::pin(writer.expire_snapshots()).await {
+                tracing::debug!(table, %error, "cannot expire the snapshots of a waiting table");
+            }
+            expired_at = Instant::now();
+        }
     }
 
     if *failed.borrow() {

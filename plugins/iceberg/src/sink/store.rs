@@ -169,8 +169,14 @@ impl Store for IcebergStore {
         Ok(names.iter().map(|name| Some(tables.get(name)?.as_ref()?.facts.clone())).collect())
     }
 
+    /// The rows of a foreign table do not count. Its writer waits, or asks for a copy if the table is handed over.
     async fn has_rows(&mut self, name: &TargetName) -> Result<bool, Failure> {
-        Ok(self.shared.tables.lock().get(name).and_then(Option::as_ref).is_some_and(|table| table.has_rows))
+        let settings = &self.shared.settings.replica;
+        let tables = self.shared.tables.lock();
+        let Some(Some(table)) = tables.get(name) else { return Ok(false) };
+
+        let has_own_position = table.positions.iter().any(|row| row.connector == settings.connector);
+        Ok(table.has_rows && (has_own_position || !settings.deletes_stale_rows))
     }
 
     async fn commit(&mut self, works: &[Work<'_>]) -> Result<(), Failure> {

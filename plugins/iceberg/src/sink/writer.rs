@@ -10,7 +10,6 @@ use connect_api::tables::Difference;
 use connect_api::{ConnectError, SchemaRef, SinkTaskContext, TopicPartition};
 use connect_change_events::Operation;
 use connect_positions::{Alteration, Facts, Failure, FailureKind, Marker, Recopy, Reshape, Row, TargetName, Work};
-use iceberg::spec::TableMetadata;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -24,8 +23,10 @@ use super::reports::Reports;
 use crate::catalog::{Catalog, Table};
 use crate::columns::{Encoder, Fit, SourceColumns, evolve};
 use crate::files::Files;
+use crate::ownership::has_rows;
 use crate::position::{self, Memo};
 use crate::settings::Settings;
+use crate::snapshot::PendingCommit;
 use crate::upkeep::Upkeep;
 
 const NO_KEY: &str = "the source table has no key, so changes that are delivered again after a restart leave duplicate \
@@ -61,12 +62,6 @@ impl TableSummary {
             positions: position::rows(&table.metadata),
         }
     }
-}
-
-fn has_rows(metadata: &TableMetadata) -> bool {
-    let summary = metadata.current_snapshot().map(|snapshot| &snapshot.summary().additional_properties);
-
-    summary.is_some_and(|summary| summary.get("total-records").is_none_or(|count| count != "0"))
 }
 
 /// What a draft assumes about its table. Other engines may change the files in the meantime.
@@ -107,6 +102,8 @@ pub(super) struct Writer {
     memo: Option<Memo>,
     target: Option<Target>,
     pub draft: Draft,
+    /// The commit of the current job, while the catalog does not accept it.
+    pending: PendingCommit,
     /// The repeated copy that the draft holds. It is not published before the end marker.
     recopy: Option<Recopy>,
     /// The repeated copies that begin before this offset are applied as ordinary changes.
@@ -149,6 +146,7 @@ impl Writer {
             memo,
             target: None,
             draft: Draft::default(),
+            pending: PendingCommit::default(),
             recopy: None,
             abandoned_before: 0,
             upkeep: Upkeep::default(),

@@ -2,6 +2,8 @@
 
 mod lake;
 mod model;
+mod other_writers;
+mod retries;
 
 use std::fs;
 
@@ -39,8 +41,7 @@ async fn commit_shared_deletes(lake: &mut Lake, content: DataContentType) {
     let file = writer.close().await.unwrap()[0].content(content).build().unwrap();
 
     edit.files[0].deletes = Deletes::new(vec![Arc::new(file)]);
-    let mut request = Request::new(&edit.table.metadata);
-    request.add_snapshot(edit.write_snapshot(edit.current_schema()).await.unwrap()).unwrap();
+    let request = edit.write_snapshot().await.unwrap().request(&edit.table.metadata).unwrap();
     lake.update(request.updates).await;
 }
 
@@ -109,10 +110,10 @@ async fn failed_rewrite_leaves_no_files_and_names_a_remedy() {
     lake.commit(&rows(0..3), &[], false).await;
     lake.commit(&rows(3..6), &[], false).await;
 
-    let edit = Edit::load(&lake.table).await.unwrap();
+    let mut edit = Edit::load(&lake.table).await.unwrap();
     fs::remove_file(edit.files[1].data.file_path()).unwrap();
 
-    let error = edit.compact(&[0, 1].into(), &*lake.catalog).await.err().unwrap();
+    let error = edit.compact(&[0, 1].into()).await.unwrap_err();
     assert!(error.message.contains("drop the Iceberg table"), "{error}");
 
     assert_eq!(fs::read_dir(format!("{}/data", lake.table.metadata.location())).unwrap().count(), 1);
@@ -245,4 +246,20 @@ async fn unreadable_snapshot_prevents_all_deletion() {
 
     assert!(error.message.contains(&list), "{error}");
     assert_eq!(lake.stored_paths().await, before);
+}
+
+#[tokio::test]
+async fn default_history_is_limited_by_its_size() {
+    for (properties, is_limited) in [(&[][..], true), (&[("history.expire.max-snapshot-age-ms", "86400000")], false)] {
+        let mut lake = Lake::new(properties).await;
+        for _ in 0..12 {
+            let mut edit = Edit::load(&lake.table).await.unwrap();
+            edit.summary.insert("note".to_owned(), "x".repeat(50_000));
+            lake.table = edit.commit(&*lake.catalog).await.unwrap();
+        }
+
+        lake.maintain(now_ms()).await.unwrap();
+
+        assert_eq!(lake.table.metadata.snapshots().len(), if is_limited { 5 } else { 12 });
+    }
 }

@@ -19,9 +19,12 @@ use crate::error::{Error, Result};
 /// The most snapshots that one commit expires.
 pub(super) const BATCH_SNAPSHOTS: usize = 200;
 
-/// Without a configured age, a branch keeps one day, but at most this many snapshots. Every commit and every query
-/// processes all of them, and a short commit interval would exceed the metadata size that catalogs accept.
-const DEFAULT_SNAPSHOTS_MAX: usize = 2000;
+/// Without a configured age, a branch keeps one day, but at most this much metadata. Every commit and every query
+/// processes all of it, and some catalogs reject more than 1 MB. Up to half a batch is added between two expiries.
+const DEFAULT_HISTORY_BYTES: usize = 256 << 10;
+
+/// The JSON of a snapshot without its path and summary, and of its entry in the snapshot log.
+const SNAPSHOT_OVERHEAD_BYTES: usize = 260;
 
 const INTERVAL_MS_MIN: i64 = 5000;
 
@@ -36,7 +39,7 @@ pub(super) fn interval_ms(metadata: &TableMetadata) -> i64 {
 }
 
 /// Expires a batch of snapshots, and deletes the files that only they used. Returns the number of snapshots.
-pub(super) async fn expire(catalog: &dyn Catalog, table: &Table, now_ms: i64) -> Result<usize> {
+pub(crate) async fn expire(catalog: &dyn Catalog, table: &Table, now_ms: i64) -> Result<usize> {
     let metadata = &table.metadata;
     if !is_gc_enabled(metadata) {
         return Ok(0);
@@ -89,12 +92,15 @@ fn expired_snapshots(metadata: &TableMetadataRef, references: &References, now_m
         };
         let age_ms = max_snapshot_age_ms.or(table_age_ms);
         let count_min = min_snapshots_to_keep.map_or(table_count_min, |count| count as usize);
-        let count_max = if age_ms.is_some() { usize::MAX } else { DEFAULT_SNAPSHOTS_MAX };
+        let bytes_max = if age_ms.is_some() { usize::MAX } else { DEFAULT_HISTORY_BYTES };
 
         let mut replaced_at_ms = now_ms;
+        let mut bytes = 0;
         for (depth, snapshot) in ancestors_of(metadata, reference.snapshot_id).enumerate() {
             on_branches.insert(snapshot.snapshot_id());
-            if depth < count_min || (depth < count_max && is_recent(replaced_at_ms, age_ms)) {
+            bytes += metadata_bytes(&snapshot);
+
+            if depth < count_min || (bytes <= bytes_max && is_recent(replaced_at_ms, age_ms)) {
                 retained.insert(snapshot.snapshot_id());
             }
             replaced_at_ms = snapshot.timestamp_ms();
@@ -112,6 +118,14 @@ fn expired_snapshots(metadata: &TableMetadataRef, references: &References, now_m
     expired.truncate(BATCH_SNAPSHOTS);
 
     Ok(expired)
+}
+
+/// Estimates what a snapshot adds to the table's metadata.
+fn metadata_bytes(snapshot: &SnapshotRef) -> usize {
+    let summary = snapshot.summary().additional_properties.iter();
+    let summary_bytes: usize = summary.map(|(name, value)| name.len() + value.len() + r#""":"","#.len()).sum();
+
+    SNAPSHOT_OVERHEAD_BYTES + snapshot.manifest_list().len() + summary_bytes
 }
 
 fn configured_age_ms(metadata: &TableMetadata) -> Result<Option<i64>> {

@@ -8,23 +8,23 @@ use std::time::Duration;
 use connect_positions::{Recopy, Row, TargetName};
 use tokio::time::Instant;
 
-use super::{Base, TableSummary, Target, Writer, has_rows};
+use super::{Base, TableSummary, Target, Writer};
 use crate::catalog::Table;
 use crate::columns::{Evolution, Fit, SourceColumns, evolve};
 use crate::error::{Error, ErrorKind, Result};
 use crate::files::Files;
+use crate::ownership::{Ownership, foreign_table, has_rows};
 use crate::position::{self, Memo};
 use crate::sink::changes::Changes;
 use crate::sink::draft::Draft;
 use crate::sink::omitted;
-use crate::snapshot::Edit;
-use crate::upkeep::default_properties;
+use crate::snapshot::{Edit, PendingCommit, TRUSTED_AGE};
+use crate::upkeep::{self, default_properties};
 
-/// The files of an older draft may have been removed as orphans.
-const TRUSTED_AGE: Duration = Duration::from_secs(600);
 const UPKEEP_RETRY: Duration = Duration::from_secs(30);
 
 const INCOMPLETE: &str = "a row lacks a large value that an update did not change";
+const HANDED_OVER: &str = "it was handed over with rows from elsewhere";
 
 /// A job with a [`Row`] moves the writer to that position.
 pub(in crate::sink) enum Job {
@@ -95,6 +95,7 @@ impl Writer {
     fn set_target(&mut self, target: Option<Target>) {
         self.target = target;
         self.draft = Draft::default();
+        self.pending = PendingCommit::default();
         self.recopy = None;
         self.schedule.on_draft_ended(Instant::now());
     }
@@ -127,12 +128,25 @@ impl Writer {
         let table = self.shared.catalog.load(name).await?;
 
         if let Some(table) = &table {
-            table.check_writable()?;
             self.check_claim(table)?;
+            if self.ownership(table) == Ownership::Foreign {
+                return Err(foreign_table(table));
+            }
+
+            table.check_writable()?;
         }
 
         self.remember(name, table.as_ref());
         Ok(table)
+    }
+
+    fn ownership(&self, table: &Table) -> Ownership {
+        Ownership::of(table, &self.shared.settings, |row| self.is_own(row))
+    }
+
+    /// Also accepts the position of an ended copy with the same name, or of a topic that was created again.
+    fn is_own(&self, row: &Row) -> bool {
+        row.connector == self.shared.settings.replica.connector && row.topic == *self.partition.topic
     }
 
     /// Fails if another topic of this sink has taken the table first.
@@ -154,8 +168,13 @@ impl Writer {
     /// Returns `None` if the table has changed, and the writer has restarted.
     async fn load_unchanged(&mut self) -> Result<Option<Table>> {
         let name = self.target().name.clone();
+        let table = self.load(&name).await?;
 
-        match self.load(&name).await? {
+        if let Some(table) = &table {
+            self.pending.review(table).await?;
+        }
+
+        match table {
             Some(table) if self.base_of(&table) == self.target().base => {
                 self.plan_upkeep(&table);
                 Ok(Some(table))
@@ -179,6 +198,10 @@ impl Writer {
         let target = self.target_for(&table)?;
         if target.base.position.is_some() {
             return self.restart(Some(&table));
+        }
+
+        if self.ownership(&table) == Ownership::HandedOver {
+            self.shared.reports.doubt(name, &self.partition.topic, HANDED_OVER);
         }
 
         self.set_target(Some(target));
@@ -237,8 +260,24 @@ impl Writer {
             return Ok(Some(table));
         }
 
+        if !self.pending.is_prepared() {
+            let edit = self.edit_with_draft(&table).await?;
+            self.prepare(edit, &table, None).await?;
+        }
+
+        // Rebuilding the encoding would bring back the marks that a user has dismissed.
+        let encoding = self.target().encoding.take();
+        let committed = self.commit(&table, None).await;
+        if let Some(target) = &mut self.target {
+            target.encoding = encoding;
+        }
+
+        committed.map(Some)
+    }
+
+    async fn edit_with_draft(&mut self, table: &Table) -> Result<Edit> {
         let files = self.target().files.clone();
-        let mut edit = Edit::load(&table).await?;
+        let mut edit = Edit::load(table).await?;
         edit.schema = Some(files.schema().clone()).filter(|schema| schema != table.metadata.current_schema());
 
         let started = Instant::now();
@@ -248,13 +287,7 @@ impl Writer {
         if !std::mem::take(&mut self.draft.incomplete).is_empty() {
             self.shared.reports.doubt(&table.name, &self.partition.topic, INCOMPLETE);
         }
-
-        // Rebuilding the encoding would bring back the marks that a user has dismissed.
-        let encoding = self.target().encoding.take();
-        let table = self.commit(edit, &table, None).await?;
-        self.target().encoding = encoding;
-
-        Ok(Some(table))
+        Ok(edit)
     }
 
     async fn has_all_files(&self, table: &Table) -> Result<bool> {
@@ -266,15 +299,30 @@ impl Writer {
         Ok(true)
     }
 
-    /// Stores `next` with the edit, or else the writer's position.
-    async fn commit(&mut self, mut edit: Edit, table: &Table, next: Option<&Row>) -> Result<Table> {
-        let position = next.or(self.position.as_ref()).expect("an attached writer has a position").clone();
-        position::store(&mut edit, table, &position);
+    /// Writes the files of a commit that stores `next`, or else the writer's position.
+    async fn prepare(&mut self, mut edit: Edit, table: &Table, next: Option<&Row>) -> Result<()> {
+        position::store(&mut edit, table, self.next_position(next));
+
+        // Without its position, the former owner waits instead of writing here too.
+        if self.ownership(table) == Ownership::HandedOver {
+            position::rows(&table.metadata).iter().for_each(|row| position::remove(&mut edit, row));
+        }
+
+        self.pending.prepare(edit).await
+    }
+
+    fn next_position<'a>(&'a self, next: Option<&'a Row>) -> &'a Row {
+        next.or(self.position.as_ref()).expect("an attached writer has a position")
+    }
+
+    /// Sends the commit that was prepared with the same `next`.
+    async fn commit(&mut self, table: &Table, next: Option<&Row>) -> Result<Table> {
+        let position = self.next_position(next).clone();
 
         // Marks are stored before the position passes their evidence.
         self.shared.reports.tables.flush().await.map_err(|error| Error::other(error.message()))?;
 
-        let table = edit.commit(&*self.shared.catalog).await?;
+        let table = self.pending.send(&*self.shared.catalog, table).await?;
         if self.base_of(&table).position != Some(position) {
             return Err(Error::new(ErrorKind::Conflict, "the catalog has not kept the sink's table property"));
         }
@@ -298,14 +346,18 @@ impl Writer {
 
     async fn alter(&mut self, evolution: &Evolution, next: Option<&Row>) -> Result<()> {
         let Some(table) = self.publish().await? else { return Ok(()) };
-        let mut edit = Edit::load(&table).await?;
 
-        if evolution.needs_rewrite {
-            edit.rewrite_all(evolution).await?;
+        if !self.pending.is_prepared() {
+            let mut edit = Edit::load(&table).await?;
+            if evolution.needs_rewrite {
+                edit.rewrite_all(evolution).await?;
+            }
+
+            edit.schema = Some(evolution.schema.clone());
+            self.prepare(edit, &table, next).await?;
         }
 
-        edit.schema = Some(evolution.schema.clone());
-        self.commit(edit, &table, next).await.map(drop)
+        self.commit(&table, next).await.map(drop)
     }
 
     async fn begin_recopy(&mut self, recopy: &Recopy, columns: &SourceColumns, next: &Row) -> Result<()> {
@@ -339,7 +391,9 @@ impl Writer {
                 return self.restart(Some(&table));
             }
 
-            self.shared.catalog.drop_table(&table).await?;
+            if matches!(self.ownership(&table), Ownership::Own | Ownership::Vacant) {
+                self.shared.catalog.drop_table(&table).await?;
+            }
         }
 
         self.remember(name, None);
@@ -354,6 +408,18 @@ impl Writer {
         if self.shared.settings.does_upkeep && self.schedule.upkeep_at.is_none() && self.upkeep.is_due(table) {
             self.schedule.upkeep_at = Some(Instant::now());
         }
+    }
+
+    /// Expires snapshots between the attempts at another job, and leaves the writer as it is.
+    pub async fn expire_snapshots(&mut self) -> Result<()> {
+        let name = self.table().filter(|_| self.shared.settings.does_upkeep).cloned();
+        let Some(name) = name else { return Ok(()) };
+
+        let table = self.load(&name).await?;
+        if let Some(table) = table.filter(|table| self.ownership(table) == Ownership::Own) {
+            upkeep::expire(&*self.shared.catalog, &table, jiff::Timestamp::now().as_millisecond()).await?;
+        }
+        Ok(())
     }
 
     /// A failure of the upkeep itself does not hold up the table's changes.

@@ -107,6 +107,10 @@ impl Lake {
         self.table = self.edit(rows, deleted, is_large).await.commit(&*self.catalog).await.unwrap();
     }
 
+    pub async fn reload(&mut self) {
+        self.table = self.catalog.load(&self.table.name).await.unwrap().unwrap();
+    }
+
     pub async fn update(&mut self, updates: Vec<TableUpdate>) {
         self.table = self.catalog.commit(&self.table, Vec::new(), updates).await.unwrap();
     }

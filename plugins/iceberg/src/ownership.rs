@@ -1,0 +1,66 @@
+//! Decides whether the sink may write a table that exists. Catalogs are shared, and names such as `public.users` repeat.
+
+use connect_positions::Row;
+use iceberg::spec::TableMetadata;
+
+use crate::catalog::Table;
+use crate::error::Error;
+use crate::position;
+use crate::settings::{Settings, TAKE_OVER};
+
+/// Hands all tables over.
+const ALL_TABLES: &str = "*";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Ownership {
+    /// It has a position of this copy.
+    Own,
+    /// It has neither rows nor a position.
+    Vacant,
+    /// The settings say that tables also get rows from elsewhere.
+    Merged,
+    /// It was foreign, and the settings hand it over.
+    HandedOver,
+    /// It has rows, or the position of another copy, which may write rows at any time.
+    Foreign,
+}
+
+impl Ownership {
+    pub fn of(table: &Table, settings: &Settings, is_own: impl Fn(&Row) -> bool) -> Ownership {
+        let positions = position::rows(&table.metadata);
+        let name = table.name.to_string();
+
+        if positions.iter().any(is_own) {
+            Ownership::Own
+        } else if positions.is_empty() && !has_rows(&table.metadata) {
+            Ownership::Vacant
+        } else if !settings.replica.deletes_stale_rows {
+            Ownership::Merged
+        } else if settings.taken_over.iter().any(|listed| *listed == name || listed == ALL_TABLES) {
+            Ownership::HandedOver
+        } else {
+            Ownership::Foreign
+        }
+    }
+}
+
+pub(crate) fn has_rows(metadata: &TableMetadata) -> bool {
+    let summary = metadata.current_snapshot().map(|snapshot| &snapshot.summary().additional_properties);
+
+    summary.is_some_and(|summary| summary.get("total-records").is_none_or(|count| count != "0"))
+}
+
+/// Explains why a foreign table waits.
+pub(crate) fn foreign_table(table: &Table) -> Error {
+    let cause = match position::rows(&table.metadata).first() {
+        Some(other) => format!("it belongs to another copy, with the sink {}", other.connector),
+        None => "it has rows that this copy has not written".to_owned(),
+    };
+
+    let message = format!(
+        "{cause}, so it stays untouched. Drop it, choose another target schema, or hand it over by adding {} to the \
+         sink's {TAKE_OVER}, which replaces its rows and columns",
+        table.name
+    );
+    Error::other(message).with_setting(TAKE_OVER)
+}

@@ -1,0 +1,125 @@
+//! Tests tables with the settings and files of other engines, and with those of release 0.5.0.
+
+use std::fs;
+use std::sync::Arc;
+
+use arrow_array::cast::AsArray;
+use arrow_array::types::{Date32Type, TimestampMicrosecondType};
+use arrow_array::{ArrayRef, Date32Array, ListArray, RecordBatch, TimestampMicrosecondArray};
+use arrow_buffer::OffsetBuffer;
+use arrow_schema::DataType;
+use futures_util::TryStreamExt;
+use iceberg::TableUpdate;
+use iceberg::arrow::schema_to_arrow_schema;
+use iceberg::spec::{
+    ListType, NestedField, NullOrder, PrimitiveType, Schema, SortDirection, SortField, SortOrder, Transform, Type,
+};
+
+use super::lake::{DAY_MS, Lake, now_ms};
+use super::rows;
+use crate::files::{Files, Rows};
+use crate::snapshot::{Edit, LiveFile};
+
+const METRICS: &str = "write.metadata.metrics.column.";
+
+/// Commits a schema with these of the table's columns, by their field IDs and new names.
+async fn keep_columns(lake: &mut Lake, columns: &[(i32, &str)]) {
+    let field = |(id, name): &(i32, &str)| {
+        let old = lake.table.metadata.current_schema().field_by_id(*id).unwrap();
+        Arc::new(NestedField { name: name.to_string(), ..NestedField::clone(old) })
+    };
+
+    let mut edit = Edit::load(&lake.table).await.unwrap();
+    edit.schema = Some(Arc::new(Schema::builder().with_fields(columns.iter().map(field)).build().unwrap()));
+    lake.table = edit.commit(&*lake.catalog).await.unwrap();
+}
+
+#[tokio::test]
+async fn dropped_columns_leave_the_sort_order() {
+    let mut lake = Lake::new(&[]).await;
+    let sorted_by = |lake: &Lake| {
+        Vec::from_iter(lake.table.metadata.default_sort_order().fields.iter().map(|field| field.source_id))
+    };
+
+    let fields = [3, 2].map(|source_id| SortField {
+        source_id,
+        transform: Transform::Identity,
+        direction: SortDirection::Ascending,
+        null_order: NullOrder::First,
+    });
+    let sort_order = SortOrder { order_id: 1, fields: fields.into() };
+    lake.update(vec![TableUpdate::AddSortOrder { sort_order }, TableUpdate::SetDefaultSortOrder { sort_order_id: 1 }])
+        .await;
+
+    keep_columns(&mut lake, &[(1, "id"), (2, "renamed"), (3, "padding")]).await;
+    assert_eq!(sorted_by(&lake), [3, 2]);
+
+    keep_columns(&mut lake, &[(1, "id"), (2, "renamed")]).await;
+    assert_eq!(sorted_by(&lake), [2]);
+
+    keep_columns(&mut lake, &[(1, "id")]).await;
+    assert!(lake.table.metadata.default_sort_order().is_unsorted());
+}
+
+#[tokio::test]
+async fn properties_of_columns_follow_them() {
+    let names = ["id", "value", "padding"].map(|column| format!("{METRICS}{column}"));
+    let mut lake = Lake::new(&[(&names[0], "full"), (&names[1], "counts"), (&names[2], "none")]).await;
+
+    keep_columns(&mut lake, &[(1, "id"), (2, "note")]).await;
+
+    let properties = lake.table.metadata.properties().iter();
+    let mut modes = Vec::from_iter(properties.filter_map(|(name, mode)| Some((name.strip_prefix(METRICS)?, &**mode))));
+    modes.sort_unstable();
+    assert_eq!(modes, [("id", "full"), ("note", "counts")]);
+}
+
+#[tokio::test]
+async fn orphans_with_former_and_current_names_are_deleted_but_not_those_of_other_engines() {
+    let mut lake = Lake::new(&[]).await;
+    lake.commit(&rows(0..1), &[], false).await;
+
+    let directory = format!("{}/metadata", lake.table.metadata.location());
+    let random = uuid::Uuid::new_v4();
+    for name in [format!("{random}-m0.avro"), format!("snap-1-0-{random}.avro")] {
+        fs::write(format!("{directory}/{name}"), "").unwrap();
+    }
+    let expected = lake.stored_paths().await;
+
+    for kind in ["manifest", "list"] {
+        fs::write(format!("{directory}/cn-{}-01-{kind}.avro", lake.table.metadata.uuid().simple()), "").unwrap();
+    }
+    lake.edit(&rows(1..2), &[], false).await.prepare().await.unwrap();
+    assert_eq!(lake.stored_paths().await.len(), expected.len() + 5);
+
+    lake.maintain(now_ms() + 4 * DAY_MS).await.unwrap();
+
+    assert_eq!(lake.stored_paths().await, expected);
+}
+
+#[tokio::test]
+async fn former_infinities_are_read_as_the_current_ones() {
+    let element = NestedField::list_element(6, PrimitiveType::Date.into(), false);
+    let fields = [
+        NestedField::optional(4, "at", PrimitiveType::Timestamptz.into()),
+        NestedField::optional(5, "days", Type::List(ListType::new(element.into()))),
+    ];
+    let schema = Schema::builder().with_fields(fields.map(Arc::new)).build().unwrap();
+    let arrow_schema = Arc::new(schema_to_arrow_schema(&schema).unwrap());
+    let DataType::List(element) = arrow_schema.field(1).data_type().clone() else { unreachable!() };
+
+    let times = TimestampMicrosecondArray::from(vec![-i64::MAX, 7, i64::MAX]).with_timezone("+00:00");
+    let days = Arc::new(Date32Array::from(vec![-i32::MAX, 3_000_000, i32::MAX]));
+    let lists = ListArray::new(element, OffsetBuffer::from_lengths([1, 1, 1]), days, None);
+    let batch = RecordBatch::try_new(arrow_schema, vec![Arc::new(times) as ArrayRef, Arc::new(lists)]).unwrap();
+
+    let lake = Lake::new(&[]).await;
+    let files = Files::new(&lake.table, Arc::new(schema)).unwrap();
+    let file = LiveFile::new(files.write(&[batch]).await.unwrap().remove(0));
+    let read: Vec<Rows> = files.read(&file, &[4, 5]).await.unwrap().try_collect().await.unwrap();
+
+    let times = read[0].batch.column(0).as_primitive::<TimestampMicrosecondType>();
+    let days = read[0].batch.column(1).as_list::<i32>().values().as_primitive::<Date32Type>();
+    assert_eq!(times.values(), &[-62_135_596_800_000_000, 7, 253_402_300_799_999_999]);
+    assert_eq!(days.values(), &[-719_162, 3_000_000, 2_932_896]);
+}
