@@ -15,6 +15,9 @@ use connect_change_events::{FieldType, TimeUnit};
 
 const NANOS_PER_SECOND: i128 = 1_000_000_000;
 
+/// The normal form of the first date and of the first timestamp in the year 1.
+const FIRST_TIME: &str = "0001-01-01";
+
 /// The text in which both sides present the values of a column.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Form {
@@ -32,6 +35,11 @@ pub enum Form {
     },
     /// A date, time or timestamp. The type says how to read one that is stored as Debezium encodes it.
     Time(FieldType),
+    /// The same for a column that stores the infinities as the first and last values of the years 1 to 9999.
+    FiniteTime {
+        field_type: FieldType,
+        is_date: bool,
+    },
     Interval(TimeUnit),
     Json,
     Array(Box<Form>),
@@ -41,6 +49,11 @@ impl Form {
     /// Returns whether a database parses the normal form to a value that equals the original.
     pub(crate) fn is_reversible(&self) -> bool {
         !matches!(self, Form::Interval(_) | Form::Json | Form::Array(_))
+    }
+
+    /// Returns whether a normal form also stands for a value that a database considers different.
+    pub(crate) fn is_ambiguous(&self, normal: &str) -> bool {
+        matches!(self, Form::FiniteTime { is_date, .. } if [FIRST_TIME, last_time(*is_date)].contains(&normal))
     }
 
     /// Appends the normal form of a value.
@@ -72,7 +85,11 @@ impl Form {
             (Form::Float32, _) => write!(out, "{}", text.parse::<f32>().ok()? + 0.0).ok(),
             (Form::Float64, _) => write!(out, "{}", text.parse::<f64>().ok()? + 0.0).ok(),
             (Form::Floats { is_double }, _) => write_floats(text, *is_double, out),
-            (Form::Time(field_type), _) => write_time(decode(field_type, text).as_deref().unwrap_or(text), out),
+            (Form::FiniteTime { .. }, "-infinity") => out.write_all(FIRST_TIME.as_bytes()).ok(),
+            (Form::FiniteTime { is_date, .. }, "infinity") => out.write_all(last_time(*is_date).as_bytes()).ok(),
+            (Form::Time(field_type) | Form::FiniteTime { field_type, .. }, _) => {
+                write_time(decode(field_type, text).as_deref().unwrap_or(text), out)
+            }
             (Form::Interval(unit), _) => {
                 let decoded = decode(&FieldType::Interval(*unit), text);
                 let (months, nanos) = parse_interval(decoded.as_deref().unwrap_or(text))?;
@@ -82,6 +99,10 @@ impl Form {
             (Form::Array(elements), _) => nested::write_array(elements, text, out),
         }
     }
+}
+
+fn last_time(is_date: bool) -> &'static str {
+    if is_date { "9999-12-31" } else { "9999-12-31 23:59:59.999999" }
 }
 
 fn write_number(text: &str, out: &mut Vec<u8>) -> Option<()> {

@@ -57,6 +57,7 @@ impl TableReader {
         let key: Key = decode(encoded).map(|cell| String::from_utf8(cell?.to_vec()).ok()).collect::<Option<_>>()?;
 
         let key = match side {
+            Side::Source if key.iter().zip(&self.forms).any(|(cell, form)| form.is_ambiguous(cell)) => return None,
             Side::Source => self.key_order.iter().map(|column| key[*column].clone()).collect(),
             Side::Target if self.target.can_look_up() => key,
             Side::Target => return None,

@@ -10,7 +10,7 @@ use connect_api::{ConnectError, Props, Result, SinkRecord, Struct, Value, async_
 use connect_change_events::{ChangeEvent, FieldType, SourceTable};
 use connect_copy::sink_settings::DELETE_STALE_ROWS;
 use connect_copy::{
-    ColumnRule, ColumnType, ComparedField, Key, RowStream, SourceColumn, Target, TargetLayout, TargetTable,
+    ColumnRule, ColumnType, ComparedField, Form, Key, RowStream, SourceColumn, Target, TargetLayout, TargetTable,
 };
 use connect_positions::TargetName;
 use iceberg::arrow::type_to_arrow_type;
@@ -103,7 +103,8 @@ impl Target for SinkCatalog {
             let name = expected.as_struct().fields()[position].name.clone();
 
             let stored_type = stored.as_ref().and_then(|schema| data_type(schema, &name));
-            let has_own_type = stored_type.zip(data_type(&expected, &name)).is_some_and(|(a, b)| a.equals_datatype(&b));
+            let own_type = data_type(&expected, &name);
+            let has_own_type = stored_type.as_ref().zip(own_type.as_ref()).is_some_and(|(a, b)| a.equals_datatype(b));
             let is_stated = field.source_type.as_ref().is_some_and(|source| source.stated.is_some());
             let is_mismatched = self.settings.replica.follows_shapes && is_stated && !has_own_type;
 
@@ -112,6 +113,10 @@ impl Target for SinkCatalog {
 
             // A column that was widened to text has another notation for bytes.
             rule.uses_source_value &= has_own_type || *field_type.element() != FieldType::Bytes;
+
+            if let Some(data_type) = stored_type.or(own_type) {
+                rule.form = with_finite_times(rule.form, &data_type);
+            }
 
             columns.push(ComparedColumn { name, position, rule, is_mismatched });
         }
@@ -126,6 +131,18 @@ impl Target for SinkCatalog {
 
 fn data_type(schema: &Schema, column: &str) -> Option<DataType> {
     type_to_arrow_type(&schema.as_struct().field_by_name(column)?.field_type).ok()
+}
+
+/// Makes an infinity equal the value that a column of this type has for it.
+fn with_finite_times(form: Form, data_type: &DataType) -> Form {
+    match (form, data_type) {
+        (Form::Array(form), DataType::List(element)) => {
+            Form::Array(Box::new(with_finite_times(*form, element.data_type())))
+        }
+        (Form::Time(field_type), DataType::Date32) => Form::FiniteTime { field_type, is_date: true },
+        (Form::Time(field_type), DataType::Timestamp(..)) => Form::FiniteTime { field_type, is_date: false },
+        (form, _) => form,
+    }
 }
 
 struct SinkTable {
