@@ -34,10 +34,8 @@ use crate::runtime::limits::UnitLimits;
 use crate::runtime::prepared::{PreparedRunner, UnitChannels};
 use crate::runtime::references;
 use crate::runtime::replay;
-use crate::runtime::sink_groups::may_be_sink;
 use crate::runtime::task_runner::TaskInputs;
 use crate::runtime::unit_spec::UnitSpec;
-use crate::runtime::unsupported::unsupported_setting;
 use crate::runtime::zombies::Zombie;
 use connect_config::providers::{SecretScope, hide_for};
 use connect_cpu::Meter;
@@ -235,20 +233,10 @@ impl UnitActor {
             self.note_missing_plugins(spec);
         }
 
-        let spec = spec.and_then(|spec| self.reject_unsupported(&spec).map(|()| spec));
         match spec.and_then(|spec| self.try_start_runner(spec, resources, context.address().downgrade())) {
             Ok(active) => self.runner = Some(active),
             Err(failure) => self.on_failed(failure, context),
         }
-    }
-
-    /// Rejects unsupported settings. A connector created by a Java worker may rely on such a setting, and failing is
-    /// better than silently behaving differently.
-    fn reject_unsupported(&self, spec: &UnitSpec) -> Result<(), Failure> {
-        let connector = spec.connector_settings();
-        let is_sink = may_be_sink(&self.deps.registry(), connector);
-        let message = unsupported_setting(&self.deps.config, connector, is_sink);
-        message.map_or(Ok(()), |message| Err(Failure::from_message(Phase::Configure, message)))
     }
 
     fn try_start_runner(

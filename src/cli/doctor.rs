@@ -5,7 +5,7 @@ mod connectors;
 mod logins;
 mod migration;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +14,8 @@ use connect_backend::Backend;
 use connect_commands::doctor::{Report, check_cluster};
 use connect_commands::{Connection, Console};
 use connect_config::providers::hide;
-use connect_config::{StandaloneConfig, WorkerConfig, environment};
+use connect_config::worker::Inspection;
+use connect_config::{WorkerConfig, environment};
 use connect_java_host::JavaRuntime;
 use connect_rest_model::Check;
 use futures_util::FutureExt;
@@ -69,9 +70,14 @@ pub fn run(registry: Registry, arguments: &Arguments) -> Result<()> {
     let source =
         source.transpose().context("cannot read the cluster to migrate, which --url or CONNECT_NODE_URL names")?;
     let mut report = Report::default();
-    match load(arguments.worker_properties.as_deref()) {
-        Ok((config, is_standalone)) => {
-            report.checks.extend(check_settings(&config));
+    let Inspection { rejected, config, is_standalone } =
+        Inspection::load(arguments.worker_properties.as_deref(), &environment::variables());
+    for setting in &rejected {
+        report.checks.push(Check::failure(SETTINGS, &setting.message, "The worker will not start until this is fixed"));
+    }
+    match config {
+        Ok(config) => {
+            report.checks.extend(check_settings(&config, rejected.is_empty()));
             progress.set("Looking for plugins");
             let registry = check_plugins(registry, &config, source.as_ref(), &mut report.checks);
             report.checks.extend(preflight::check_listeners(&config, source.is_some()));
@@ -79,7 +85,13 @@ pub fn run(registry: Registry, arguments: &Arguments) -> Result<()> {
             progress.set("Checking the brokers");
             let worker = Worker { config, is_standalone, registry };
             let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-            let backend = runtime.block_on(check_kafka(&worker, source.as_ref(), &mut report.checks).boxed_local());
+            let backend = if rejected.iter().any(|setting| setting.is_for_client) {
+                let message = "the brokers are not contacted, because the settings of the Kafka clients are rejected";
+                report.checks.push(Check::skipped(BROKERS, message, "Correct them, and run doctor again"));
+                None
+            } else {
+                runtime.block_on(check_kafka(&worker, source.as_ref(), &mut report.checks).boxed_local())
+            };
             if let Some(source) = &source {
                 migration::check_connectors(&worker, source, backend.as_deref(), &runtime, &progress, &mut report);
             }
@@ -93,23 +105,14 @@ pub fn run(registry: Registry, arguments: &Arguments) -> Result<()> {
     report.finish(arguments.json, console)
 }
 
-/// Loads the configuration. Also returns whether it is meant for standalone mode.
-fn load(path: Option<&Path>) -> connect_api::Result<(WorkerConfig, bool)> {
-    let variables = environment::variables();
-    let config = WorkerConfig::load(path, &variables)?;
-    let has = |setting: &str| config.props.contains_key(setting);
-    match path.filter(|_| has("offset.storage.file.filename") && !has("config.storage.topic")) {
-        Some(path) => Ok((StandaloneConfig::load(path, &variables)?.worker, true)),
-        None => Ok((config, false)),
-    }
-}
-
-fn check_settings(config: &WorkerConfig) -> Vec<Check> {
+fn check_settings(config: &WorkerConfig, is_accepted: bool) -> Vec<Check> {
     let unknown = config.unknown_keys.iter().map(|name| {
         Check::warning(SETTINGS, format!("the setting {name} is unknown and has no effect"), "Correct or remove it")
     });
     let warnings = config.warnings.iter().map(|warning| Check::warning(SETTINGS, warning, "Review this setting"));
-    Check::or_ok(SETTINGS, unknown.chain(warnings))
+    let findings = unknown.chain(warnings);
+
+    if is_accepted { Check::or_ok(SETTINGS, findings) } else { findings.collect() }
 }
 
 /// Adds the programs and the Java plugins to the registry, as a worker does when it starts.

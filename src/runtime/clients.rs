@@ -9,11 +9,12 @@ use connect_api::{ConnectError, Props, Result};
 use crate::logins::WorkerLogins;
 use crate::runtime::deps::Deps;
 use crate::runtime::mirror::pin_cluster;
+use crate::runtime::setting_errors::SettingErrors;
 use crate::runtime::sink_groups::consumer_group;
 use connect_backend::kafka::EXPIRING_CONNECTIONS_SETTING;
 use connect_backend::{Backend, ClientSettings, Isolation, TopicAdmin};
 use connect_config::WorkerConfig;
-use connect_config::client_settings::{self, ClientKind};
+use connect_config::client_settings::{self, ClientKind, SettingProblem};
 use connect_config::worker::{brokers, with_prefix};
 use connect_history::{History, TopicSettings};
 use connect_login::ConfigError;
@@ -46,6 +47,12 @@ pub struct SourceProducer {
     /// Maximum number of unacknowledged bytes.
     pub max_bytes: usize,
 }
+
+/// The settings of the admin client that creates a connector's target topics, or `None` to use the worker's.
+pub type TopicAdminSettings = Option<ClientSettings>;
+
+/// A result that has an error for each setting that cannot be applied.
+type Checked<T> = std::result::Result<T, SettingErrors>;
 
 /// The consumer settings of a sink task.
 pub struct SinkConsumer {
@@ -173,6 +180,11 @@ pub fn connection_settings(config: &WorkerConfig) -> Result<ClientSettings> {
 
 /// Returns the producer settings for a connector's source tasks.
 pub fn source_producer(config: &WorkerConfig, connector: &Props) -> Result<SourceProducer> {
+    Ok(producer_settings(config, connector)?)
+}
+
+/// Like [`source_producer`], but keeps the errors apart.
+pub(crate) fn producer_settings(config: &WorkerConfig, connector: &Props) -> Checked<SourceProducer> {
     let mut resolved = connector_client_settings(config, ClientKind::Producer, connector)?;
     resolved.settings.entry("client.id".into()).or_insert_with(|| format!("{}-sources", client_id_base(config)));
     pin_cluster(connector, &mut resolved.settings);
@@ -204,7 +216,16 @@ pub fn target_cluster(deps: &Deps, connector: &Props) -> Result<TargetCluster> {
 
 /// Returns the admin client for looking up and creating a connector's target topics.
 pub fn target_topic_admin(deps: &Deps, connector: &Props) -> Result<Arc<dyn TopicAdmin>> {
-    Ok(match topic_admin_settings(&deps.config, connector)? {
+    open_topic_admin(deps, connector, topic_admin_settings(&deps.config, connector)?)
+}
+
+/// Like [`target_topic_admin`], with the result of [`topic_admin_settings`].
+pub(crate) fn open_topic_admin(
+    deps: &Deps,
+    connector: &Props,
+    settings: TopicAdminSettings,
+) -> Result<Arc<dyn TopicAdmin>> {
+    Ok(match settings {
         Some(settings) => target_cluster(deps, connector)?.backend.admin_with(&settings),
         None => deps.backend.admin(),
     })
@@ -213,7 +234,7 @@ pub fn target_topic_admin(deps: &Deps, connector: &Props) -> Result<Arc<dyn Topi
 /// Returns the settings for the admin client that creates a connector's target topics, or `None` to use the worker's.
 /// If only the producer's brokers are overridden, the admin client uses them too. Java would create the topics on the
 /// worker's brokers instead.
-fn topic_admin_settings(config: &WorkerConfig, connector: &Props) -> Result<Option<ClientSettings>> {
+pub(crate) fn topic_admin_settings(config: &WorkerConfig, connector: &Props) -> Checked<TopicAdminSettings> {
     let mut resolved = connector_client_settings(config, ClientKind::Admin, connector)?;
     let mut admin_props = config.client_props_of(ClientKind::Admin, connector);
     let producer = config.client_props_of(ClientKind::Producer, connector);
@@ -240,6 +261,11 @@ fn topic_admin_settings(config: &WorkerConfig, connector: &Props) -> Result<Opti
 
 /// Returns the consumer settings for a sink task.
 pub fn sink_consumer(config: &WorkerConfig, name: &str, connector: &Props) -> Result<SinkConsumer> {
+    Ok(consumer_settings(config, name, connector)?)
+}
+
+/// Like [`sink_consumer`], but keeps the errors apart.
+pub(crate) fn consumer_settings(config: &WorkerConfig, name: &str, connector: &Props) -> Checked<SinkConsumer> {
     let mut resolved = connector_client_settings(config, ClientKind::Consumer, connector)?;
     let reset = match resolved.settings.remove("auto.offset.reset").as_deref() {
         None | Some("earliest" | "beginning" | "smallest") => OffsetReset::Earliest,
@@ -247,7 +273,7 @@ pub fn sink_consumer(config: &WorkerConfig, name: &str, connector: &Props) -> Re
         Some("error") => OffsetReset::None,
         Some(other) => {
             let message = format!("auto.offset.reset is {other:?}; expected earliest, latest or none");
-            return Err(ConnectError::config(message));
+            return Err(ConnectError::config(message).into());
         }
     };
     let isolation = match resolved.settings.remove("isolation.level").as_deref() {
@@ -272,14 +298,30 @@ pub fn sink_consumer(config: &WorkerConfig, name: &str, connector: &Props) -> Re
 /// Rejects overrides that the worker's policy forbids. Validation also checks this, but the policy may have changed
 /// since then.
 pub fn check_policy(config: &WorkerConfig, kind: ClientKind, connector: &Props) -> Result<()> {
+    Ok(policy_errors(config, kind, connector).finish(Some(()))?)
+}
+
+fn policy_errors(config: &WorkerConfig, kind: ClientKind, connector: &Props) -> SettingErrors {
     let prefix = format!("{}override.", kind.prefix());
     let policy = &config.client_override_policy;
-    let forbidden = with_prefix(connector, &prefix).into_keys().find(|name| !policy.allows(name));
-    if let Some(name) = forbidden {
-        let message = format!("{prefix}{name}: the worker's override policy {} does not allow it", policy.name());
-        return Err(ConnectError::config(message));
+    let mut errors = SettingErrors::default();
+
+    for name in with_prefix(connector, &prefix).into_keys().filter(|name| !policy.allows(name)) {
+        let message = format!(
+            "{prefix}{name}: the worker's override policy {} does not allow it; remove the override, or change \
+             connector.client.config.override.policy",
+            policy.name()
+        );
+        errors.push(ConnectError::config(message).with_setting(format!("{prefix}{name}")));
     }
-    check_login(config, kind, connector).map_err(|error| ConnectError::config(error.to_string()))
+
+    if errors.is_empty()
+        && let Err(error) = check_login(config, kind, connector)
+    {
+        errors.push(ConnectError::config(error.to_string()).with_setting(error.setting));
+    }
+
+    errors
 }
 
 /// Rejects overrides that describe an invalid login, or one that the worker's settings do not allow.
@@ -298,18 +340,47 @@ fn connector_client_settings(
     config: &WorkerConfig,
     kind: ClientKind,
     connector: &Props,
-) -> Result<client_settings::ClientSettings> {
-    check_policy(config, kind, connector)?;
+) -> Checked<client_settings::ClientSettings> {
     let prefix = format!("{}override.", kind.prefix());
-    let resolved = client_settings::client_settings(kind, &config.client_props_of(kind, connector))?;
-    for warning in &resolved.warnings {
-        let setting = format!("{prefix}{}", warning.name);
-        if connector.contains_key(&setting) {
-            let connector = connector.get("name").map(String::as_str).unwrap_or_default();
-            tracing::warn!(connector, "{prefix}{warning}");
-        }
+    let mut errors = policy_errors(config, kind, connector);
+
+    // A login that is not allowed must not make the worker read the files that it names.
+    let props =
+        if errors.is_empty() { config.client_props_of(kind, connector) } else { plain_overrides(kind, connector) };
+    let (resolved, problems) = client_settings::translate(kind, &props);
+
+    for problem in problems {
+        let setting = format!("{prefix}{}", problem.name);
+        errors.push(ConnectError::config(format!("{prefix}{problem}")).with_setting(setting));
+    }
+    let resolved = errors.finish(Some(resolved))?;
+
+    for warning in override_warnings(kind, &resolved.warnings, connector) {
+        let connector = connector.get("name").map(String::as_str).unwrap_or_default();
+        tracing::warn!(connector, "{warning}");
     }
     Ok(resolved)
+}
+
+/// Returns a connector's overrides for a client, without those for TLS and logins. Translating them reads no files.
+pub(crate) fn plain_overrides(kind: ClientKind, connector: &Props) -> Props {
+    let mut overrides = with_prefix(connector, &format!("{}override.", kind.prefix()));
+    overrides.retain(|name, _| !client_settings::is_security(name));
+    overrides
+}
+
+/// Returns the warnings that a task logs about the overrides for a client with the settings `client`.
+pub(crate) fn ignored_overrides(kind: ClientKind, client: &Props, connector: &Props) -> Vec<String> {
+    let (resolved, _errors) = client_settings::translate(kind, client);
+
+    override_warnings(kind, &resolved.warnings, connector)
+}
+
+fn override_warnings(kind: ClientKind, warnings: &[SettingProblem], connector: &Props) -> Vec<String> {
+    let prefix = format!("{}override.", kind.prefix());
+    let overridden = warnings.iter().filter(|warning| connector.contains_key(&format!("{prefix}{}", warning.name)));
+
+    overridden.map(|warning| format!("{prefix}{warning}")).collect()
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use connect_api::{Props, Result};
 
 use crate::runtime::clients::check_policy;
 use crate::runtime::sink_groups::{GROUP_OVERRIDE, consumer_group};
-use connect_backend::{Backend, with_group_fallbacks};
+use connect_backend::{Backend, ClientSettings, with_group_fallbacks};
 use connect_config::WorkerConfig;
 use connect_config::client_settings::{self, ClientKind, is_security};
 use connect_config::teams::affects_login;
@@ -66,12 +66,19 @@ pub fn backend_of(
     kind: ClientKind,
     connector: &Props,
 ) -> Result<Arc<dyn Backend>> {
-    let Some(client) = own_login(config, kind, connector)? else { return Ok(worker.clone()) };
+    let settings = login_settings(config, kind, connector)?;
+
+    Ok(settings.and_then(|settings| worker.other_login(&settings)).unwrap_or_else(|| worker.clone()))
+}
+
+/// Translates the result of [`own_login`].
+pub fn login_settings(config: &WorkerConfig, kind: ClientKind, connector: &Props) -> Result<Option<ClientSettings>> {
+    let Some(client) = own_login(config, kind, connector)? else { return Ok(None) };
 
     let mut settings = client_settings::client_settings(ClientKind::Admin, &client)?.settings;
     settings.remove("client.id");
 
-    Ok(worker.other_login(&settings).unwrap_or_else(|| worker.clone()))
+    Ok(Some(settings))
 }
 
 /// Returns the clients with which the sink `name` accesses `group`.

@@ -11,9 +11,9 @@ use std::sync::Arc;
 use connect_api::Props;
 use futures_util::FutureExt;
 
-use crate::plugins::PluginFactory;
+use crate::plugins::{PluginFactory, Registry};
 use crate::runtime::clients;
-use crate::runtime::connector_logins::is_login_override;
+use crate::runtime::connector_logins::{is_login_override, login_settings};
 use crate::runtime::connector_plugin;
 use crate::runtime::deps::Deps;
 use connect_backend::{Backend, Isolation};
@@ -47,6 +47,24 @@ pub fn offset_store(
     let deps = deps.clone();
     let open = move || create_and_open(deps.clone(), clients.clone(), topic.clone()).boxed();
     Ok(Arc::new(DedicatedOffsetStore::new(Box::new(open), worker_store.clone(), needs_own_writes)))
+}
+
+/// Fails if [`offset_store`] could not use the logins that only a connector's own offset topic needs.
+pub(crate) fn check_logins(
+    config: &WorkerConfig,
+    registry: &Registry,
+    is_standalone: bool,
+    connector: &Props,
+) -> connect_api::Result<()> {
+    let has_topic = dedicated_topic_of(config, registry, is_standalone, connector).is_some();
+
+    // In another cluster, the producer's login does everything.
+    if has_topic && !clients::writes_to_other_cluster(config, connector) {
+        login_settings(config, ClientKind::Admin, connector)?;
+        login_settings(config, ClientKind::Consumer, connector)?;
+    }
+
+    Ok(())
 }
 
 /// Returns whether a source has committed offsets, or `None` if they cannot be read. Unlike the store from
@@ -87,15 +105,22 @@ pub fn selects_store(setting: &str) -> bool {
 /// Returns a source's own offset topic, or `None` if it uses the worker's. An exactly-once source that writes to
 /// another cluster always has its own topic there. By default, that topic has the same name as the worker's.
 fn dedicated_topic(deps: &Deps, connector: &Props) -> Option<String> {
-    let (config, worker_topic) = (&deps.config, &*deps.config.offset_storage.name);
+    dedicated_topic_of(&deps.config, &deps.registry(), deps.offset_file.is_some(), connector)
+}
+
+fn dedicated_topic_of(
+    config: &WorkerConfig,
+    registry: &Registry,
+    is_standalone: bool,
+    connector: &Props,
+) -> Option<String> {
+    let worker_topic = &*config.offset_storage.name;
     let is_other_cluster = clients::writes_to_other_cluster(config, connector);
     let configured = connector.get(OFFSETS_TOPIC_SETTING).map(|topic| topic.trim()).filter(|topic| !topic.is_empty());
     let topic =
         configured.or_else(|| (is_other_cluster && config.is_exactly_once(connector)).then_some(worker_topic))?;
-    let registry = deps.registry();
-    let plugin = connector_plugin::find(&registry, connector);
+    let plugin = connector_plugin::find(registry, connector);
     let is_sink = plugin.is_ok_and(|plugin| matches!(plugin.factory, PluginFactory::Sink(..)));
-    let is_standalone = deps.offset_file.is_some();
     let is_worker_topic = !is_standalone && !is_other_cluster && topic == worker_topic;
     (!is_sink && !is_worker_topic).then(|| topic.to_owned())
 }

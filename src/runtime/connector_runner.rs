@@ -22,8 +22,10 @@ use crate::runtime::connector_plugin;
 use crate::runtime::executor::RunnerResult;
 use crate::runtime::mirror;
 use crate::runtime::panics;
+use crate::runtime::plan::ConnectorPlan;
 use crate::runtime::plugin_runtime::{default_converters, select};
 use crate::runtime::prepared::{PreparedRunner, UnitChannels};
+use crate::runtime::setting_errors::SettingErrors;
 use crate::runtime::task_limit::{TaskLimit, TaskLimitCheck};
 use connect_config::providers::{PackedConfig, ResolvedConfig};
 use connect_pipeline::{Control, Directive, Failure, Phase, PhaseCell, Report};
@@ -113,13 +115,12 @@ pub fn prepare(
     offsets: Arc<dyn OffsetStorageReader>,
     control: Control,
 ) -> Result<PreparedRunner, Failure> {
-    let limit = TaskLimit::from_props(config.settings()).map_err(|error| Failure::new(Phase::Configure, &error))?;
     let found = connector_plugin::find(registry, config.settings());
     let found = found
         .map_err(|error| Failure::from_message(Phase::Configure, error.to_string()).with_setting("connector.class"))?;
     let selected = select(registry, found, config.settings(), default_converters(worker));
-    selected.check(config.settings()).map_err(|error| Failure::new(Phase::Configure, &error))?;
-    mirror::check_stored_logins(worker, selected.plugin, config.settings())?;
+    let plan = ConnectorPlan::new(worker, &selected, config.settings());
+    let ConnectorPlan { limit } = plan.map_err(SettingErrors::into_failure)?;
     let plugin = selected.plugin.clone();
     let plugin_status = selected.log_and_describe(registry, config.settings());
     let kill_handle = KillHandle::default();

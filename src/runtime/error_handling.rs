@@ -7,14 +7,15 @@ use connect_api::{ConfigDef, ConnectError, ParsedConfig, Props, Result};
 
 use crate::plugins::PluginCategory;
 use crate::runtime::chain_plugins::{ChainPlugin, chain_plugins};
-use crate::runtime::clients;
+use crate::runtime::clients::{self, SourceProducer, TopicAdminSettings};
 use crate::runtime::deps::Deps;
 use crate::runtime::exactly_once::TaskSetRef;
+use crate::runtime::setting_errors::SettingErrors;
 use crate::runtime::task_runner;
 use crate::runtime::wall_clock::wall_clock_ms;
-use connect_config::ConnectorKind;
 use connect_config::connector::{retriable_errors_definition, shared_definition};
 use connect_config::providers::hide_for;
+use connect_config::{ConnectorKind, WorkerConfig};
 use connect_metrics::TaskMetrics;
 use connect_pipeline::{
     BadRecordIsolation, DeadLetterQueue, DeadLetterSettings, Delivery, ErrorHandling, ErrorSettings, ReaderFactory,
@@ -32,19 +33,59 @@ const ISOLATION_DURATION: Duration = Duration::from_secs(60);
 /// bytes.
 const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
 
-/// Builds the error handling and dead letter queue of a source task. Only skipped records go to the queue, so there is
-/// no queue unless `errors.tolerance=all`.
+/// The error handling of a source's tasks.
+pub struct SourceErrorPlan {
+    parsed: ParsedConfig,
+    /// Set if there is a dead letter queue.
+    queue_admin: Option<TopicAdminSettings>,
+}
+
+/// The error handling of a sink's tasks.
+pub struct SinkErrorPlan {
+    parsed: ParsedConfig,
+    /// Set if there is a dead letter queue.
+    queue_clients: Option<(SourceProducer, TopicAdminSettings)>,
+}
+
+impl SourceErrorPlan {
+    /// Only skipped records go to the queue, so there is no queue unless `errors.tolerance=all`.
+    pub fn new(worker: &WorkerConfig, connector: &Props) -> std::result::Result<Self, SettingErrors> {
+        let parsed = parse_error_props(connector)?;
+        let has_queue = !parsed.string(DLQ_TOPIC).is_empty() && error_settings(&parsed).tolerates;
+        let queue_admin = has_queue.then(|| clients::topic_admin_settings(worker, connector)).transpose()?;
+
+        Ok(SourceErrorPlan { parsed, queue_admin })
+    }
+}
+
+impl SinkErrorPlan {
+    pub fn new(worker: &WorkerConfig, connector: &Props) -> std::result::Result<Self, SettingErrors> {
+        let parsed = parse_error_props(connector)?;
+        if parsed.string(DLQ_TOPIC).is_empty() {
+            return Ok(SinkErrorPlan { parsed, queue_clients: None });
+        }
+
+        let mut errors = SettingErrors::default();
+        let producer = errors.take(clients::producer_settings(worker, connector));
+        let admin = errors.take(clients::topic_admin_settings(worker, connector));
+        let queue_clients = errors.finish(producer.zip(admin))?;
+
+        Ok(SinkErrorPlan { parsed, queue_clients: Some(queue_clients) })
+    }
+}
+
+/// Builds the error handling and dead letter queue of a source task.
 pub fn for_source(
     deps: &Deps,
     id: &ConnectorTaskId,
     connector: &Props,
+    SourceErrorPlan { parsed, queue_admin }: SourceErrorPlan,
     metrics: Arc<TaskMetrics>,
     skipped: Arc<SkippedRecords>,
 ) -> Result<(ErrorHandling, Option<SourceDeadLetterQueue>)> {
-    let parsed = parse_error_props(connector)?;
     let settings = error_settings(&parsed);
-    let queue = dead_letter_settings(&parsed, id).filter(|_| settings.tolerates);
-    let queue = queue.map(|settings| source_queue(deps, settings, connector)).transpose()?;
+    let queue = queue_admin.map(|admin| source_queue(deps, dead_letter_settings(&parsed, id), connector, admin));
+    let queue = queue.transpose()?;
     let classes = reported_classes(&settings, queue.is_some(), deps, connector);
     Ok((ErrorHandling { settings, classes, queue: None, replay: None, isolation: None, metrics, skipped }, queue))
 }
@@ -54,15 +95,27 @@ pub fn for_sink(
     deps: &Deps,
     id: &ConnectorTaskId,
     connector: &Props,
+    SinkErrorPlan { parsed, queue_clients }: SinkErrorPlan,
     make_reader: ReaderFactory,
     metrics: Arc<TaskMetrics>,
     skipped: Arc<SkippedRecords>,
 ) -> Result<ErrorHandling> {
-    let parsed = parse_error_props(connector)?;
-    let queue = dead_letter_settings(&parsed, id).map(|settings| sink_queue(deps, settings, connector, make_reader));
-    let (settings, queue) = (error_settings(&parsed), queue.transpose()?.map(Box::new));
+    let settings = error_settings(&parsed);
+    let open_queue = |clients| sink_queue(deps, dead_letter_settings(&parsed, id), connector, clients, make_reader);
+    let queue = queue_clients.map(open_queue).transpose()?.map(Box::new);
     let classes = reported_classes(&settings, queue.is_some(), deps, connector);
     Ok(ErrorHandling { settings, classes, queue, replay: None, isolation: None, metrics, skipped })
+}
+
+/// Returns whether a connector sets a retry timeout that does not end its retries, and has not chosen so itself.
+pub fn outlasts_retry_timeout(connector: &Props) -> bool {
+    let is_set = |name: &str| connector.get(name).is_some_and(|text| !text.trim().is_empty());
+    if !is_set("errors.retry.timeout") || is_set("errors.retriable.tolerance") {
+        return false;
+    }
+
+    let settings = parse_error_props(connector).map(|parsed| error_settings(&parsed));
+    settings.is_ok_and(|settings| settings.tolerates && settings.retry_timeout.is_some())
 }
 
 /// Returns the search for a bad record, if the task is being restarted for one.
@@ -84,33 +137,36 @@ pub fn dead_letters_skipped_records(connector: &Props) -> bool {
         .is_ok_and(|parsed| !parsed.string(DLQ_TOPIC).is_empty() && error_settings(&parsed).tolerates)
 }
 
-fn source_queue(deps: &Deps, settings: DeadLetterSettings, connector: &Props) -> Result<SourceDeadLetterQueue> {
+fn source_queue(
+    deps: &Deps,
+    settings: DeadLetterSettings,
+    connector: &Props,
+    admin: TopicAdminSettings,
+) -> Result<SourceDeadLetterQueue> {
     let is_key = false;
     let converter = task_runner::converter(&deps.registry(), JSON_CONVERTER, &Props::new(), is_key)?;
-    Ok(SourceDeadLetterQueue::new(settings, clients::target_topic_admin(deps, connector)?, converter))
+    Ok(SourceDeadLetterQueue::new(settings, clients::open_topic_admin(deps, connector, admin)?, converter))
 }
 
-/// Returns the dead letter queue settings, if a queue is configured.
-fn dead_letter_settings(parsed: &ParsedConfig, id: &ConnectorTaskId) -> Option<DeadLetterSettings> {
-    let topic = parsed.string(DLQ_TOPIC);
-    (!topic.is_empty()).then(|| DeadLetterSettings {
-        topic: topic.into(),
+fn dead_letter_settings(parsed: &ParsedConfig, id: &ConnectorTaskId) -> DeadLetterSettings {
+    DeadLetterSettings {
+        topic: parsed.string(DLQ_TOPIC).into(),
         replication_factor: parsed.short("errors.deadletterqueue.topic.replication.factor"),
         context_headers_enabled: parsed.bool("errors.deadletterqueue.context.headers.enable"),
         connector: id.connector.clone(),
         task: id.task,
         redact: |connector, text| hide_for(connector, text).into_owned(),
-    })
+    }
 }
 
 fn sink_queue(
     deps: &Deps,
     settings: DeadLetterSettings,
     connector: &Props,
+    (client, admin): (SourceProducer, TopicAdminSettings),
     make_reader: ReaderFactory,
 ) -> Result<DeadLetterQueue> {
-    let client = clients::source_producer(&deps.config, connector)?;
-    let admin = clients::target_topic_admin(deps, connector)?;
+    let admin = clients::open_topic_admin(deps, connector, admin)?;
     let backend = clients::target_cluster(deps, connector)?.backend;
     let (client, max_bytes) = (deps.client_settings.shared(client.settings), client.max_bytes);
     let delivery = Delivery::for_dead_letters(Box::new(move || backend.writer(&client, max_bytes)));

@@ -1,6 +1,6 @@
 //! Holds what a worker remembers between requests for health and rates.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -11,6 +11,15 @@ use parking_lot::Mutex;
 
 /// Values by name, each with the version of the inputs that it was computed from.
 type Cache<Version, T> = Mutex<HashMap<String, (Version, Arc<T>)>>;
+
+/// The latest search for sinks that get the same records.
+#[derive(Default)]
+pub struct OverlappingSinks {
+    /// The end of the config topic that was searched, and the time of the search.
+    pub checked: Option<(i64, Instant)>,
+    /// The message for each of these sinks, and when it was first found.
+    pub messages: BTreeMap<String, (String, Instant)>,
+}
 
 pub struct HealthState {
     pub rates: Mutex<RateLog>,
@@ -27,6 +36,7 @@ pub struct HealthState {
     pub defined_settings: Cache<u64, BTreeSet<String>>,
     /// For connectors with a problem after a change: the time of that change, and the latest earlier version that ran.
     pub rollback_versions: Mutex<HashMap<String, (i64, Option<u64>)>>,
+    pub overlapping_sinks: Mutex<OverlappingSinks>,
 }
 
 impl Default for HealthState {
@@ -34,6 +44,15 @@ impl Default for HealthState {
         let (rates, lag_requested_at, standalone_outage, secrets, defined_settings, rollback_versions) =
             Default::default();
         let rows = Mutex::new(RowTracker::new(fastrand::u64(..)));
-        HealthState { rates, lag_requested_at, standalone_outage, rows, secrets, defined_settings, rollback_versions }
+        HealthState {
+            rates,
+            lag_requested_at,
+            standalone_outage,
+            rows,
+            secrets,
+            defined_settings,
+            rollback_versions,
+            overlapping_sinks: Mutex::default(),
+        }
     }
 }

@@ -33,24 +33,38 @@ pub fn for_task(
     id: &ConnectorTaskId,
     class: &str,
     connector: &Props,
-    (reason, java): &(ChainReason, &Arc<JavaRuntime>),
+    jvm_choice: &(ChainReason, &Arc<JavaRuntime>),
     registry: &Registry,
     worker: &WorkerConfig,
     ChainObservers { tap, health }: ChainObservers,
 ) -> Result<(Box<dyn RemoteChain>, KillHandle)> {
+    let (_, java) = jvm_choice;
+    let chain = settings(connector, jvm_choice, registry, worker, &health)?;
+    let jvm_settings = connector.iter().filter(|(name, _)| JAVA_SETTINGS.contains(&name.as_str()));
+    let jvm_settings = jvm_settings.map(|(name, value)| (name.clone(), value.clone())).collect();
+    let (task, kill_handle) = (TaskName { connector: id.connector.clone(), task: id.task }, KillHandle::default());
+    let jvm_chain = java.chain(class, task, &chain, jvm_settings, &kill_handle)?.with_tap(tap);
+    Ok((remote(jvm_chain, &chain), kill_handle))
+}
+
+/// Describes the chain to its JVM. Errors name the offending setting.
+pub fn settings(
+    connector: &Props,
+    (reason, java): &(ChainReason, &Arc<JavaRuntime>),
+    registry: &Registry,
+    worker: &WorkerConfig,
+    health: &HealthReporter,
+) -> Result<ChainSettings> {
     let chain_entries = chain_plugins(connector, default_converters(worker).map(|converter| Some(converter?.0)));
     for chain_plugin in &chain_entries {
         if let Ok(plugin) = registry.find_installed(chain_plugin.kind, &chain_plugin.name)
             && !fits_jvm_chain(java, plugin, &chain_plugin.name, connector)
         {
-            return Err(ConnectError::config(format!(
-                "{}: {}",
-                chain_plugin.setting,
-                not_in_jar_message(&plugin.class, reason)
-            )));
+            let message = format!("{}: {}", chain_plugin.setting, not_in_jar_message(&plugin.class, reason));
+            return Err(ConnectError::config(message).with_setting(&chain_plugin.setting));
         }
     }
-    let mut chain = chain_settings(connector, worker, worker_plugins(registry, java, connector, worker, &health)?)?;
+    let mut chain = chain_settings(connector, worker, worker_plugins(registry, java, connector, worker, health)?)?;
     // Resolve aliases here, so that they refer to the same classes as in the worker, regardless of what else the jars
     // contain.
     let qualify = |kind, plugin: &mut PluginSpec| {
@@ -65,11 +79,7 @@ pub fn for_task(
         qualify(PluginCategory::Transformation, &mut step.plugin);
         step.predicate.iter_mut().for_each(|predicate| qualify(PluginCategory::Predicate, predicate));
     }
-    let jvm_settings = connector.iter().filter(|(name, _)| JAVA_SETTINGS.contains(&name.as_str()));
-    let jvm_settings = jvm_settings.map(|(name, value)| (name.clone(), value.clone())).collect();
-    let (task, kill_handle) = (TaskName { connector: id.connector.clone(), task: id.task }, KillHandle::default());
-    let jvm_chain = java.chain(class, task, &chain, jvm_settings, &kill_handle)?.with_tap(tap);
-    Ok((remote(jvm_chain, &chain), kill_handle))
+    Ok(chain)
 }
 
 /// Adapts a Java chain to the interface that the task runner uses.

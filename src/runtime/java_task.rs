@@ -78,9 +78,7 @@ impl JavaTask {
         let (java, mut plugin, id) = (java.clone(), plugin.clone(), inputs.id.clone());
         // Prefer the task class that the connector reported for this configuration.
         plugin.task_class = inputs.props.get(TASK_CLASS).map(|class| class.trim().into()).or(plugin.task_class);
-        let membership = (plugin.task_class.as_deref() == Some(iceberg::TASK_CLASS))
-            .then(|| iceberg::membership(worker, &id.connector, id.task, inputs.task_count, &inputs.connector_props))
-            .transpose()?;
+        let membership = membership(&plugin, worker, &id, inputs.task_count, &inputs.connector_props)?;
         let (shared_task, kill_handle) = (SharedTask::default(), KillHandle::default());
         let buffer = if plugin.kind == JavaPluginKind::Sink && !is_chain_separate {
             SharedBuffer::open()
@@ -181,6 +179,19 @@ fn record_runs(records: &[PackedRecords]) -> Vec<RecordRun<'_>> {
         block,
     });
     runs.collect()
+}
+
+/// Returns the membership of a task in its consumer group, if its plugin gets one.
+pub fn membership(
+    plugin: &DiscoveredPlugin,
+    worker: &WorkerConfig,
+    id: &ConnectorTaskId,
+    task_count: u32,
+    connector: &Props,
+) -> Result<Option<GroupMembership>> {
+    let is_member = plugin.task_class.as_deref() == Some(iceberg::TASK_CLASS);
+
+    is_member.then(|| iceberg::membership(worker, &id.connector, id.task, task_count, connector)).transpose()
 }
 
 /// Returns the chain settings from a connector's configuration.

@@ -56,15 +56,25 @@ pub async fn resolve(deps: &Deps, name: &str, settings: Props) -> Result<Resolve
 
 /// Checks the values that the plugins of the connector `name` are about to get.
 pub async fn check_resolved(deps: &Deps, name: &str, unresolved: &Props, resolved: &Props) -> Result<(), Forbidden> {
-    let team = deps.config.teams.of(name);
-    let registry = deps.registry();
+    check_values(&deps.config, &deps.registry(), name, unresolved, resolved).await
+}
+
+/// Like [`check_resolved`], for a worker that is not running.
+pub async fn check_values(
+    config: &WorkerConfig,
+    registry: &Registry,
+    name: &str,
+    unresolved: &Props,
+    resolved: &Props,
+) -> Result<(), Forbidden> {
+    let team = config.teams.of(name);
     let purpose = Purpose {
-        class: class_of(&registry, unresolved),
-        is_sink: may_be_sink(&registry, unresolved),
-        has_trusted_topics: lists_topics_literally(&deps.config, unresolved),
+        class: class_of(registry, unresolved),
+        is_sink: may_be_sink(registry, unresolved),
+        has_trusted_topics: lists_topics_literally(config, unresolved),
     };
 
-    check_settings(&deps.config, team, resolved, purpose)?;
+    check_settings(config, team, resolved, purpose)?;
 
     match team {
         Some(team) => files::check_files(team, purpose.class, unresolved, resolved).await,
@@ -97,7 +107,7 @@ pub fn class_of<'a>(registry: &'a Registry, connector: &Props) -> &'a str {
 }
 
 /// Checks the references of the connector `name`, and returns its team.
-fn check_unresolved<'a>(
+pub fn check_unresolved<'a>(
     config: &'a WorkerConfig,
     name: &str,
     settings: &Props,

@@ -19,7 +19,7 @@ use connect_config::connector::{CONNECTOR_VERSION, ConfigInfos};
 use connect_config::{ClientKind, WorkerConfig};
 use connect_converters::byte_array::CLASS as BYTE_ARRAY_CONVERTER;
 use connect_metrics::TaskMetrics;
-use connect_pipeline::{Control, Delivery, Failure, Phase, TopicTracker};
+use connect_pipeline::{Control, Delivery, TopicTracker};
 
 use crate::plugins::InstalledPlugin;
 use crate::runtime::plugin_runtime::DefaultConverters;
@@ -125,9 +125,9 @@ pub fn clear_inherited_values(plugin: &InstalledPlugin, props: &Props, infos: &m
 }
 
 /// Like [`check_logins`], for a stored configuration. The worker's settings may have changed since it was validated.
-pub fn check_stored_logins(worker: &WorkerConfig, plugin: &InstalledPlugin, props: &Props) -> Result<(), Failure> {
+pub fn check_stored_logins(worker: &WorkerConfig, plugin: &InstalledPlugin, props: &Props) -> connect_api::Result<()> {
     let checked = check_logins(worker, plugin, props);
-    checked.map_err(|error| Failure::new(Phase::Configure, &ConnectError::config(error.to_string())))
+    checked.map_err(|error| ConnectError::config(error.to_string()).with_setting(error.setting))
 }
 
 #[cfg(all(test, feature = "mirror"))]

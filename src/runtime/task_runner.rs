@@ -10,11 +10,12 @@ use connect_api::{
 };
 
 use crate::plugins::{PluginCategory, PluginFactory, Registry};
-use crate::runtime::clients::{self, SinkConsumer};
+use crate::runtime::clients::{self, SourceProducer, TopicAdminSettings};
 use crate::runtime::commit_target::CommitTarget;
 use crate::runtime::connector_logins::{GroupUser, group_clients};
 use crate::runtime::connector_plugin;
 use crate::runtime::deps::Deps;
+use crate::runtime::differences;
 use crate::runtime::error_handling;
 use crate::runtime::exactly_once::{self, TaskSetRef};
 use crate::runtime::executor::{self, RunnerResult};
@@ -24,20 +25,21 @@ use crate::runtime::lease::Lease;
 use crate::runtime::limits::{self, TopicLimits, TopicUse};
 use crate::runtime::mirror;
 use crate::runtime::panics::{self, Caught};
+use crate::runtime::plan::{RecordPlan, SinkPlan, SourcePlan, TaskPlan};
 use crate::runtime::plugin_runtime::{default_converters, select};
 use crate::runtime::prepared::{PreparedRunner, UnitChannels};
 use crate::runtime::rate_limit;
 use connect_backend::{BackendError, NewTopic, SendPermit};
 use connect_backoff::RateLimit;
 use connect_config::WorkerConfig;
-use connect_config::connector::{TopicCreationGroups, max_consecutive_put_skips};
+use connect_config::connector::TopicCreationGroups;
 use connect_config::worker::ConverterConfig;
 use connect_metrics::{Metrics, TaskKind, TaskMetrics, TaskRegistration};
 use connect_pipeline::{
     Chain, CommitSignal, Control, Converters, DeadLetterQueue, Delivery, ErrorHandling, Failure, GroupSharing,
-    InitTransactions, MonitoredSink, OffsetReset, PartitionSelector, Phase, PutTolerance, Replay, SinkConverter,
-    SinkSettings, SinkTaskRunner, SourceConverter, SourceTaskRunner, SourceThrottle, StepSettings, TopicCreation,
-    TopicSubscription, TopicTracker, TransformChain, WaitingOffsetReader,
+    InitTransactions, MonitoredSink, PartitionSelector, Phase, PutTolerance, Replay, SinkConverter, SinkSettings,
+    SinkTaskRunner, SourceConverter, SourceTaskRunner, SourceThrottle, StepSettings, TopicCreation, TopicTracker,
+    TransactionBoundary, TransformChain, WaitingOffsetReader,
 };
 use connect_rest_model::ConnectorTaskId;
 use connect_schema_registry::registry::login::{check_connector, is_registry_converter};
@@ -119,9 +121,12 @@ pub fn prepare(
     let found = registry.find_task(class, inputs.connector_props.get("connector.class"));
     let plugin = found.map_err(|error| Failure::new(Phase::Configure, &error))?;
     let selected = select(&registry, plugin, &inputs.connector_props, default_converters(&deps.config));
-    selected.check(&inputs.connector_props).map_err(|error| Failure::new(Phase::Configure, &error))?;
     let plugin = selected.plugin;
-    mirror::check_stored_logins(&deps.config, plugin, &inputs.props)?;
+    let TaskPlan { rate_limit, records } = construct(|| {
+        let replay = inputs.replay.as_deref();
+        Ok(TaskPlan::new(&deps.config, &selected, &inputs.id.connector, &inputs.connector_props, replay)?)
+    })?;
+    construct(|| mirror::check_stored_logins(&deps.config, plugin, &inputs.props))?;
     super::line_limit::apply_default(&deps.config, plugin, &inputs.connector_props, &mut inputs.props);
     mirror::apply_default_converters(plugin, &mut inputs.connector_props);
     limits::pass_allowed_paths(&deps.config, &inputs.id.connector, plugin, &mut inputs.props);
@@ -134,9 +139,9 @@ pub fn prepare(
     let registration = register_metrics(deps, &inputs, kind);
     let metrics = registration.metrics();
 
-    let rate_limit = construct(|| rate_limit::of_connector(plugin, &inputs.connector_props))?;
     if inputs.id.task == 0 {
         rate_limit::announce(rate_limit, metrics.health());
+        differences::announce(plugin, metrics.health());
     }
 
     let observers = || ChainObservers { tap: control.phase.tap().cloned(), health: metrics.health().clone() };
@@ -170,15 +175,8 @@ pub fn prepare(
     count_filtered_in_jvm(&control, &metrics, &chain_location, kind);
     let chain = PendingChain { location: chain_location, metrics, rate_limit };
 
-    let prepared = match &plugin.factory {
-        PluginFactory::Source(connector, make) => {
-            // Check that the connector supports its transaction boundary. Java connectors are not checked, because that
-            // would have to start a JVM.
-            if java.is_none() {
-                let props = &inputs.connector_props;
-                let can_define_boundaries = || Ok(connector()?.can_define_transaction_boundaries(props));
-                construct(|| exactly_once::check_boundary_support(&deps.config, props, can_define_boundaries))?;
-            }
+    let prepared = match (&plugin.factory, records) {
+        (PluginFactory::Source(_, make), RecordPlan::Source(plan)) => {
             let task = construct(|| {
                 let (task, attach_mirror) =
                     match mirror::source_task(deps, plugin, &inputs.id.connector, &inputs.connector_props)? {
@@ -188,12 +186,12 @@ pub fn prepare(
                 let buffer_bytes = mirror::buffer_bytes(&deps.config, plugin, &inputs.connector_props);
                 Ok(NewSourceTask { blocking: task.blocking(), task, buffer_bytes, attach_mirror })
             })?;
-            prepare_source(task, inputs, chain, deps, offsets, lease, control)?
+            prepare_source((task, *plan), inputs, chain, deps, offsets, lease, control)?
         }
-        PluginFactory::Sink(_, make) => {
+        (PluginFactory::Sink(_, make), RecordPlan::Sink(plan)) => {
             let (make, factory) = (make.clone(), java.clone());
             let make: MakeSinkTask = Box::new(move || factory.as_ref().map_or_else(|| make(), |java| java.sink()));
-            prepare_sink(make, java.as_deref(), inputs, chain, deps, offsets, control)?
+            prepare_sink((make, *plan), java.as_deref(), inputs, chain, deps, offsets, control)?
         }
         _ => return Err(Failure::from_message(Phase::Configure, format!("{} has no tasks", plugin.class))),
     };
@@ -272,7 +270,7 @@ struct NewSourceTask {
 }
 
 fn prepare_source(
-    NewSourceTask { task, blocking, buffer_bytes, attach_mirror }: NewSourceTask,
+    (NewSourceTask { task, blocking, buffer_bytes, attach_mirror }, plan): (NewSourceTask, SourcePlan),
     inputs: TaskInputs,
     PendingChain { location, metrics, rate_limit }: PendingChain,
     deps: &Arc<Deps>,
@@ -281,8 +279,13 @@ fn prepare_source(
     control: Control,
 ) -> Result<PreparedRunner, Failure> {
     let TaskInputs { id, props, connector_props, topics, task_set, task_count, .. } = inputs;
-    let (delivery, transactions) =
-        source_delivery(deps, &id, &connector_props, task_set, buffer_bytes, attach_mirror.is_some(), metrics.clone())?;
+    let producer = TaskProducer {
+        client: plan.producer,
+        boundary: plan.boundary,
+        buffer_bytes,
+        copies_topics: attach_mirror.is_some(),
+    };
+    let (delivery, transactions) = source_delivery(deps, &id, &connector_props, task_set, producer, metrics.clone())?;
     if let Some(attach) = attach_mirror {
         attach(mirror::TaskParts {
             config: &deps.config,
@@ -296,10 +299,11 @@ fn prepare_source(
             is_rate_limited: !rate_limit.is_unlimited(),
         });
     }
-    let creation = topic_creation(deps, &connector_props).map_err(|error| Failure::new(Phase::Configure, &error))?;
+    let creation = topic_creation(deps, &connector_props, plan.topic_creation);
+    let creation = creation.map_err(|error| Failure::new(Phase::Configure, &error))?;
     let skipped_records = control.phase.skipped.clone();
-    let (errors, queue) = error_handling::for_source(deps, &id, &connector_props, metrics.clone(), skipped_records)
-        .map_err(|error| Failure::new(Phase::Configure, &error))?;
+    let errors = error_handling::for_source(deps, &id, &connector_props, plan.errors, metrics.clone(), skipped_records);
+    let (errors, queue) = errors.map_err(|error| Failure::new(Phase::Configure, &error))?;
     let timeout = deps.config.offset_flush_timeout;
     let commit = CommitTarget::Source {
         delivery: delivery.clone(),
@@ -359,6 +363,16 @@ async fn run_source(make: MakeSourceRunner) -> RunnerResult {
     Box::pin(runner.finish(result, panicked)).await
 }
 
+/// The producer of a source task.
+struct TaskProducer {
+    client: SourceProducer,
+    /// Set if the task writes in transactions.
+    boundary: Option<TransactionBoundary>,
+    /// Replaces the default of `buffer.memory`, for at-least-once delivery.
+    buffer_bytes: Option<usize>,
+    copies_topics: bool,
+}
+
 /// Creates the `Delivery` that sends a source's records to Kafka and tracks their acknowledgements. With exactly-once
 /// enabled, also returns the callback that opens the transactional producer.
 fn source_delivery(
@@ -366,19 +380,16 @@ fn source_delivery(
     id: &ConnectorTaskId,
     connector: &Props,
     task_set: Option<TaskSetRef>,
-    buffer_bytes: Option<usize>,
-    copies_topics: bool,
+    TaskProducer { mut client, boundary, buffer_bytes, copies_topics }: TaskProducer,
     metrics: Arc<TaskMetrics>,
 ) -> Result<(Arc<Delivery>, Option<InitTransactions>), Failure> {
     let config_failure = |error: ConnectError| Failure::new(Phase::Configure, &error);
     let producer_failure =
         |error: BackendError| Failure::from_message(Phase::Configure, format!("cannot create a producer: {error}"));
-    let mut client = clients::source_producer(&deps.config, connector).map_err(config_failure)?;
     if copies_topics {
         mirror::allow_large_records(&mut client.settings);
     }
-    if deps.config.is_exactly_once(connector) {
-        let boundary = exactly_once::boundary(&deps.config, connector).map_err(config_failure)?;
+    if let Some(boundary) = boundary {
         let opener =
             exactly_once::transaction_opener(deps, id, connector, task_set, client.settings).map_err(config_failure)?;
         let delivery = Delivery::transactional(boundary, client.max_bytes, metrics).map_err(producer_failure)?;
@@ -409,12 +420,15 @@ fn source_delivery(
 }
 
 /// Sets up the creation of missing topics for a source, if its connector enables that.
-fn topic_creation(deps: &Deps, connector: &Props) -> connect_api::Result<TopicCreation> {
-    if !deps.config.topic_creation_enable {
-        return Ok(TopicCreation::disabled());
-    }
-    let Some(groups) = TopicCreationGroups::from_props(connector)? else {
-        if let Some(setting) = TopicCreationGroups::ineffective_setting(connector) {
+fn topic_creation(
+    deps: &Deps,
+    connector: &Props,
+    plan: Option<(TopicCreationGroups, TopicAdminSettings)>,
+) -> connect_api::Result<TopicCreation> {
+    let Some((groups, admin)) = plan else {
+        if deps.config.topic_creation_enable
+            && let Some(setting) = TopicCreationGroups::ineffective_setting(connector)
+        {
             let connector = connector.get("name").map(String::as_str).unwrap_or_default();
             tracing::warn!(
                 connector,
@@ -424,7 +438,7 @@ fn topic_creation(deps: &Deps, connector: &Props) -> connect_api::Result<TopicCr
         }
         return Ok(TopicCreation::disabled());
     };
-    let admin = clients::target_topic_admin(deps, connector)?;
+    let admin = clients::open_topic_admin(deps, connector, admin)?;
     let describe = move |topic: &str| {
         let group = groups.group_for(topic);
         NewTopic {
@@ -438,7 +452,7 @@ fn topic_creation(deps: &Deps, connector: &Props) -> connect_api::Result<TopicCr
 }
 
 fn prepare_sink(
-    make: MakeSinkTask,
+    (make, plan): (MakeSinkTask, SinkPlan),
     java: Option<&JavaTask>,
     inputs: TaskInputs,
     PendingChain { location, metrics, rate_limit }: PendingChain,
@@ -452,8 +466,7 @@ fn prepare_sink(
     let task_commits_offsets = java.is_some_and(JavaTask::commits_offsets);
     let (blocking, task) = construct(|| make().map(|task| (task.blocking(), task)))?;
     let config_failure = |error: ConnectError| Failure::new(Phase::Configure, &error);
-    let (consumer, subscription) =
-        consumer_and_topics(deps, &id.connector, &connector_props, replay.as_deref()).map_err(config_failure)?;
+    let SinkPlan { consumer, subscription, max_consecutive_skips, errors } = plan;
     let readable_topics = TopicLimits::of(&deps.config, &id.connector).into_filter(TopicUse::Read);
     let selection = Arc::new(PartitionSelector::new(subscription, id.task, task_count).matching_only(readable_topics));
     let (group, reset) = (consumer.group.clone(), consumer.reset);
@@ -478,10 +491,10 @@ fn prepare_sink(
     let reader_settings = settings.clone();
     let make_reader = Box::new(move || backend.shared_reader(&reader_settings, isolation));
     let skipped_records = control.phase.skipped.clone();
-    let errors = error_handling::for_sink(deps, &id, &connector_props, make_reader, metrics.clone(), skipped_records);
+    let errors =
+        error_handling::for_sink(deps, &id, &connector_props, errors, make_reader, metrics.clone(), skipped_records);
     let search = task_set.and_then(|set| error_handling::isolation(&set, &id.connector));
     let errors = ErrorHandling { replay, isolation: search, ..errors.map_err(config_failure)? };
-    let max_consecutive_skips = max_consecutive_put_skips(&connector_props).map_err(config_failure)?;
     let put_tolerance =
         max_consecutive_skips.map(|max_consecutive_skips| PutTolerance { create_task: make, max_consecutive_skips });
     let channels = UnitChannels::Sink(errors.queue.as_deref().map(DeadLetterQueue::delivery));
@@ -533,21 +546,6 @@ fn prepare_sink(
         kill_handle: None,
         plugin: None,
     })
-}
-
-/// Returns the consumer settings and topics of a sink task. During a replay, the dead letter queue replaces the
-/// connector's topics.
-fn consumer_and_topics(
-    deps: &Deps,
-    name: &str,
-    connector: &Props,
-    replay: Option<&Replay>,
-) -> connect_api::Result<(SinkConsumer, TopicSubscription)> {
-    let client = clients::sink_consumer(&deps.config, name, connector)?;
-    let Some(replay) = replay else { return Ok((client, TopicSubscription::from_props(connector)?)) };
-    // Always replay from the first record, even if the connector normally starts at the latest offset.
-    let client = SinkConsumer { group: replay.group.clone(), reset: OffsetReset::Earliest, ..client };
-    Ok((client, TopicSubscription::Listed(vec![replay.queue.clone()])))
 }
 
 /// Builds the chain if it runs in the worker process, and otherwise passes it through.

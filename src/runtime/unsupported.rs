@@ -19,7 +19,8 @@ pub fn unsupported_setting(worker: &WorkerConfig, props: &Props, is_sink: bool) 
         return is_unsupported.then(|| {
             format!(
                 "{BROKERS} is not supported by this version of connect-node, and ignoring it would change which \
-                 records are delivered"
+                 records are delivered; remove it if it names the worker's cluster, or else run the sink on a separate \
+                 worker for those brokers"
             )
         });
     }

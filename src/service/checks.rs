@@ -1,9 +1,11 @@
 //! Checks a running cluster for `GET /cluster/checks`. `connect-node doctor` also uses the submodules to check a worker
 //! before it starts.
 
+pub(crate) mod differences;
 pub(crate) mod kafka;
 mod notices;
 pub(crate) mod ordering;
+mod overlaps;
 pub(crate) mod plugins;
 pub(crate) mod rollback;
 pub(crate) mod teams;
@@ -73,6 +75,7 @@ impl RequestContext {
         let addresses = self.state.members().map(|(id, member)| (id.to_owned(), member.record.gossip_address.clone()));
         let mut checks = checks::combine(&reports, &gathered.missing, &addresses.collect());
         checks.extend(topics.into_iter().chain(clocks).chain(self.check_connectors()).chain(notices));
+        checks.extend(differences::check(self));
         checks.iter_mut().for_each(|check| check.message = hide(&check.message).into_owned());
 
         if !self.author.caller.is_admin() {

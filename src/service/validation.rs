@@ -27,6 +27,7 @@ use crate::runtime::references;
 use crate::runtime::sink_groups::may_be_sink;
 use crate::runtime::unsupported::unsupported_setting;
 use crate::service::{HerderError, HerderResult};
+use connect_config::WorkerConfig;
 use connect_config::connector::{
     CONNECTOR_VERSION, ConfigInfos, ConfigWarning, ConnectorKind, ConnectorPlugin, NestedKind, NestedPlugin,
     PluginLookup, TopicCreationGroups, WorkerDefaults, invalid_topic_errors, java_definition, reject_missing_version,
@@ -43,6 +44,31 @@ const CONNECTOR_CLASS: &str = "connector.class";
 
 /// The plugin call for validating a configuration or listing settings.
 const VALIDATE: PluginCall = PluginCall { activity: "validating its configuration", timeout: Duration::from_secs(60) };
+
+/// The worker that a configuration is validated for.
+pub(crate) struct ValidatingWorker<'a> {
+    pub config: &'a WorkerConfig,
+    pub registry: &'a Registry,
+    pub is_distributed: bool,
+    pub jar_validation: JarValidation,
+}
+
+/// Whether a connector from a JAR and its chain are asked to validate their own settings.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum JarValidation {
+    Run,
+    /// Assumes that they accept them. Their code could create something in another system.
+    Skip,
+}
+
+impl<'a> ValidatingWorker<'a> {
+    fn running(deps: &'a Deps, registry: &'a Registry) -> Self {
+        // Only a standalone worker keeps offsets in a file.
+        let is_distributed = deps.offset_file.is_none();
+
+        ValidatingWorker { config: &deps.config, registry, is_distributed, jar_validation: JarValidation::Run }
+    }
+}
 
 /// Validates a configuration that is about to be written, and returns it with its warnings if it has no errors.
 pub async fn check(deps: &Arc<Deps>, config: RawConfig) -> HerderResult<(RawConfig, Vec<ConfigWarning>)> {
@@ -92,7 +118,7 @@ pub async fn validate(deps: &Arc<Deps>, plugin: &str, config: RawConfig) -> Herd
             return Err(HerderError::BadRequest(reasons.join("; ")));
         }
         let resolved = with_resolved(&config, &values);
-        let mut checked = validate_resolved(deps, &resolved, &values)?;
+        let mut checked = validate_resolved(&ValidatingWorker::running(deps, &deps.registry()), &resolved, &values)?;
 
         checked.warnings = unused_settings(&resolved, checked.configs.iter().map(|info| info.value.name.as_str()));
         checked.warnings.extend(suspicious_values(&config));
@@ -105,12 +131,17 @@ pub async fn validate(deps: &Arc<Deps>, plugin: &str, config: RawConfig) -> Herd
 }
 
 /// Validates a configuration whose references are resolved. No error contains a value from a config provider.
-fn validate_resolved(deps: &Deps, resolved: &RawConfig, values: &ResolvedConfig) -> HerderResult<ConfigInfos> {
-    let checked = validate_blocking(&deps.registry(), &worker_defaults(deps), resolved);
+fn validate_resolved(
+    worker: &ValidatingWorker,
+    resolved: &RawConfig,
+    values: &ResolvedConfig,
+) -> HerderResult<ConfigInfos> {
+    let defaults = WorkerDefaults::new(worker.config, worker.is_distributed);
+    let checked = validate_settings(worker.registry, &defaults, resolved, worker.jar_validation);
     let mut checked = checked.map_err(|error| redact_failure(error, values))?;
 
     checked.remove_follow_up_errors();
-    check_logins(deps, values.settings(), &mut checked);
+    check_logins(worker, values.settings(), &mut checked);
     redact_errors(&mut checked, values);
 
     Ok(checked)
@@ -176,10 +207,10 @@ fn responsible_unit(config: &RawConfig, plugin: &str) -> UnitId {
 }
 
 /// A reason why a configuration cannot be written.
-pub(super) struct SettingError {
+pub(crate) struct SettingError {
     /// The setting, if the validation has attached the error to one.
-    pub(super) setting: Option<String>,
-    pub(super) message: String,
+    pub(crate) setting: Option<String>,
+    pub(crate) message: String,
 }
 
 /// Returns the errors in a configuration that is about to be written, one sentence each, and warnings about the
@@ -189,9 +220,17 @@ pub(super) fn errors_and_unused_settings(
     config: &RawConfig,
     values: &ResolvedConfig,
 ) -> HerderResult<(Vec<SettingError>, Vec<ConfigWarning>)> {
-    let config = with_resolved(config, values);
-    let checked = validate_resolved(deps, &config, values)?;
-    let unused = unused_settings(&config, checked.configs.iter().map(|info| info.value.name.as_str()));
+    check_write(&ValidatingWorker::running(deps, &deps.registry()), &with_resolved(config, values), values)
+}
+
+/// Like [`errors_and_unused_settings`], for any worker. The references in `config` are already resolved to `values`.
+pub(crate) fn check_write(
+    worker: &ValidatingWorker,
+    config: &RawConfig,
+    values: &ResolvedConfig,
+) -> HerderResult<(Vec<SettingError>, Vec<ConfigWarning>)> {
+    let checked = validate_resolved(worker, config, values)?;
+    let unused = unused_settings(config, checked.configs.iter().map(|info| info.value.name.as_str()));
 
     let mut errors = Vec::new();
     for ConfigValue { name, errors: messages, .. } in checked.configs.iter().map(|info| &info.value) {
@@ -200,20 +239,19 @@ pub(super) fn errors_and_unused_settings(
 
     // A plugin's validation may accept a null setting, but a connector cannot be started with one.
     let unattached = |message| SettingError { setting: None, message };
-    errors.extend(checked.missing_null_errors(&null_setting_names(&config)).into_iter().map(unattached));
+    errors.extend(checked.missing_null_errors(&null_setting_names(config)).into_iter().map(unattached));
 
-    let more_errors = errors_for_write(deps, &non_null_settings(&config), errors.is_empty());
+    let more_errors = errors_for_write(worker, &non_null_settings(config), errors.is_empty());
     errors.extend(redact_messages(more_errors, values).into_iter().map(unattached));
 
     Ok((errors, unused))
 }
 
 /// Returns the errors that reject a write, but that Java's validation endpoint does not report.
-fn errors_for_write(deps: &Deps, props: &Props, is_valid_so_far: bool) -> Vec<String> {
-    let is_sink = may_be_sink(&deps.registry(), props);
-    let mut errors = Vec::from_iter(unsupported_setting(&deps.config, props, is_sink));
+fn errors_for_write(worker: &ValidatingWorker, props: &Props, is_valid_so_far: bool) -> Vec<String> {
+    let registry = worker.registry;
+    let mut errors = Vec::from_iter(unsupported_setting(worker.config, props, may_be_sink(registry, props)));
 
-    let registry = deps.registry();
     let plugin =
         props.get(CONNECTOR_CLASS).and_then(|class| registry.find_installed(PluginCategory::Connector, class).ok());
     match plugin.map(|plugin| &plugin.factory) {
@@ -228,7 +266,7 @@ fn errors_for_write(deps: &Deps, props: &Props, is_valid_so_far: bool) -> Vec<St
                 errors.push(error.to_string());
             }
         }
-        Some(PluginFactory::Source(..)) if deps.config.topic_creation_enable => {
+        Some(PluginFactory::Source(..)) if worker.config.topic_creation_enable => {
             if let Err(error) = TopicCreationGroups::from_props(props) {
                 errors.push(error.to_string());
             }
@@ -240,25 +278,18 @@ fn errors_for_write(deps: &Deps, props: &Props, is_valid_so_far: bool) -> Vec<St
 }
 
 /// Adds an error for each of a connector's clients whose login is invalid or not allowed.
-fn check_logins(deps: &Deps, props: &Props, checked: &mut ConfigInfos) {
-    let kind = if may_be_sink(&deps.registry(), props) { ConnectorKind::Sink } else { ConnectorKind::Source };
+fn check_logins(worker: &ValidatingWorker, props: &Props, checked: &mut ConfigInfos) {
+    let kind = if may_be_sink(worker.registry, props) { ConnectorKind::Sink } else { ConnectorKind::Source };
     for client in used_clients(kind, props) {
-        if let Err(error) = clients::check_login(&deps.config, *client, props) {
+        if let Err(error) = clients::check_login(worker.config, *client, props) {
             checked.replace_errors(&error.setting, vec![error.to_string()]);
         }
     }
-    if let Ok(plugin) = connector_plugin::find(&deps.registry(), props)
-        && let Err(error) = mirror::check_logins(&deps.config, plugin, props)
+    if let Ok(plugin) = connector_plugin::find(worker.registry, props)
+        && let Err(error) = mirror::check_logins(worker.config, plugin, props)
     {
         checked.replace_errors(&error.setting, vec![error.to_string()]);
     }
-}
-
-/// Returns the worker settings that validation depends on.
-fn worker_defaults(deps: &Deps) -> WorkerDefaults {
-    // Only a standalone worker keeps offsets in a file.
-    let is_distributed = deps.offset_file.is_none();
-    WorkerDefaults::new(&deps.config, is_distributed)
 }
 
 /// Validates a configuration. Runs plugin code on the current thread.
@@ -266,6 +297,15 @@ pub fn validate_blocking(
     registry: &Registry,
     worker: &WorkerDefaults,
     config: &RawConfig,
+) -> HerderResult<ConfigInfos> {
+    validate_settings(registry, worker, config, JarValidation::Run)
+}
+
+fn validate_settings(
+    registry: &Registry,
+    worker: &WorkerDefaults,
+    config: &RawConfig,
+    jar_validation: JarValidation,
 ) -> HerderResult<ConfigInfos> {
     let props = non_null_settings(config);
     let Some(class) = props.get(CONNECTOR_CLASS) else {
@@ -284,8 +324,9 @@ pub fn validate_blocking(
     let worker_converters = [&worker.key_converter, &worker.value_converter, &worker.header_converter];
     let selected = select(registry, plugin, &props, worker_converters.map(|class| Some((class.as_deref()?, None))));
     let plugin = selected.plugin;
+    let skips_jars = jar_validation == JarValidation::Skip && plugin.java.is_some();
     let (definition, values, exactly_once_support, can_define_transaction_boundaries) =
-        run_connector_validation(plugin, &props)?;
+        if skips_jars { assume_valid(plugin, &props)? } else { run_connector_validation(plugin, &props)? };
     let available = AvailablePlugins::new(registry, &selected, &props);
     let described = ConnectorPlugin {
         kind: if matches!(plugin.factory, PluginFactory::Source(..)) {
@@ -302,7 +343,9 @@ pub fn validate_blocking(
     };
     let mut infos = validate_connector(described, &props, &null_setting_names(config), &available, worker);
     mirror::clear_inherited_values(plugin, &props, &mut infos);
-    available.validate_java_chain(&props, &mut infos)?;
+    if !skips_jars {
+        available.validate_java_chain(&props, &mut infos)?;
+    }
     // Report a `plugin.runtime` that this worker cannot honour. A malformed value has already been reported by the
     // setting's definition.
     if let (Ok(_), Err(error)) = (PluginRuntime::from_connector_props(&props), selected.check_runtime(&props)) {
@@ -351,6 +394,18 @@ fn run_connector_validation(plugin: &InstalledPlugin, props: &Props) -> HerderRe
         }
     }
     Ok((definition, values, exactly_once_support, can_define_transaction_boundaries))
+}
+
+/// Returns what the plugin's own validation would if it accepted everything.
+fn assume_valid(plugin: &InstalledPlugin, props: &Props) -> HerderResult<ConnectorValidation> {
+    let definition = definition(plugin)?;
+
+    let mut values = definition.validate(props);
+    for value in &mut values {
+        value.errors.clear();
+    }
+
+    Ok((definition, values, ExactlyOnceSupport::Supported, true))
 }
 
 /// Adds labels and recommended values to the settings of a Rust plugin. Kafka's own plugins recommend what they do in

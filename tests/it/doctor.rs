@@ -1,5 +1,7 @@
 //! Tests `connect-node doctor` on a running cluster, before a first start, and against a Java worker.
 
+mod connectors;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{BufRead, BufReader, Write};

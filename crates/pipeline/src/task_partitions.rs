@@ -52,7 +52,8 @@ fn compile_full_match(pattern: &str) -> Result<Regex> {
     let invalid = |reason: &str| {
         ConnectError::config(format!(
             "topics.regex is {pattern:?}, which cannot be used: {reason}. Patterns use the syntax of the Rust regex \
-             crate, which is like Java's but without look-around, back references and possessive quantifiers"
+             crate, which is like Java's but without look-around, back references and possessive quantifiers; rewrite \
+             the pattern, or list the names in topics instead"
         ))
         .with_setting("topics.regex")
     };

@@ -1,20 +1,24 @@
-//! Decides how a worker would run a stored connector, with the same functions that select its plugins at its start.
+//! Decides how a worker would run a stored connector. The rules are the worker's own: those that start the connector,
+//! and those that validate it when its configuration is written again.
 
 use connect_api::Props;
 use connect_commands::doctor::Runs;
-use connect_config::connector::{CONNECTOR_VERSION, ConnectorKind, TopicCreationGroups, WorkerDefaults, used_clients};
+use connect_config::connector::{CONNECTOR_VERSION, ConnectorKind};
+use connect_config::providers::ResolvedConfig;
 use connect_config::worker::java::JavaProcess;
 use connect_java_host::KillHandle;
-use connect_pipeline::TopicSubscription;
 
 use super::Worker;
-use crate::plugins::{InstalledPlugin, LookupError, PluginCategory, PluginFactory};
-use crate::runtime::chain_plugins::{ChainPlugin, fits_jvm_chain};
-use crate::runtime::plugin_runtime::{PluginSelection, default_converters, select};
-use crate::runtime::unsupported::unsupported_setting;
-use crate::runtime::{clients, connector_runner, mirror, panics};
+use crate::plugins::{InstalledPlugin, LookupError, PluginCategory};
+use crate::runtime::chain_plugins::ChainPlugin;
+use crate::runtime::dry_start::DryStart;
+use crate::runtime::{connector_runner, differences, panics};
 use crate::service::checks::plugins::{referenced, usable};
-use crate::service::validation::validate_blocking;
+use crate::service::validation::{JarValidation, SettingError, ValidatingWorker, check_write};
+
+const INSTALL_PLUGINS: &str = "Put the JARs in plugin.path, and check them with `connect-node plugins`";
+pub const CHANGE_SETTINGS: &str =
+    "Change the setting, install the plugin's JAR, or keep this connector on Java workers";
 
 /// How a connector would run.
 pub struct Runnable {
@@ -34,33 +38,40 @@ pub struct Blocked {
 
 /// Examines a configuration whose references are resolved. A connector in a JAR is not asked to validate it, because
 /// that runs the plugin's own code, which may create something in another system.
-pub fn examine(worker: &Worker, name: &str, settings: &Props) -> Result<Runnable, Blocked> {
-    let registry = &worker.registry;
-    let found: Vec<_> = referenced(settings).map(|wanted| usable(registry, &wanted).ok_or(wanted)).collect();
-    let absent: Vec<String> =
-        found.iter().filter_map(|it| it.as_ref().err()).map(|it| why_absent(worker, it)).collect();
-    let plugins: Vec<&InstalledPlugin> = found.into_iter().flatten().collect();
-    let (true, Some((plugin, chain))) = (absent.is_empty(), plugins.split_first()) else {
-        let remedy = "Put the JARs in plugin.path, and check them with `connect-node plugins`".to_owned();
-        return Err(Blocked { reasons: absent, remedy });
+pub fn examine(worker: &Worker, name: &str, resolved: &ResolvedConfig) -> Result<Runnable, Blocked> {
+    panics::catch(|| examine_unguarded(worker, name, resolved)).unwrap_or_else(|_| {
+        let reasons = vec!["a plugin panicked while it checked the configuration".to_owned()];
+        Err(Blocked { reasons, remedy: CHANGE_SETTINGS.to_owned() })
+    })
+}
+
+fn examine_unguarded(worker: &Worker, name: &str, resolved: &ResolvedConfig) -> Result<Runnable, Blocked> {
+    let settings = resolved.settings();
+    let DryStart { kind, selected, errors: start_errors } =
+        DryStart::new(&worker.config, &worker.registry, worker.is_standalone, name, settings);
+
+    let absent = referenced(settings).filter(|wanted| usable(&worker.registry, wanted).is_none());
+    let absent =
+        absent.map(|wanted| SettingError { message: why_absent(worker, &wanted), setting: Some(wanted.setting) });
+    let mut errors: Vec<SettingError> = absent.collect();
+    let remedy = if errors.is_empty() { CHANGE_SETTINGS } else { INSTALL_PLUGINS };
+
+    let start_errors = start_errors.into_vec().into_iter().map(|error| SettingError {
+        setting: error.setting().map(str::to_owned),
+        message: resolved.error_redactor().redact(None, &error.to_string()),
+    });
+    add_new(&mut errors, start_errors);
+
+    if let Some(plugin) = selected.as_ref().map(|selected| selected.plugin).filter(|plugin| plugin.can_run()) {
+        add_new(&mut errors, write_errors(worker, resolved));
+        errors.extend(differences::missing_group_member(plugin).map(|message| SettingError { setting: None, message }));
+    }
+
+    let Some(selected) = selected.filter(|_| errors.is_empty()) else {
+        let reasons = errors.into_iter().map(|error| error.message).collect();
+        return Err(Blocked { reasons, remedy: remedy.to_owned() });
     };
-    let selected = select(registry, plugin, settings, default_converters(&worker.config));
-    let kind =
-        if matches!(plugin.factory, PluginFactory::Sink(..)) { ConnectorKind::Sink } else { ConnectorKind::Source };
-    let mut reasons = settings_errors(worker, &selected, kind, settings);
-    match &selected.plugin.java {
-        Some(java) => {
-            let native_only =
-                chain.iter().filter(|plugin| !fits_jvm_chain(&java.runtime, plugin, &plugin.class, settings));
-            reasons.extend(native_only.map(|it| format!("{} is in no JAR, but the connector runs in Java", it.class)));
-        }
-        None if reasons.is_empty() => reasons = validation_errors(worker, settings),
-        None => {}
-    }
-    if !reasons.is_empty() {
-        let remedy = "Change the setting, install the plugin's JAR, or keep this connector on Java workers".to_owned();
-        return Err(Blocked { reasons, remedy });
-    }
+
     let (runs, reason) = match (&selected.plugin.java, &selected.java_chain) {
         (Some(_), _) => (Runs::Jar, selected.rejection.as_ref().map(|it| format!("the built-in class rejects {it}"))),
         (None, Some((reason, _))) => (Runs::BuiltInWithJars, Some(reason.to_string())),
@@ -68,6 +79,24 @@ pub fn examine(worker: &Worker, name: &str, settings: &Props) -> Result<Runnable
     };
     let jvm = (runs != Runs::BuiltIn).then(|| jvm_key(worker, name, selected.plugin, settings));
     Ok(Runnable { kind, runs, reason, jvm })
+}
+
+/// Adds the errors of a later step, unless an earlier step has reported the same problem in its own words.
+fn add_new(errors: &mut Vec<SettingError>, later: impl IntoIterator<Item = SettingError>) {
+    let is_known = |error: &SettingError| {
+        errors.iter().any(|known| match (&known.setting, &error.setting) {
+            (Some(known), Some(setting)) => subject(known) == subject(setting),
+            _ => known.message == error.message,
+        })
+    };
+
+    let new: Vec<SettingError> = later.into_iter().filter(|error| !is_known(error)).collect();
+    errors.extend(new);
+}
+
+/// Returns a setting, or the client that it overrides. Each step reports all errors of a client together.
+fn subject(setting: &str) -> &str {
+    setting.split_once(".override.").map_or(setting, |(client, _)| client)
 }
 
 fn why_absent(worker: &Worker, ChainPlugin { setting, kind, name }: &ChainPlugin) -> String {
@@ -84,36 +113,21 @@ fn why_absent(worker: &Worker, ChainPlugin { setting, kind, name }: &ChainPlugin
     }
 }
 
-/// Returns the errors in the settings that the worker itself interprets.
-fn settings_errors(worker: &Worker, selected: &PluginSelection, kind: ConnectorKind, settings: &Props) -> Vec<String> {
-    let config = &worker.config;
-    let mut errors = vec![selected.check(settings).err()];
-    errors.extend(
-        used_clients(kind, settings).iter().map(|client| clients::check_policy(config, *client, settings).err()),
-    );
-    let mut errors: Vec<String> = errors.into_iter().flatten().map(|error| error.to_string()).collect();
-    errors.extend(mirror::check_logins(config, selected.plugin, settings).err().map(|error| error.to_string()));
-    errors.extend(unsupported_setting(config, settings, kind == ConnectorKind::Sink));
-    errors.extend(match kind {
-        ConnectorKind::Sink => TopicSubscription::from_props(settings).err().map(|error| error.to_string()),
-        ConnectorKind::Source if !config.topic_creation_enable => None,
-        ConnectorKind::Source => TopicCreationGroups::from_props(settings).err().map(|error| error.to_string()),
-    });
-    errors
-}
-
-fn validation_errors(worker: &Worker, settings: &Props) -> Vec<String> {
+fn write_errors(worker: &Worker, resolved: &ResolvedConfig) -> Vec<SettingError> {
     // A stored connector runs even if the version that it asks for is not installed.
-    let config = settings.iter().filter(|(name, _)| *name != CONNECTOR_VERSION);
+    let config = resolved.settings().iter().filter(|(name, _)| *name != CONNECTOR_VERSION);
     let config = config.map(|(name, value)| (name.clone(), Some(value.clone()))).collect();
-    let defaults = WorkerDefaults::new(&worker.config, !worker.is_standalone);
-    match panics::catch(|| validate_blocking(&worker.registry, &defaults, &config)) {
-        Ok(Ok(mut validated)) => {
-            validated.remove_follow_up_errors();
-            validated.errors().map(str::to_owned).collect()
-        }
-        Ok(Err(error)) => vec![error.to_string()],
-        Err(_) => vec!["the plugin panicked while it validated the configuration".into()],
+
+    let validating = ValidatingWorker {
+        config: &worker.config,
+        registry: &worker.registry,
+        is_distributed: !worker.is_standalone,
+        jar_validation: JarValidation::Skip,
+    };
+
+    match check_write(&validating, &config, resolved) {
+        Ok((errors, _unused)) => errors,
+        Err(error) => vec![SettingError { setting: None, message: error.to_string() }],
     }
 }
 
@@ -151,7 +165,10 @@ mod tests {
             ("source.cluster.bootstrap.servers", "a:1"),
             ("target.cluster.bootstrap.servers", "b:1"),
         ]);
-        let reasons = |settings: &Props| examine(&worker, "mirror", settings).err().map(|it| it.reasons.join("; "));
+        let reasons = |settings: &Props| {
+            let blocked = examine(&worker, "mirror", &settings.clone().into()).err()?;
+            Some(blocked.reasons.join("; "))
+        };
         assert_eq!(reasons(&settings), None);
         let login = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;";
         settings.extend(props([

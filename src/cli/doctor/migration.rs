@@ -12,17 +12,21 @@ use connect_commands::doctor::{ConnectorVerdict, Report, Runs};
 use connect_commands::wait::units;
 use connect_config::WorkerConfig;
 use connect_config::connector::ConnectorKind;
-use connect_config::providers::hide;
+use connect_config::providers::{ResolvedConfig, hide};
 use connect_gossip::NODES_MAX;
 use connect_java_host::{KafkaVersion, find_kafka_libs};
 use connect_rest_model::{Check, ExpandedConnector, ServerInfo};
 use futures_util::FutureExt;
 use tokio::runtime::Runtime;
 
-use super::Worker;
-use super::connectors::{self, Blocked, Runnable};
+use super::connectors::{self, Blocked, CHANGE_SETTINGS, Runnable};
 use super::logins::Logins;
-use crate::runtime::references;
+use super::{BROKER_TIMEOUT, Worker};
+use crate::runtime::differences::{self, Difference};
+use crate::runtime::sink_groups::may_be_sink;
+use crate::runtime::sink_overlaps::{self, SharedGroups};
+use crate::runtime::{limits, references};
+use crate::service::checks::differences::{CONNECTORS, warnings};
 use crate::service::checks::ordering;
 use crate::service::checks::plugins::PLUGINS;
 
@@ -136,13 +140,18 @@ pub fn check_connectors(
 ) {
     let mut logins = backend.map(|backend| Logins::new(backend, &worker.config));
     let (mut verdicts, mut loads) = (Vec::new(), Vec::new());
+    let mut all_differences = Vec::new();
     for (number, (name, connector)) in (1..).zip(&source.connectors) {
         progress.set(format!("Checking connector {number} of {}", source.connectors.len()));
         let mut settings = connector.info.as_ref().map(|info| info.config.clone()).unwrap_or_default();
         settings.entry("name".into()).or_insert_with(|| name.clone());
-        let (runs, reasons, remedy) = match check_connector(worker, name, &settings, logins.as_mut(), runtime) {
+        let resolved = resolve(worker, name, &settings, runtime);
+        let differences = resolved.as_ref().map(|resolved| differences_of(worker, resolved)).unwrap_or_default();
+        let checked =
+            resolved.and_then(|resolved| check_connector(worker, name, &settings, &resolved, logins.as_mut(), runtime));
+        let (runs, reasons, remedy) = match checked {
             Ok(Runnable { runs, reason, jvm, .. }) => {
-                if connector.status.as_ref().is_none_or(|status| status.connector.state != "STOPPED") {
+                if !is_stopped(connector) {
                     loads.push(Load { tasks: connector.info.as_ref().map_or(0, |info| info.tasks.len()), jvm });
                 }
                 (runs, Vec::from_iter(reason), None)
@@ -151,9 +160,15 @@ pub fn check_connectors(
         };
         let secrets = worker.registry.secret_rules(&settings).texts(&settings);
         let reasons = reasons.iter().map(|reason| secrets.mask(&hide(reason)).into_owned()).collect();
+        for Difference { message, remedy } in differences {
+            all_differences.push((name.as_str(), Difference { message: secrets.mask(&message).into_owned(), remedy }));
+        }
         let class = settings.remove("connector.class").unwrap_or_default();
         verdicts.push(ConnectorVerdict { name: name.clone(), class, runs, reasons, remedy });
     }
+
+    report.checks.extend(warnings(all_differences));
+    report.checks.extend(runtime.block_on(check_overlaps(worker, source, backend).boxed_local()));
 
     if !worker.is_standalone {
         let configs = source.connectors.values().filter_map(|connector| Some(connector.info.as_ref()?.config.clone()));
@@ -164,27 +179,86 @@ pub fn check_connectors(
     report.memory = Some(memory::estimate(&loads, source.worker_count()));
 }
 
+fn is_stopped(connector: &ExpandedConnector) -> bool {
+    connector.status.as_ref().is_some_and(|status| status.connector.state == "STOPPED")
+}
+
+/// Warns about sinks that would get the same records.
+async fn check_overlaps(worker: &Worker, source: &SourceCluster, backend: Option<&dyn Backend>) -> Vec<Check> {
+    let active = source.connectors.iter().filter(|(_, connector)| !is_stopped(connector));
+    let settings =
+        active.filter_map(|(name, connector)| Some((name.as_str(), connector.info.as_ref()?.config.clone())));
+    let groups = SharedGroups::new(&worker.config, &worker.registry, settings);
+
+    let mut checks = Vec::new();
+    let mut topics = BTreeMap::new();
+
+    if groups.has_patterns() {
+        let listing = async { tokio::time::timeout(BROKER_TIMEOUT, backend?.admin().list_topics()).await.ok()?.ok() };
+
+        match listing.await {
+            Some(listed) => topics = listed,
+            None => {
+                let message = "the topics cannot be listed, so the topics.regex of sinks in one group are not compared";
+                checks.push(Check::skipped(CONNECTORS, message, "Make sure that no topic matches two of them"));
+            }
+        }
+    }
+
+    for overlap in groups.overlaps(&topics.keys().map(AsRef::as_ref).collect()) {
+        let shows_names = true;
+        checks.push(Check::warning(CONNECTORS, overlap.describe(shows_names), sink_overlaps::REMEDY));
+    }
+
+    checks
+}
+
+/// Resolves the references of a connector, if its team may use them.
+fn resolve(worker: &Worker, name: &str, settings: &Props, runtime: &Runtime) -> Result<ResolvedConfig, Blocked> {
+    limits::check_unresolved(&worker.config, name, settings)
+        .map_err(|forbidden| Blocked { reasons: vec![forbidden.to_string()], remedy: CHANGE_SETTINGS.into() })?;
+
+    let resolved = references::resolve_config(settings.clone(), &worker.config.providers);
+    runtime.block_on(resolved.boxed_local()).map_err(|error| Blocked {
+        reasons: vec![error.to_string()],
+        remedy: "Run doctor on a worker's machine, with the worker's environment and config.providers".into(),
+    })
+}
+
+fn differences_of(worker: &Worker, resolved: &ResolvedConfig) -> Vec<Difference> {
+    let settings = resolved.settings();
+    let kind = if may_be_sink(&worker.registry, settings) { ConnectorKind::Sink } else { ConnectorKind::Source };
+
+    let mut found = differences::of_settings(kind, settings, |client| worker.config.client_props_of(client, settings));
+    for difference in &mut found {
+        difference.message = resolved.error_redactor().redact(None, &difference.message);
+    }
+
+    found
+}
+
 fn check_connector(
     worker: &Worker,
     name: &str,
-    settings: &Props,
+    unresolved: &Props,
+    resolved: &ResolvedConfig,
     logins: Option<&mut Logins>,
     runtime: &Runtime,
 ) -> Result<Runnable, Blocked> {
-    let resolved = references::resolve_config(settings.clone(), &worker.config.providers);
-    let resolved = runtime.block_on(resolved.boxed_local()).map_err(|error| Blocked {
-        reasons: vec![error.to_string()],
-        remedy: "Run doctor on a worker's machine, with the worker's environment and config.providers".into(),
+    let settings = resolved.settings();
+
+    // As in a worker, no plugin gets settings that exceed the connector's limits.
+    let within_limits = limits::check_values(&worker.config, &worker.registry, name, unresolved, settings);
+    runtime.block_on(within_limits.boxed_local()).map_err(|forbidden| Blocked {
+        reasons: vec![resolved.error_redactor().redact(None, &forbidden.to_string())],
+        remedy: CHANGE_SETTINGS.into(),
     })?;
 
-    let settings = resolved.settings();
-    let runnable = connectors::examine(worker, name, settings).map_err(|mut blocked| {
-        let redactor = resolved.error_redactor();
-        for reason in &mut blocked.reasons {
-            *reason = redactor.redact(None, reason);
-        }
-        blocked
-    })?;
+    let runnable = {
+        // Plugins expect to be configured on a thread of a runtime.
+        let _entered = runtime.enter();
+        connectors::examine(worker, name, resolved)?
+    };
 
     let Some(logins) = logins else { return Ok(runnable) };
     // Most sources derive their topics from their data, so only those that name one are checked.

@@ -43,6 +43,14 @@ impl RequestContext {
             reports.entry(connector).or_default().push(report);
         }
 
+        for (connector, notice) in self.overlap_notices() {
+            let mut report = HealthReport::default();
+            report.conditions.push(notice);
+
+            let report = self.masked_report(&connector, None, &report);
+            reports.entry(connector).or_default().push(report);
+        }
+
         reports
     }
 

@@ -188,8 +188,8 @@ pub(super) const GUARDS: &[Guard] = &[
     Guard {
         name: "the override policy also applies to existing configurations",
         file: "src/runtime/clients.rs",
-        guard: "find(|name| !policy.allows(name))",
-        removed: "find(|_| false)",
+        guard: "filter(|name| !policy.allows(name))",
+        removed: "filter(|_| false)",
         test: "runtime::clients::tests::override_policy_applies_to_existing_configurations",
     },
     Guard {

@@ -95,9 +95,19 @@ pub fn config_provider(dir: &Path) -> Result<PathBuf, String> {
 
 /// Builds a `plugin.path` directory in `dir`, with a sink that has the class name of Confluent's S3 sink.
 pub fn s3_sink(dir: &Path) -> Result<PathBuf, String> {
-    let (sources, plugins) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/java/s3-sink"), dir.join("plugins"));
+    test_double(dir, "s3-sink")
+}
+
+/// Builds a `plugin.path` directory in `dir`, with a sink that has the class name of Tabular's Iceberg sink.
+pub fn tabular_sink(dir: &Path) -> Result<PathBuf, String> {
+    test_double(dir, "tabular-sink")
+}
+
+fn test_double(dir: &Path, name: &str) -> Result<PathBuf, String> {
+    let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/java").join(name);
+    let plugins = dir.join("plugins");
     compile(&list_files(&sources), &dir.join("classes"))?;
-    build_jar(dir, &plugins.join("s3-sink"), "1.0", "io", Some(&sources))?;
+    build_jar(dir, &plugins.join(name), "1.0", "io", Some(&sources))?;
     Ok(plugins)
 }
 

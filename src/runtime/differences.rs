@@ -1,0 +1,64 @@
+//! Describes the ways in which a connector that starts without an error behaves differently than on a Java worker.
+
+use connect_api::{Condition, HealthReporter, Props};
+use connect_config::connector::used_clients;
+use connect_config::{ClientKind, ConnectorKind};
+
+use super::{clients, error_handling};
+use crate::plugins::InstalledPlugin;
+
+/// The packages of sinks that elect their leader among the members of their consumer group, and that the worker does
+/// not give a member.
+const PACKAGES_THAT_NEED_A_MEMBER: [&str; 1] = ["io.tabular.iceberg.connect."];
+
+/// A setting that has another effect than in Java.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Difference {
+    /// Starts with the name of the setting.
+    pub message: String,
+    pub remedy: &'static str,
+}
+
+/// Returns the differences in a connector's settings. `client_props` supplies the settings of one of its clients.
+pub fn of_settings(
+    kind: ConnectorKind,
+    connector: &Props,
+    client_props: impl Fn(ClientKind) -> Props,
+) -> Vec<Difference> {
+    let mut differences = Vec::new();
+
+    if error_handling::outlasts_retry_timeout(connector) {
+        let message = "errors.retry.timeout does not end the retries under errors.tolerance=all, so a record that \
+                       keeps failing with a retriable error stalls its task, whereas Java skips it";
+        let remedy = "Set errors.retriable.tolerance=all to skip such records, or none to keep waiting for them";
+        differences.push(Difference { message: message.to_owned(), remedy });
+    }
+
+    for client in used_clients(kind, connector) {
+        let ignored = clients::ignored_overrides(*client, &client_props(*client), connector);
+        let remedy = "Remove the setting once the connector no longer relies on it";
+        differences.extend(ignored.into_iter().map(|message| Difference { message, remedy }));
+    }
+
+    differences
+}
+
+/// Explains why a sink runs, but never writes anything, if its class is known for that.
+pub fn missing_group_member(plugin: &InstalledPlugin) -> Option<String> {
+    let class = &plugin.class;
+
+    PACKAGES_THAT_NEED_A_MEMBER.iter().any(|package| class.starts_with(package)).then(|| {
+        format!(
+            "{class} commits nothing, because it elects its leader from its consumer group, which tasks do not join; \
+             use org.apache.iceberg.connect.IcebergSinkConnector, or keep this connector on Java workers"
+        )
+    })
+}
+
+/// Shows [`missing_group_member`] in a condition that outlives the instances of a task.
+pub fn announce(plugin: &InstalledPlugin, health: &HealthReporter) {
+    if let Some(message) = missing_group_member(plugin) {
+        tracing::warn!("{message}");
+        health.with_prefix("connector.").set("group-member", Condition::info(message).with_setting("class"));
+    }
+}
