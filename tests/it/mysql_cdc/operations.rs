@@ -112,3 +112,18 @@ async fn updates_reach_existing_rows_and_an_ended_name_is_free() {
     replicate(&pipeline, &["--managed", "--target-schema=hr"]).await.expect(0, &["has caught up"]);
     assert_eq!(pipeline.on_target("TABLE hr.people").as_deref(), Ok("2|a@b|123"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn replicate_ends_without_a_snapshot_and_for_an_unreadable_table() {
+    let pipeline = Pipeline::new(&[]).await;
+    pipeline.shop.run(&format!("{TABLES}; CREATE TABLE keyless (n int) ENGINE MyISAM"));
+
+    replicate(&pipeline, &["--source-setting=snapshot.mode=initial_only"]).await.expect(3, &["snapshot.mode"]);
+    replicate(&pipeline, &["--source-setting=snapshot.mode=no_data"]).await.expect(0, &["has caught up"]);
+
+    pipeline.shop.run("REVOKE LOCK TABLES ON *.* FROM copier@'127.0.0.1'");
+    pipeline.copy.run(&["restart", "copy-source"]).await.expect(0, &[]);
+    pipeline.copy.request_copy(&["keyless"]).await;
+    replicate(&pipeline, &[]).await.expect(3, &["GRANT LOCK TABLES", "--exclude-tables"]);
+}

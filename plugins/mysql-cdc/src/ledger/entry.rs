@@ -508,6 +508,7 @@ impl Entry {
         };
 
         status.problem = self.problem.clone().or_else(|| self.failures.problem()).or_else(|| self.warning.clone());
+        status.is_unreadable = self.failures.is_permanent();
         self.policy.reporter.set(&self.label, status.with_topic(&self.topic));
     }
 }
