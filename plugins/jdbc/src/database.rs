@@ -268,7 +268,7 @@ impl Database {
         Ok(())
     }
 
-    /// Runs DDL as one transaction. An error names the statement, so that an administrator can run it.
+    /// Runs DDL as one transaction. An error names the statement if an administrator can run it.
     pub(crate) async fn change_schema(&self, statement: &str) -> Result<()> {
         let sql = match self.dialect().product {
             Product::Postgres | Product::MySql => statement.to_owned(),
@@ -281,7 +281,7 @@ impl Database {
             drop(self.idle.take());
         }
 
-        result.map_err(|error| error.with_statement(statement))?;
+        result.map_err(|error| error.with_failed_ddl(statement))?;
         tracing::info!(target: DDL_LOGGER, statement, "changed the schema");
         Ok(())
     }

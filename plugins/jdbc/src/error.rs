@@ -13,6 +13,11 @@ pub type Result<T> = std::result::Result<T, SqlError>;
 pub(crate) const FENCED: &str = "40Z01";
 const INSUFFICIENT_PRIVILEGE: &str = "42501";
 
+/// What lets a MySQL or MariaDB server that requires primary keys have a table without one.
+pub(crate) const REQUIRED_KEY_REMEDY: &str = "Give the source's table a primary key, or turn off the target's \
+    sql_require_primary_key (innodb_force_primary_key on MariaDB)";
+const REJECTED_DDL_REMEDY: &str = "Remove the cause in the target or in the source, and the sink tries again";
+
 /// Classifies an error by how to recover from it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ErrorReason {
@@ -52,6 +57,8 @@ pub struct SqlError {
     number: Option<u16>,
     is_about_tls: bool,
     is_duplicate: bool,
+    /// Whether the database rejects a change of a table, whoever makes it.
+    is_rejected_ddl: bool,
     /// The SQL that fixes the error.
     statement: Option<Box<str>>,
     /// The SQL that drops the violated constraint. That is only a fix if the row is known to be right.
@@ -72,6 +79,7 @@ impl SqlError {
             number: None,
             is_about_tls: false,
             is_duplicate: false,
+            is_rejected_ddl: false,
             statement: None,
             constraint_removal: None,
             summary: None,
@@ -229,6 +237,31 @@ impl SqlError {
         SqlError { statement: Some(statement.into()), ..self }
     }
 
+    /// Names the DDL that has failed as the fix, if it can succeed for an administrator or at another time.
+    #[must_use]
+    pub(crate) fn with_failed_ddl(self, statement: impl Into<Box<str>>) -> Self {
+        // MySQL has further errors for a privilege on a database and for a global one.
+        let lacks_privilege = self.is_denied() || matches!(self.number, Some(1044 | 1227));
+        // An event trigger may let other users pass, and the rows that violate a new key may still change.
+        let is_conditional = ["P0", "23"].iter().any(|class| self.sqlstate.starts_with(class));
+
+        if lacks_privilege || is_conditional || self.is_retriable() {
+            return self.with_statement(statement);
+        }
+
+        let remedy = match self.number {
+            Some(1173 | 3750) => REQUIRED_KEY_REMEDY,
+            _ => REJECTED_DDL_REMEDY,
+        };
+        let summary = format!("{}. {remedy}", self.summary());
+
+        SqlError { is_rejected_ddl: true, ..self }.with_suffix(format_args!(". {remedy}")).with_summary(summary)
+    }
+
+    pub(crate) fn is_rejected_ddl(&self) -> bool {
+        self.is_rejected_ddl
+    }
+
     pub(crate) fn statement(&self) -> Option<&str> {
         self.statement.as_deref()
     }
@@ -308,7 +341,7 @@ impl From<SqlError> for ConnectError {
 
         match (error.setting, error.reason) {
             (Some(setting), _) => converted.with_setting(setting),
-            (None, _) if error.statement.is_some() => converted.with_remedy(Remedy::Wait),
+            (None, _) if error.statement.is_some() || error.is_rejected_ddl => converted.with_remedy(Remedy::Wait),
             (None, ErrorReason::Settings) => converted.with_remedy(Remedy::EditConfig),
             (None, _) => converted,
         }

@@ -69,8 +69,12 @@ impl SqlStore {
         let batch = Batch { rows: &rows, records };
 
         // This widens the target's columns, which the work table then follows.
-        let staged =
-            if recopy.has_key { Vec::new() } else { self.writer.statements(batch).await.map_err(recopy_failure)? };
+        let staged = if recopy.has_key { Ok(Vec::new()) } else { self.writer.statements(batch).await };
+        let staged = match staged {
+            // Another copy would need the same change of the table.
+            Err(error) if error.is_rejected_ddl() => return Err(error.into()),
+            staged => staged.map_err(recopy_failure)?,
+        };
         let (target, table) = self.open_work_table(recopy).await?;
 
         if recopy.has_key {
