@@ -1,5 +1,7 @@
 //! Defines what a source states about a table's structure. This is a stored format, so a new field needs a default.
 
+use std::collections::BTreeMap;
+
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use connect_api::Record;
@@ -81,6 +83,18 @@ pub struct TableShape {
     pub partition_key: Option<String>,
     /// Each follows its parent.
     pub partitions: Vec<Partition>,
+    /// By column name, the collations that differ from that of the column's type. Most shapes omit the field, and so
+    /// have the fingerprint that version 0.5.0 has stored.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub collations: BTreeMap<String, Collation>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Collation {
+    pub name: QualifiedName,
+    /// The options of `CREATE COLLATION`, such as `provider` and `locale`. It is empty for a built-in collation.
+    #[serde(default)]
+    pub options: BTreeMap<String, String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

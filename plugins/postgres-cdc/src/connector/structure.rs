@@ -9,7 +9,7 @@ use std::collections::{HashMap, HashSet};
 
 use connect_change_events::TableShape;
 use connect_change_events::shape::{
-    ColumnShape, Constraint, CustomType, Generation, Partition, QualifiedName, TypeDefinition,
+    Collation, ColumnShape, Constraint, CustomType, Generation, Partition, QualifiedName, TypeDefinition,
 };
 use serde::Deserialize;
 
@@ -52,6 +52,8 @@ pub(super) struct Attribute {
     pub is_nullable: bool,
     pub type_oid: u32,
     pub sql_type: String,
+    /// `None` if it is that of the type.
+    pub collation: Option<Collation>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -120,6 +122,7 @@ impl Structure {
 
             if let Some(attribute) = attribute.filter(|it| has_type && it.type_oid == column.type_oid) {
                 intact.insert(&attribute.name, name);
+                attribute.state_collation(name, &mut shape);
             }
 
             attributes.push(attribute);
@@ -161,6 +164,7 @@ impl Structure {
             let is_name_free = shape.columns.iter().all(|column| column.name != attribute.name);
 
             if is_name_free && self.add_type(attribute.type_oid, &mut shape.types) {
+                attribute.state_collation(&attribute.name, shape);
                 shape.columns.push(ColumnShape {
                     number: is_numbered.then_some(attribute.number),
                     name: attribute.name.clone(),
@@ -202,6 +206,12 @@ impl Structure {
 }
 
 impl Attribute {
+    fn state_collation(&self, column: &str, shape: &mut TableShape) {
+        if let Some(collation) = &self.collation {
+            shape.collations.insert(column.to_owned(), collation.clone());
+        }
+    }
+
     fn generation(&self, intact: &IntactColumns<'_>) -> Option<Generation> {
         Some(Generation { expression: self.generation.as_ref()?.translate(intact)?, is_stored: self.is_stored })
     }

@@ -44,6 +44,19 @@ const CONSTRAINTS: &str = "\
     JOIN pg_class x ON x.oid = i.indexrelid WHERE i.indrelid = $1 AND i.indisunique AND NOT i.indisprimary) \
     k(label, definition, nodes)";
 
+/// The `Collation` of the column `a`. The columns of `pg_collation` differ between versions, so they are read as JSON.
+const COLLATION: &str = "\
+    SELECT json_build_object('name', json_build_object('schema', n.nspname, 'name', l.collname), \
+    'options', CASE WHEN n.nspname <> 'pg_catalog' THEN json_build_object(\
+    'provider', CASE l.collprovider WHEN 'i' THEN 'icu' WHEN 'b' THEN 'builtin' ELSE 'libc' END, \
+    'locale', own.locale, 'lc_collate', CASE WHEN own.locale IS NULL THEN l.collcollate END, \
+    'lc_ctype', CASE WHEN own.locale IS NULL THEN l.collctype END, \
+    'deterministic', nullif(j ->> 'collisdeterministic', 'true'), 'rules', j ->> 'collicurules') END) \
+    FROM pg_collation l JOIN pg_namespace n ON n.oid = l.collnamespace JOIN pg_type t ON t.oid = a.atttypid, \
+    to_jsonb(l) j, coalesce(j ->> 'colllocale', j ->> 'colliculocale', \
+    CASE WHEN l.collcollate = l.collctype THEN l.collcollate::text END) own(locale) \
+    WHERE l.oid = a.attcollation AND a.attcollation <> t.typcollation";
+
 /// The `TypeDefinition` of the type `t`.
 const TYPE_DEFINITION: &str = "\
     coalesce((SELECT json_build_object('extension', json_build_object('extension', e.extname)) FROM pg_depend d \
@@ -102,7 +115,7 @@ fn query(version: u32, skips_nullable_indexes: bool) -> String {
         "SELECT json_agg(json_build_object('number', a.attnum, 'name', a.attname, 'type_oid', a.atttypid::int8, \
          'sql_type', format_type(a.atttypid, a.atttypmod), 'is_nullable', NOT a.attnotnull, \
          'dropped_by', CASE WHEN a.attisdropped THEN a.xmin::text::int8 END, 'is_stored', {generated} = 's', \
-         'generation', (SELECT {generation} FROM pg_attrdef d \
+         'collation', ({COLLATION}), 'generation', (SELECT {generation} FROM pg_attrdef d \
          WHERE d.adrelid = a.attrelid AND d.adnum = a.attnum AND {generated} <> '')) ORDER BY a.attnum) \
          FROM pg_attribute a WHERE a.attrelid = $1 AND a.attnum > 0"
     );
