@@ -4,6 +4,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::record::SinkRecord;
+use crate::schema::SchemaRef;
 
 /// How one check of a connection test ended, from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -52,6 +53,27 @@ pub struct CapturedTables {
     pub excluded_columns: Vec<String>,
     /// The columns whose values the settings mask, as `SCHEMA.TABLE.COLUMN`.
     pub masked_columns: Vec<String>,
+    /// The columns and keys of the `tables`, as far as the source reports them.
+    pub definitions: Vec<CapturedTable>,
+}
+
+/// The columns that the change events of a table would have.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CapturedTable {
+    /// The schema, if the database has schemas, and the name.
+    pub name: (Option<String>, String),
+    /// The name of each column, and the schema of its field.
+    pub columns: Vec<(String, SchemaRef)>,
+    /// Whether the events have a key.
+    pub has_key: bool,
+}
+
+impl CapturedTable {
+    /// Creates the definition from the values of its fields.
+    pub fn new(name: (Option<String>, String), columns: Vec<(String, SchemaRef)>, has_key: bool) -> Self {
+        CapturedTable { name, columns, has_key }
+    }
 }
 
 impl CapturedTables {

@@ -71,7 +71,7 @@ pub use config_def::{
     ConfigDef, ConfigKey, ConfigValue, Importance, ParsedConfig, ParsedValue, Password, Recommender, Type, Validator,
     Width,
 };
-pub use connection_test::{CapturedTables, ConnectionTest, TestFinding, TestOutcome};
+pub use connection_test::{CapturedTable, CapturedTables, ConnectionTest, TestFinding, TestOutcome};
 pub use connector::{
     Connector, ConnectorContext, ExactlyOnceSupport, Props, SinkConnector, SourceConnector, SourceOffsetChange,
 };

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use connect_api::CapturedTables;
 use connect_api::tables::TableReporter;
+use connect_api::{CapturedTable, CapturedTables};
 use connect_capture::{NamePatterns, RuleAudit, RuleProblem, first_names};
 use connect_copy::table_list::{literal, literal_name};
 use connect_jdbc::{Product, Result, fingerprint_query};
@@ -257,9 +257,21 @@ impl Checks<'_> {
         captured.excluded_columns.clone_from(&audit.excluded);
         captured.masked_columns.clone_from(&audit.masked);
 
+        let flavor = self.session.server().flavor;
+        let records = RecordFactory::new(self.settings, flavor, &BTreeMap::new(), TableReporter::default());
+        captured.definitions = definitions(tables).filter_map(|table| captured_table(&records, table)).collect();
+
         self.test.set_captured_tables(captured);
         Ok(())
     }
+}
+
+/// Returns `None` if the table can have no records, which the task reports.
+fn captured_table(factory: &RecordFactory, table: &TableDefinition) -> Option<CapturedTable> {
+    let records = factory.table(table).ok()?;
+    let columns = records.columns().iter().map(|sent| (table.columns[sent.index].name.clone(), sent.schema.clone()));
+
+    Some(CapturedTable::new((None, table.name.name.clone()), columns.collect(), !table.key.is_empty()))
 }
 
 fn definitions(tables: &Tables) -> impl Iterator<Item = &TableDefinition> {

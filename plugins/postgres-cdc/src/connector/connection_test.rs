@@ -1,6 +1,7 @@
 //! Implements the connection test, which checks everything that the task's startup needs. It only reads, and opens a
 //! replication connection that runs no command on a slot.
 
+mod definitions;
 mod identities;
 mod keys;
 mod publication;
@@ -88,6 +89,7 @@ async fn check_all(
     test.begin("checking the columns", TABLE_INCLUDE_LIST);
     checks.check_keys(&tables, records).await?;
     checks.check_rules(records, is_publication_final).await?;
+    checks.report_definitions(&tables, records).await?;
     checks.check_values(&tables, records, streams).await
 }
 

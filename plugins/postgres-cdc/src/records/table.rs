@@ -182,6 +182,11 @@ impl TableRecordBuilder {
     }
 
     /// Describes the settings that determine the values in the records.
+    /// Returns the schema that has a field for each of [`Self::column_names`].
+    pub(crate) fn row_schema(&self) -> &connect_api::SchemaRef {
+        self.value.schema()
+    }
+
     pub(crate) fn value_rules(&self) -> ValueRules {
         ValueRules::new(&self.shared.settings, self.value.columns())
     }
