@@ -21,6 +21,8 @@ pub enum Content {
     Bytes,
     /// A document that the database formats in its own way.
     ParsedJson,
+    /// UUIDs, which the database accepts in several notations and prints in one.
+    Uuid,
     /// Values whose text has no normal form.
     Proprietary,
     #[default]
@@ -92,7 +94,7 @@ impl ColumnPair {
             // `decimal.handling.mode` can turn these into floats or strings.
             _ if self.source == Content::Decimal => Form::Number,
             FieldType::Boolean => Form::Boolean,
-            FieldType::Int16 if self.target == Content::Boolean => Form::Boolean,
+            FieldType::Int16 | FieldType::Int32 | FieldType::Int64 if self.target == Content::Boolean => Form::Boolean,
             FieldType::Int16 | FieldType::Int32 | FieldType::Int64 if self.target == Content::Integer => Form::Exact,
             FieldType::Int16 | FieldType::Int32 | FieldType::Int64 | FieldType::Decimal(_) => Form::Number,
             FieldType::Float32 => Form::Float32,
@@ -103,6 +105,7 @@ impl ColumnPair {
             | FieldType::Timestamp(_)
             | FieldType::ZonedTimestamp => Form::Time(field_type.clone()),
             FieldType::Interval(unit) => Form::Interval(*unit),
+            FieldType::Text | FieldType::Bytes if self.target == Content::Uuid => Form::Uuid,
             _ if self.has(Content::PaddedText) => Form::Padded,
             // The column parses the string that it gets.
             FieldType::Text if self.target == Content::Temporal => Form::Time(FieldType::ZonedTimestamp),

@@ -45,6 +45,8 @@ pub(crate) struct Findings {
     /// Not every sink removes extra rows in a new copy, so they are repaired by key even if there is one.
     extra_keys: Vec<Key>,
     other_keys: Vec<Key>,
+    /// The changed rows that differ only in columns which the target computes.
+    miscomputed: u64,
 }
 
 impl Findings {
@@ -56,6 +58,7 @@ impl Findings {
             cleared_columns: vec![],
             extra_keys: vec![],
             other_keys: vec![],
+            miscomputed: 0,
         }
     }
 
@@ -81,11 +84,18 @@ impl Findings {
         *total += count;
 
         let Verdict::Changed(columns) = verdict else { return };
+        self.miscomputed += u64::from(columns.iter().all(|column| reader.is_generated(*column)));
+
         for name in columns.iter().map(|column| reader.plan.column_name(*column)) {
             if !table.changed_columns.iter().any(|known| known == name) {
                 table.changed_columns.push(name.to_owned());
             }
         }
+    }
+
+    /// Returns whether the target computes other values from equal ones, as it would again after a repair.
+    pub fn is_only_miscomputed(&self) -> bool {
+        self.miscomputed == self.table.differences()
     }
 
     /// Returns the kinds of difference that were found and are not intended.

@@ -2,6 +2,7 @@
 
 use connect_api::tables::Difference;
 use connect_api::{FieldMap, Record, Result, SchemaRef, SinkRecord, Value, async_trait};
+use connect_change_events::FieldType;
 use connect_rest_model::VerifiedTable;
 
 use crate::column_rule::{ColumnRule, ColumnType};
@@ -58,6 +59,8 @@ pub struct SourceShape {
     pub generated_columns: Vec<String>,
     /// The ones that the source states in its shapes.
     pub stated_generated_columns: Vec<SourceColumn>,
+    /// The ones for which a target should compute the same values, each with the type that its field would have.
+    pub comparable_generated_columns: Vec<(usize, FieldType)>,
     /// Changes whenever the table is altered or rewritten.
     pub version: Option<String>,
     /// Why the copy cannot be equal, even if the compared values are.
@@ -110,6 +113,9 @@ pub trait SourceTable: Send + Sync {
 pub trait Target: Send {
     /// See [`Source::set_background`].
     fn set_background(&mut self) {}
+
+    /// Passes the keys of the sink's memos, on which the names of its tables may depend.
+    fn set_memo_keys(&mut self, _keys: Vec<String>) {}
 
     /// Returns whether the sink replaces a table's rows with those between the markers of a repeated copy.
     fn applies_copy_markers(&self) -> bool;
@@ -168,6 +174,16 @@ pub trait TargetTable: Send + Sync {
 
     /// Returns the result of [`ColumnRule::new`] for a column.
     fn rule(&self, column: usize) -> &ColumnRule;
+
+    /// Adds a column without a field to the end of the rows. Returns false if the table has none to compare with it.
+    fn add_generated_column(&mut self, _column: &SourceColumn, _field_type: &FieldType) -> bool {
+        false
+    }
+
+    /// Returns whether the database computes a column.
+    fn is_generated(&self, _column: usize) -> bool {
+        false
+    }
 
     /// Returns whether [`TargetTable::read`] accepts keys.
     fn can_look_up(&self) -> bool;

@@ -42,6 +42,8 @@ pub enum Form {
     },
     Interval(TimeUnit),
     Json,
+    /// A UUID in lower case and with hyphens.
+    Uuid,
     Array(Box<Form>),
 }
 
@@ -96,6 +98,7 @@ impl Form {
                 write!(out, "{months} months {} microseconds", nanos / 1000).ok()
             }
             (Form::Json, _) => nested::write_json(text, 0, out),
+            (Form::Uuid, _) => write_uuid(text, out),
             (Form::Array(elements), _) => nested::write_array(elements, text, out),
         }
     }
@@ -115,6 +118,16 @@ fn write_number(text: &str, out: &mut Vec<u8>) -> Option<()> {
     }
 
     Form::Float64.try_write(text, out)
+}
+
+fn write_uuid(text: &str, out: &mut Vec<u8>) -> Option<()> {
+    let digits = text.strip_prefix(r"\x").unwrap_or(text).replace(['-', '{', '}'], "").to_ascii_lowercase();
+    if digits.len() != 32 || !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+        return None;
+    }
+
+    let groups = [0..8, 8..12, 12..16, 16..20, 20..32].map(|range| &digits[range]);
+    out.write_all(groups.join("-").as_bytes()).ok()
 }
 
 fn write_floats(text: &str, is_double: bool, out: &mut Vec<u8>) -> Option<()> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use connect_api::{ConnectError, Record, Result, SchemaRef, SinkRecord, Struct, TimestampType, TopicPartition, Value};
 
-use crate::interfaces::{ComparedField, EventKind, SourceShape, SourceTable, TargetLayout};
+use crate::interfaces::{ComparedField, EventKind, SourceShape, SourceTable, TargetLayout, TargetTable};
 use crate::rows::{Row, RowBatch};
 use crate::run::Verifier;
 use crate::sieve::Side;
@@ -22,6 +22,8 @@ pub(crate) struct TablePlan {
     pub layout: TargetLayout,
     /// The columns to compare, starting with the key.
     pub columns: Vec<PlannedColumn>,
+    /// The source's generated columns that are compared after those.
+    pub generated: Vec<usize>,
     pub ignored_columns: Vec<String>,
 }
 
@@ -104,7 +106,7 @@ impl Verifier {
             }
         }
 
-        Ok(TablePlan { source, sample, layout, columns, ignored_columns })
+        Ok(TablePlan { source, sample, layout, columns, generated: Vec::new(), ignored_columns })
     }
 
     pub(crate) fn depends_on_rows(&self) -> bool {
@@ -141,8 +143,25 @@ impl TablePlan {
         self.columns.iter().map(compared).collect()
     }
 
+    /// Also compares the generated columns that have no fields, as far as the target has them.
+    pub fn add_generated_columns(&mut self, target: &mut dyn TargetTable) {
+        let shape = self.source.shape();
+
+        for (position, field_type) in &shape.comparable_generated_columns {
+            let column = &shape.columns[*position];
+
+            if target.add_generated_column(column, field_type) {
+                self.generated.push(*position);
+                self.ignored_columns.retain(|name| *name != column.name);
+            }
+        }
+    }
+
     pub fn column_name(&self, column: usize) -> &str {
-        &self.layout.fields[self.columns[column].field].0
+        match self.columns.get(column) {
+            Some(column) => &self.layout.fields[column.field].0,
+            None => &self.source.shape().columns[self.generated[column - self.columns.len()]].name,
+        }
     }
 
     /// Returns the position in the target's key of each column of the source's key.

@@ -31,6 +31,11 @@ impl TableReader {
             text_origins.push(column.origin.filter(|_| column.keeps_type && rule.uses_source_value));
         }
 
+        for (index, origin) in plan.generated.iter().enumerate() {
+            forms.push(target.rule(plan.columns.len() + index).form.clone());
+            text_origins.push(Some(*origin));
+        }
+
         let mut key_order = plan.key_order()?;
         let is_reversible = forms[..plan.layout.key_count].iter().all(Form::is_reversible);
         if !is_reversible || key_order.iter().any(|column| text_origins[*column].is_none()) {
@@ -41,7 +46,12 @@ impl TableReader {
     }
 
     pub fn width(&self) -> usize {
-        self.plan.columns.len()
+        self.forms.len()
+    }
+
+    /// Returns whether the target computes a column, so that the sink never writes it.
+    pub fn is_generated(&self, column: usize) -> bool {
+        self.target.is_generated(column)
     }
 
     /// Returns a row's ID, its encoded key, and the hash of all its values.
@@ -89,6 +99,10 @@ impl TableReader {
         let needs_events = verifier.depends_on_rows() || self.text_origins.contains(&None);
 
         for row in batch.rows() {
+            if side == Side::Source && self.has_reformatted_key(row) {
+                self.distrust_keys();
+            }
+
             match side {
                 Side::Target => self.push_stored(row, &mut out),
                 Side::Source if needs_events => self.push_transformed(verifier, row, &mut out)?,
@@ -97,6 +111,21 @@ impl TableReader {
         }
 
         Ok(out)
+    }
+
+    /// Returns whether the source has a UUID of the key in another notation, and would not find it by its normal form.
+    fn has_reformatted_key(&self, row: Row<'_>) -> bool {
+        self.key_order.iter().filter(|column| self.forms[**column] == Form::Uuid).any(|column| {
+            let Some(origin) = self.text_origins[*column] else { return false };
+            let cell = row.cell(origin).unwrap_or_default();
+
+            let [exact, normal] = [Form::Exact, Form::Uuid].map(|form| {
+                let mut text = Vec::new();
+                self.plan.source.normalize(origin, &form, cell, &mut text);
+                text
+            });
+            exact != normal
+        })
     }
 
     fn push_stored(&self, row: Row<'_>, out: &mut RowBatch) {
@@ -156,6 +185,10 @@ impl TableReader {
             if text_origin.is_none() && self.key_order.contains(&index) {
                 self.key_order.clear();
             }
+        }
+
+        for (index, origin) in self.plan.generated.iter().enumerate() {
+            self.push_source_value(self.plan.columns.len() + index, row, *origin, out);
         }
 
         out.push(row.cell(shape.columns.len()));

@@ -80,6 +80,7 @@ impl Verifier {
 
             let faults = findings.faults();
             let are_all_faults = findings.kinds().count() == faults.len();
+            let may_repair = are_all_faults && !findings.is_only_miscomputed();
             let cleared_columns = std::mem::take(&mut findings.cleared_columns);
             let (table, repair) = findings.conclude();
 
@@ -87,7 +88,7 @@ impl Verifier {
                 self.pipeline.unmark_columns(&table, &cleared_columns).await?;
             }
 
-            self.pipeline.finish(&table, &faults, repair.as_ref().filter(|_| are_all_faults)).await?;
+            self.pipeline.finish(&table, &faults, repair.as_ref().filter(|_| may_repair)).await?;
             self.job.set_result(index, table, repair);
         }
 

@@ -36,7 +36,7 @@ struct Comparison<'a> {
 }
 
 impl Verifier {
-    pub(crate) async fn compare(&mut self, plan: TablePlan, findings: &mut Findings) -> Result<()> {
+    pub(crate) async fn compare(&mut self, mut plan: TablePlan, findings: &mut Findings) -> Result<()> {
         let replaces_rows = plan.source.shape().has_copy_markers && self.target.applies_copy_markers();
         findings.is_repairable = plan.layout.key_count > 0 || replaces_rows;
         findings.intended = self.intended_differences(&plan);
@@ -67,6 +67,12 @@ impl Verifier {
         }
 
         table.mismatched_columns = target.mismatched_columns(&fields, generated);
+
+        // A transformation may change the values from which the target computes its own.
+        if !self.depends_on_rows() {
+            plan.add_generated_columns(&mut *target);
+            table.ignored_columns.clone_from(&plan.ignored_columns);
+        }
 
         Comparison { verifier: self, reader: TableReader::new(plan, target)?, findings }.run().await
     }

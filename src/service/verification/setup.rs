@@ -147,7 +147,11 @@ impl RequestContext {
         let memos = memos.into_iter().map(|(key, memo)| (key.table, memo.text)).collect();
 
         let source_side = (open_source(&source_config, &memos)?, self.verified_chain(&source, &source_config)?);
-        let target_side = (open_target(&sink_config)?, self.verified_chain(&sink, &sink_config)?);
+
+        let mut target = open_target(&sink_config)?;
+        let sink_memos = table_notes::cached_memos(&*self.stores.offsets, &sink);
+        target.set_memo_keys(sink_memos.into_keys().map(|key| key.table).collect());
+        let target_side = (target, self.verified_chain(&sink, &sink_config)?);
 
         let rate_limit = self.resolved_rate_limit(&source_config)?.min(self.resolved_rate_limit(&sink_config)?);
         let pipeline = RunningPipeline::new(self.clone(), (source, &source_config), (sink, &sink_config)).await;

@@ -84,7 +84,8 @@ pub(super) fn conclusion(result: &Verification, name: &str, was_repaired: bool) 
         (0, skipped) => format!("{} could not be compared.", plural(skipped, "table")),
         (differing, _) if was_repaired => format!(
             "The copy of {} still differs. Check the types of the columns, the target's triggers, and the connectors' \
-             settings for deletes and conversions. A table without a key also needs provide.table.definitions=true.",
+             settings for deletes and conversions. A table without a key also needs provide.table.definitions=true. \
+             For generated columns, check the target's functions, collations and locale.",
             plural(differing, "table")
         ),
         (differing, _) => format!(

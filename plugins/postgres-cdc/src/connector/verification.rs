@@ -1,5 +1,7 @@
 //! Lets a verification read the captured tables. It uses ordinary sessions, and changes nothing on the server.
 
+mod generated;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -190,6 +192,7 @@ impl Source for SourceDatabase {
             fields: records.column_names().filter_map(position).collect(),
             generated_columns: generated.map(|column| column.name.clone()).collect(),
             stated_generated_columns: stated_generated.map(|it| column(&it.name, "")).collect(),
+            comparable_generated_columns: Vec::new(),
             // The published columns were read before the version.
             version: Some(format!("{version} {:?}", table.columns)),
             omission: (!omitted.is_empty()).then(|| {
@@ -200,6 +203,10 @@ impl Source for SourceDatabase {
             intended_differences: self.intended_differences(&session).await?,
         };
         shape.estimated_rows = catalog::estimated_rows(&session, &[table.oid]).await?.remove(&table.oid);
+
+        if !shape.generated_columns.is_empty() {
+            generated::add_columns(&session, &self.records, &records, &mut shape).await?;
+        }
 
         let has_custom_query = self.settings.snapshot.queries.contains_key(name);
         Ok(Box::new(CapturedTable {
@@ -276,11 +283,12 @@ impl CapturedTable {
         }
 
         let dialect = Dialect::new(Product::Postgres);
-        let SourceShape { columns, key, fields, .. } = &self.shape;
+        let SourceShape { columns, key, fields, comparable_generated_columns, .. } = &self.shape;
+        let generated = comparable_generated_columns.iter().map(|(column, _)| column);
 
         // An excluded column may be large, or one that the user may not read.
         let mut selected = vec!["NULL".to_owned(); columns.len()];
-        for column in key.iter().chain(fields) {
+        for column in key.iter().chain(fields).chain(generated) {
             selected[*column] = dialect.quote(&columns[*column].name);
         }
         selected.push("xmin".to_owned());
@@ -303,7 +311,7 @@ impl SourceTable for CapturedTable {
 
     fn event(&self, row: Row<'_>, kind: EventKind) -> Result<Record> {
         let datum = |column| row.cell(column).map_or(Datum::Null, |text| Datum::Text(Bytes::copy_from_slice(text)));
-        let row: Vec<Datum> = (0..self.shape.columns.len()).map(datum).collect();
+        let row: Vec<Datum> = (0..self.records.relation().columns.len()).map(datum).collect();
 
         let (change, snapshot, number) = match kind {
             EventKind::Read => (RowChange::Read(&row), SnapshotMarker::Middle, 0),
