@@ -6,6 +6,7 @@ mod access;
 mod background;
 #[cfg(feature = "slow-tests")]
 mod exact;
+mod generated;
 mod marks;
 #[cfg(feature = "slow-tests")]
 mod pgbench;

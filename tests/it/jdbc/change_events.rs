@@ -1,6 +1,11 @@
 //! Tests for what the JDBC sink does with change events, on PostgreSQL, MariaDB and SQLite.
 
+#[cfg(feature = "slow-tests")]
+mod application_types;
 mod mysql_limits;
+#[cfg(feature = "slow-tests")]
+mod mysql_names;
+mod names;
 mod positions;
 mod recopy;
 mod upsert_columns;

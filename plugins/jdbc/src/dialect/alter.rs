@@ -63,8 +63,14 @@ impl Dialect {
             }
             (Product::Postgres, Alteration::Widen { column, type_name }) => {
                 let name = self.quote(&column.name);
-                match type_name.as_str() {
-                    "bytea" => format!("ALTER COLUMN {name} TYPE bytea USING convert_to({name}::text, 'UTF8')"),
+                match (column.base_type.as_str(), type_name.as_str()) {
+                    (_, "bytea") => format!("ALTER COLUMN {name} TYPE bytea USING convert_to({name}::text, 'UTF8')"),
+                    // The server casts neither the values nor the default by itself.
+                    ("boolean", "smallint" | "integer" | "bigint") => format!(
+                        "ALTER COLUMN {name} DROP DEFAULT, ALTER COLUMN {name} TYPE {type_name} USING {name}::integer"
+                    ),
+                    // A cast would append the length of the mask.
+                    ("inet", "text") => format!("ALTER COLUMN {name} TYPE text USING abbrev({name})"),
                     _ => format!("ALTER COLUMN {name} TYPE {type_name}"),
                 }
             }

@@ -130,6 +130,9 @@ impl<'a> Binding<'a> {
             {
                 hstore(json)?.into()
             }
+            (Value::Bytes(bytes), Capacity::Uuid) if !is_mysql => {
+                uuid::Uuid::from_slice(bytes).ok()?.to_string().into()
+            }
             (Value::Bytes(wkb), Capacity::Geometry) => {
                 let mut digits = String::new();
                 write_hex(&mut digits, wkb).ok()?;

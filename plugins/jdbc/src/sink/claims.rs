@@ -80,7 +80,7 @@ impl Claims {
 
         match self.claims.get(&self.key(&new.target)) {
             Some(old) if old.topic == new.topic && old.source == new.source => Ok(()),
-            Some(old) if old.topic == new.topic || self.context.partition_count(&old.topic).is_some() => {
+            Some(old) if self.is_in_force(old, topic) => {
                 let message = format!(
                     "it is the copy of {} from the topic {}, so {source} from the topic {topic} needs another name",
                     old.source, old.topic
@@ -94,6 +94,19 @@ impl Claims {
                 Ok(())
             }
         }
+    }
+
+    /// Returns whether a claim would fail only because the database truncates another name to the same.
+    pub fn has_truncated_twin(&self, target: &TableName, topic: &str, source: SourceTable<'_>) -> bool {
+        let target = target.to_string();
+        let Some(old) = self.claims.get(&self.key(&target)) else { return false };
+
+        old.target != target && old.source != source.to_string() && self.is_in_force(old, topic)
+    }
+
+    /// Returns whether a claim keeps another table from this topic out of its target.
+    fn is_in_force(&self, claim: &Claim, topic: &str) -> bool {
+        claim.topic == topic || self.context.partition_count(&claim.topic).is_some()
     }
 
     pub fn contains(&self, target: &str) -> bool {

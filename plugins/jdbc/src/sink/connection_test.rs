@@ -2,9 +2,11 @@
 //! of them, because even a write that is rolled back fires triggers and advances sequences.
 
 mod changes;
+mod columns;
 mod planned;
 mod records;
 mod replica;
+mod required_keys;
 mod sqlite_file;
 mod triggers;
 mod values;
@@ -346,6 +348,10 @@ impl SinkTest<'_> {
         // A missing table has been reported already, so look for what would fail next.
         let mut ddl_policy = self.settings.ddl_policy;
         ddl_policy.auto_create = true;
+
+        if is_new_layout && table.is_none() && !target.is_delete && target.layout.key_count() == 0 {
+            Box::pin(self.check_required_keys(&BTreeSet::from([target.table.clone()]))).await?;
+        }
 
         match plan_step(dialect.product, table, target, ddl_policy)? {
             PrepareStep::Skip => Ok(()),

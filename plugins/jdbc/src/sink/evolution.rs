@@ -7,6 +7,7 @@ use super::capacity::Capacity;
 use super::cells::Binding;
 use super::json_numbers::has_rounded_number;
 use super::layout::ColumnField;
+use super::shapes::adoption;
 use super::statement::StatementRows;
 use super::targets::SinkTarget;
 use crate::dialect::{Alteration, Dialect, NativeTypes, NewColumn, Origin, server_types};
@@ -20,6 +21,8 @@ pub(super) struct Evolution<'a> {
     pub target: &'a SinkTarget,
     /// MySQL's collation that distinguishes all strings.
     pub key_collation: &'a str,
+    /// Whether stated shapes decide the table's structure.
+    pub has_shapes: bool,
 }
 
 impl Evolution<'_> {
@@ -179,6 +182,10 @@ impl Evolution<'_> {
     fn fits(&self, binding: &Binding<'_>, value: &Value) -> bool {
         let Binding { product, capacity, column, .. } = *binding;
 
+        if let Some(is_parsed) = adoption::parses(binding, value).filter(|_| self.has_shapes) {
+            return is_parsed;
+        }
+
         match value {
             _ if !capacity.holds(product, value) => !self.replicates() && capacity.normalizes(product, value),
             _ if !self.replicates() => true,
@@ -233,7 +240,15 @@ impl Evolution<'_> {
         let wider = match is_free_text(binding) {
             true => FieldType::Text,
             false if field.field_type == FieldType::Bytes && matches!(capacity, Capacity::Bytes(_)) => FieldType::Bytes,
+            // As text, the stored 1 and 0 would be `true` and `false`.
+            false if capacity == Capacity::Boolean && self.replicates() && value.as_i64().is_some() => {
+                field.field_type.element().clone()
+            }
             false => capacity.widen(product, field.field_type.element(), value),
+        };
+        let wider = match wider {
+            FieldType::Timestamp(_) if self.has_shapes && column.is_zone_aware() => FieldType::ZonedTimestamp,
+            wider => wider,
         };
         let source = capacity.longer_string(product, SourceColumn::of(&field.schema), value);
         let brackets = if column.is_array() { "[]" } else { "" };

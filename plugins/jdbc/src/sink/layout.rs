@@ -3,7 +3,8 @@
 use connect_api::{SchemaAndValue, SchemaRef, SchemaType, SinkRecord, Value, schema};
 use connect_change_events::{FieldType, SourceColumn, encoding_loss};
 
-use crate::dialect::NewColumn;
+use super::names::postgres::renamed_columns;
+use crate::dialect::{Dialect, NewColumn};
 use crate::error::{Result, SqlError};
 
 /// The default key column names for `pk.mode=kafka`.
@@ -131,6 +132,8 @@ enum ValueSource {
 pub(super) struct ColumnField {
     /// The column name. The table may spell it in a different case.
     pub name: String,
+    /// The column's name in the source, if the target cannot have that name.
+    pub renamed_from: Option<String>,
     pub schema: SchemaRef,
     pub field_type: FieldType,
     /// Whether the column is part of the key.
@@ -140,7 +143,24 @@ pub(super) struct ColumnField {
 
 impl ColumnField {
     fn new(name: &str, schema: &SchemaRef, is_key: bool, source: ValueSource) -> ColumnField {
-        ColumnField { name: name.to_owned(), schema: schema.clone(), field_type: FieldType::of(schema), is_key, source }
+        let field_type = FieldType::of(schema);
+
+        ColumnField { name: name.to_owned(), renamed_from: None, schema: schema.clone(), field_type, is_key, source }
+    }
+
+    /// Describes a column of the source without a record, so the field has no values.
+    pub fn described(name: &str, schema: &SchemaRef) -> ColumnField {
+        let is_key = false;
+
+        ColumnField::new(name, schema, is_key, ValueSource::Value)
+    }
+
+    pub fn source_name(&self) -> &str {
+        self.renamed_from.as_ref().unwrap_or(&self.name)
+    }
+
+    pub fn rename(&mut self, name: String) {
+        self.renamed_from = Some(std::mem::replace(&mut self.name, name));
     }
 
     /// Returns the definition of the column to create for this field.
@@ -223,7 +243,12 @@ impl RowLayout {
     }
 
     /// Builds the layout for the row that change events delete or write. A truncation's layout has no fields.
-    pub fn for_event(mapping: &RecordMapping, schemas: RecordSchemas<'_>, is_delete: bool) -> Result<RowLayout> {
+    pub fn for_event(
+        mapping: &RecordMapping,
+        dialect: Dialect,
+        schemas: RecordSchemas<'_>,
+        is_delete: bool,
+    ) -> Result<RowLayout> {
         if schemas.key.is_none() && schemas.value.is_none() {
             return Ok(RowLayout::default());
         }
@@ -235,6 +260,16 @@ impl RowLayout {
             if let Some((_, in_row)) = schemas.value.and_then(|row| row.field(&field.name)) {
                 let name = SourceColumn::of(&in_row.schema).name.unwrap_or(&in_row.name);
                 *field = ColumnField::new(name, &in_row.schema, field.is_key, field.source);
+            }
+        }
+
+        let names: Vec<&str> = layout.fields.iter().map(|field| field.name.as_str()).collect();
+        let mut renamed = renamed_columns(dialect, &names);
+        let new_names: Vec<Option<String>> = names.iter().map(|name| renamed.remove(name)).collect();
+
+        for (field, name) in layout.fields.iter_mut().zip(new_names) {
+            if let Some(name) = name {
+                field.rename(name);
             }
         }
 

@@ -5,9 +5,10 @@ use connect_copy::moving::{Finding, PROMOTED_SETTING, PROMOTED_STATE};
 use connect_copy::settings::is_enabled;
 
 use super::claims::stable_hash;
+use super::names::postgres::{hashed, may_collide, preferred};
 use super::settings::SinkSettings;
 use crate::position_table::PositionTable;
-use crate::{Database, JdbcUrl, Product, grants};
+use crate::{Database, JdbcUrl, Product, TableName, grants};
 
 pub(super) const PROMOTED_TARGET: &str =
     "the target has been promoted, and a copy would overwrite the application's changes";
@@ -51,6 +52,32 @@ impl MoveTarget {
 
     pub fn url(&self) -> &JdbcUrl {
         &self.database.settings().url
+    }
+
+    /// Returns the name of a source table in a PostgreSQL target.
+    pub async fn table_name(&self, name: &str) -> Result<String> {
+        let alias = TableName::new(None, hashed(name));
+        let has_alias = may_collide(name) && self.database.table(&alias).await?.is_some();
+
+        Ok(if has_alias { alias.name } else { name.to_owned() })
+    }
+
+    /// Returns the name of a source column in this table of a PostgreSQL target.
+    pub async fn column_name(&self, table: &str, name: &str) -> Result<String> {
+        let preferred = preferred(self.database.dialect(), name);
+        if preferred == name {
+            return Ok(preferred);
+        }
+
+        let alias = hashed(name);
+        let table = self.database.table(&TableName::new(None, table)).await?;
+
+        Ok(if table.is_some_and(|table| table.column(&alias).is_some()) { alias } else { preferred })
+    }
+
+    /// Returns a name for a new object of a PostgreSQL target, which truncation cannot turn into that of another.
+    pub fn object_name(&self, name: String) -> String {
+        if may_collide(&name) { hashed(&name) } else { name }
     }
 
     /// Returns the first value of a query, if it is a string.

@@ -1,5 +1,7 @@
 //! Maps topic names to table names.
 
+pub(super) mod postgres;
+
 use std::collections::BTreeMap;
 
 use connect_change_events::SourceTable;
@@ -62,6 +64,13 @@ impl TableNameMapper {
 
         let TableName { schema, name } = self.parse(format, topic)?;
         Ok(TableName { schema: schema.map(fill), name: fill(name) })
+    }
+
+    /// Returns the name that a table gets if PostgreSQL truncates its own to that of another table.
+    pub fn alias(&self, table: &TableName) -> Option<TableName> {
+        let may_collide = self.dialect.product == Product::Postgres && postgres::may_collide(&table.name);
+
+        may_collide.then(|| TableName { schema: table.schema.clone(), name: postgres::hashed(&table.name) })
     }
 
     fn parse(&self, name: String, topic: &str) -> Result<TableName> {

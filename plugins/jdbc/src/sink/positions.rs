@@ -238,8 +238,7 @@ impl SqlStore {
 #[async_trait]
 impl Store for SqlStore {
     fn locate(&mut self, topic: &str, route: &str, source: SourceTable<'_>) -> Result<TargetName, Failure> {
-        let table = self.targets.names().table_for_source(route, source)?;
-        self.claims.claim(&table, topic, source)?;
+        let table = self.targets.claim_table(&mut self.claims, topic, route, source)?;
 
         Ok(TargetName { schema: table.schema, name: table.name })
     }

@@ -2,6 +2,7 @@
 //!
 //! Each plan starts from the target's catalog, so it also completes a change that was interrupted.
 
+pub(super) mod adoption;
 mod columns;
 mod derived;
 pub(super) mod fragments;
@@ -49,6 +50,15 @@ pub(super) struct Script {
     pub obstacles: Vec<(String, String)>,
     /// The generated columns that neither the events nor the table supply.
     pub uncomputed: Vec<String>,
+    /// The adopted columns that cannot hold the values of another product.
+    pub retyped: Vec<RetypedColumn>,
+}
+
+#[derive(Debug)]
+pub(super) struct RetypedColumn {
+    pub name: String,
+    pub old_type: String,
+    pub new_type: String,
 }
 
 impl Script {
@@ -58,6 +68,10 @@ impl Script {
 
     fn push(&mut self, statement: String) {
         self.statements.push(statement);
+    }
+
+    fn retype_adopted(&mut self, name: &str, old_type: &str, new_type: &str) {
+        self.retyped.push(RetypedColumn { name: name.into(), old_type: old_type.into(), new_type: new_type.into() });
     }
 
     fn doubt(&mut self, cause: impl Into<String>) {

@@ -5,10 +5,15 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use connect_api::Value;
+use connect_api::tables::Difference;
 
+use super::cells::Binding;
 use super::evolution::{Evolution, is_json};
+use super::memos::{note_retyped, store_error};
+use super::names::postgres::preferred;
 use super::reports::Reports;
 use super::settings::AUTO_EVOLVE;
+use super::shapes::adoption;
 use super::statement::StatementRows;
 use super::tables::{DdlPolicy, PrepareStep, plan_step};
 use super::targets::SinkTarget;
@@ -189,6 +194,7 @@ impl TableCache {
                 Plan::Ready(rows) => return Ok(rows),
                 Plan::CreateTable(columns) => self.create_table(database, target, &columns).await,
                 Plan::AddColumns(columns) => {
+                    Box::pin(self.check_contested_names(database, target, &columns, reports)).await?;
                     reports.check_new_columns(target, &columns).await;
                     self.add_columns(database, target, &columns).await
                 }
@@ -293,7 +299,7 @@ impl TableCache {
     fn evolution<'a>(&'a self, database: &Database, target: &'a SinkTarget) -> Evolution<'a> {
         let key_collation = self.key_collation.as_deref().unwrap_or_default();
 
-        Evolution { dialect: database.dialect(), target, key_collation }
+        Evolution { dialect: database.dialect(), target, key_collation, has_shapes: self.has_shapes }
     }
 
     fn plan<'a>(&self, database: &Database, Run { target, action, values }: Run<'a, '_>) -> Result<Plan<'a>> {
@@ -383,6 +389,29 @@ impl TableCache {
         Ok(())
     }
 
+    /// Marks a table in which a column is about to get a hashed name, because its old rows have the values elsewhere.
+    async fn check_contested_names(
+        &self,
+        database: &Database,
+        target: &SinkTarget,
+        added: &[NewColumn],
+        reports: &mut Reports,
+    ) -> Result<()> {
+        let Some(CachedTable { table, .. }) = self.cached.get(&target.table) else { return Ok(()) };
+
+        let fields = target.layout.fields.iter().filter(|field| added.iter().any(|it| it.name == field.name));
+        let mut names = fields.filter_map(|field| Some(preferred(database.dialect(), field.renamed_from.as_ref()?)));
+        let Some(contested) = names.find(|name| table.column(name).is_some()) else { return Ok(()) };
+
+        if database.has_rows(&table.name).await? {
+            let message = format!("several columns would be named {contested}, so they have new names. Copy it again");
+
+            reports.mark(&target.table, Difference::WrongValues, message);
+            database.settings().health.tables().flush().await.map_err(store_error)?;
+        }
+        Ok(())
+    }
+
     /// Frees space in a MySQL table that has rejected a change for the size of its rows.
     async fn shorten_rows(&mut self, database: &Database, target: &SinkTarget, reports: &mut Reports) -> Result<()> {
         if let Some(alteration) = self.shorter_rows(&target.table) {
@@ -416,6 +445,7 @@ impl TableCache {
             Ok(()) => {
                 reports.altered(target, &alteration);
                 self.rejections.retain(|rejection| rejection.table != target.table);
+                Box::pin(self.report_widened(database, target, &alteration, reports)).await;
                 return Ok(());
             }
             Err(error) if error.is_retriable() => return Err(error),
@@ -434,6 +464,30 @@ impl TableCache {
 
         self.rejections.push(Rejection { table: target.table.clone(), alteration, error, time: Instant::now() });
         Ok(())
+    }
+
+    /// Reports a widened column of a managed copy, whose type the target's application may have chosen.
+    async fn report_widened(
+        &self,
+        database: &Database,
+        target: &SinkTarget,
+        alteration: &Alteration,
+        reports: &mut Reports,
+    ) {
+        let (Alteration::Widen { column, type_name }, true) = (alteration, self.has_shapes) else { return };
+        note_retyped(&database.settings().health, &target.table, &column.name, &column.type_name, type_name);
+
+        let Some(field) = target.layout.fields.iter().find(|field| field.name == column.name) else { return };
+        let binding = Binding::new(database.dialect().product, field, column);
+
+        if adoption::reformats_values(&binding) && database.has_rows(&target.table).await.unwrap_or(true) {
+            let message = format!(
+                "the column {} has become text, and its older values have the format of {}. Copy it again",
+                column.name, column.type_name
+            );
+
+            reports.mark(&target.table, Difference::WrongValues, message);
+        }
     }
 
     async fn try_alter(
@@ -463,8 +517,13 @@ impl TableCache {
         };
 
         result.map_err(|error| {
-            match error.sqlstate() {
-                HAS_DEPENDENTS => error.with_statement(statement.replacen(", ADD PRIMARY", " CASCADE, ADD PRIMARY", 1)),
+            match (error.sqlstate(), alteration) {
+                (HAS_DEPENDENTS, Alteration::SetKey(key)) if key.is_empty() => {
+                    error.with_statement(format!("{statement} CASCADE"))
+                }
+                (HAS_DEPENDENTS, Alteration::SetKey(_)) => {
+                    error.with_statement(statement.replacen(", ADD PRIMARY", " CASCADE, ADD PRIMARY", 1))
+                }
                 _ => error,
             }
             .with_context(alteration.reason())
@@ -491,8 +550,10 @@ async fn mysql_trigger(database: &Database, table: &TableName) -> Result<Option<
 /// A stated `NOT NULL` may be ahead of the rows, and a type of another database may not hold all values.
 fn is_decided_by_shape(product: Product, target: &SinkTarget, alteration: &Alteration) -> bool {
     match alteration {
-        Alteration::SetKey(_) | Alteration::AddLabel { .. } => true,
-        Alteration::Widen { .. } => product == Product::Postgres && target.change.origin == Some(Origin::Postgres),
+        Alteration::SetKey(_) => true,
+        Alteration::Widen { .. } | Alteration::AddLabel { .. } => {
+            product == Product::Postgres && target.change.origin == Some(Origin::Postgres)
+        }
         Alteration::DropNotNull(_) | Alteration::ShortenRows(_) => false,
     }
 }

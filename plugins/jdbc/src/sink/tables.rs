@@ -8,13 +8,11 @@ use std::sync::Arc;
 use connect_api::SchemaBuilder;
 
 use super::layout::ColumnField;
+use super::names::postgres::{hashed, truncated};
 use super::targets::SinkTarget;
 use crate::dialect::{NewColumn, Product};
 use crate::error::{ErrorReason, Result, SqlError};
 use crate::table::{Column, Table};
-
-/// PostgreSQL's maximum identifier length. Longer names are truncated.
-const MAX_IDENTIFIER_BYTES: usize = 63;
 
 /// The schema changes that the settings allow.
 #[derive(Debug, Clone, Copy)]
@@ -128,7 +126,7 @@ fn relaxed_column(field: &ColumnField) -> NewColumn {
 /// Returns the form in which the database compares the name of a column.
 pub(super) fn comparable_name(product: Product, name: &str) -> String {
     match product {
-        Product::Postgres => name[..name.floor_char_boundary(MAX_IDENTIFIER_BYTES)].to_owned(),
+        Product::Postgres => truncated(name).to_owned(),
         Product::MySql | Product::Sqlite => name.to_ascii_lowercase(),
     }
 }
@@ -154,12 +152,22 @@ fn check_name_collisions(product: Product, table: Option<&Table>, fields: &[Colu
     Ok(())
 }
 
-/// Returns the column for a field. Databases change the case of unquoted names, so a column that differs only in case
-/// is accepted too. It must be the only such column, and no other field may have exactly its name.
+/// Returns the column for a field. A column that has got a hashed name keeps it when the collision ends.
 pub(super) fn find_column<'a>(table: &'a Table, field: &ColumnField, fields: &[ColumnField]) -> Option<&'a Column> {
-    table.column(&field.name).or_else(|| {
+    let find = |name: &str| find_ignoring_case(table, name, fields);
+
+    match &field.renamed_from {
+        Some(original) => find(&hashed(original)).or_else(|| find(&field.name)).or_else(|| find(original)),
+        None => find(&field.name),
+    }
+}
+
+/// Databases change the case of unquoted names, so a column that differs only in case is accepted too. It must be the
+/// only such column, and no other field may have exactly its name.
+fn find_ignoring_case<'a>(table: &'a Table, name: &str, fields: &[ColumnField]) -> Option<&'a Column> {
+    table.column(name).or_else(|| {
         let belongs_to_other_field = |column: &Column| fields.iter().any(|other| other.name == column.name);
-        let mut candidates = table.columns.iter().filter(|column| column.name.eq_ignore_ascii_case(&field.name));
+        let mut candidates = table.columns.iter().filter(|column| column.name.eq_ignore_ascii_case(name));
         match (candidates.next(), candidates.next()) {
             (Some(column), None) if !belongs_to_other_field(column) => Some(column),
             _ => None,
@@ -249,7 +257,7 @@ mod tests {
     /// If the collision were not detected, the sink would keep trying to add the column.
     #[test]
     fn colliding_column_names_are_rejected() {
-        let long = "a".repeat(MAX_IDENTIFIER_BYTES + 1);
+        let long = "a".repeat(64);
         let long_name = target(&[(long.as_str(), &schema::OPTIONAL_STRING)]);
         let both = target(&[("a", &schema::OPTIONAL_STRING), ("A", &schema::OPTIONAL_STRING)]);
         let (short, truncated) = (table(&["id", "a"]), table(&["id", &long[1..]]));

@@ -1,6 +1,7 @@
 //! Resolves the target of each record: the table and columns to which it is written. Records with the same topic and
 //! schemas share a target.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -9,6 +10,7 @@ use connect_change_events::{
     ChangeEvent, FieldType, KeyChange, Operation, Placeholder, SourceTable, Stamp, is_change_record, key_columns,
 };
 
+use super::claims::Claims;
 use super::layout::{ColumnField, RecordMapping, RecordSchemas, RowLayout};
 use super::names::TableNameMapper;
 use super::settings::SinkSettings;
@@ -104,6 +106,8 @@ pub(super) fn origin(record: &SinkRecord, table: SourceTable<'_>) -> Origin {
 /// A cache of targets by topic and schemas.
 pub(super) struct TargetCache {
     names: TableNameMapper,
+    /// The [aliases](TableNameMapper::alias) that are in use.
+    aliases: HashSet<String>,
     mapping: RecordMapping,
     placeholder: Placeholder,
     has_server_text: Arc<AtomicBool>,
@@ -130,6 +134,7 @@ impl TargetCache {
     pub fn new(settings: &SinkSettings) -> Self {
         TargetCache {
             names: settings.names.clone(),
+            aliases: HashSet::new(),
             mapping: settings.mapping.clone(),
             placeholder: settings.placeholder.clone(),
             has_server_text: settings.database.has_server_text.clone(),
@@ -139,6 +144,46 @@ impl TargetCache {
 
     pub fn names(&self) -> &TableNameMapper {
         &self.names
+    }
+
+    /// Claims the table for the events of a source table. `route` is their topic after the transformations.
+    pub fn claim_table(
+        &mut self,
+        claims: &mut Claims,
+        topic: &str,
+        route: &str,
+        source: SourceTable<'_>,
+    ) -> Result<TableName> {
+        let mut table = self.names.table_for_source(route, source)?;
+
+        if let Some(alias) = self.names.alias(&table) {
+            let name = alias.to_string();
+            let needs_alias = claims.contains(&name) || claims.has_truncated_twin(&table, topic, source);
+
+            let has_changed = if needs_alias { self.aliases.insert(name) } else { self.aliases.remove(&name) };
+            if has_changed {
+                self.entries.clear();
+            }
+            if needs_alias {
+                table = alias;
+            }
+        }
+
+        claims.claim(&table, topic, source)?;
+        Ok(table)
+    }
+
+    /// Takes the tables that the sink has claimed, for a reader that claims none itself.
+    pub fn set_claimed_tables(&mut self, tables: impl IntoIterator<Item = String>) {
+        self.aliases = tables.into_iter().collect();
+        self.entries.clear();
+    }
+
+    fn table_for_source(&self, route: &str, source: SourceTable<'_>) -> Result<TableName> {
+        let table = self.names.table_for_source(route, source)?;
+        let alias = self.names.alias(&table).filter(|alias| self.aliases.contains(&alias.to_string()));
+
+        Ok(alias.unwrap_or(table))
     }
 
     pub fn placeholder(&self) -> &Placeholder {
@@ -212,7 +257,7 @@ impl TargetCache {
 
     /// Returns the table of a record in replicate mode, if it has one.
     pub fn table_of_event(&self, record: &SinkRecord) -> Option<TableName> {
-        self.names.table_for_source(&record.topic, ChangeEvent::read(record).ok()??.table).ok()
+        self.table_for_source(&record.topic, ChangeEvent::read(record).ok()??.table).ok()
     }
 
     fn find(&mut self, record: &SinkRecord, lookup: Lookup<'_>) -> Result<&Arc<SinkTarget>> {
@@ -245,11 +290,11 @@ impl TargetCache {
         let Lookup { schemas, source, is_delete, change } = lookup;
 
         let table = match source {
-            Some(source) => self.names.table_for_source(&record.topic, source)?,
+            Some(source) => self.table_for_source(&record.topic, source)?,
             None => self.names.table_for(&record.topic)?,
         };
         let layout = match source {
-            Some(_) => RowLayout::for_event(&self.mapping, schemas, is_delete)?,
+            Some(_) => RowLayout::for_event(&self.mapping, self.names.dialect, schemas, is_delete)?,
             None => RowLayout::new(&self.mapping, schemas)?,
         };
 

@@ -421,9 +421,9 @@ impl Replication {
     }
 
     fn claim(&mut self, record: &SinkRecord, event: &ChangeEvent<'_>) -> Result<()> {
-        let table = self.targets.names().table_for_source(&record.topic, event.table)?;
+        self.targets.claim_table(&mut self.claims, &record.original.topic, &record.topic, event.table)?;
 
-        self.claims.claim(&table, &record.original.topic, event.table)
+        Ok(())
     }
 
     /// A truncation is in only one partition, so it would also delete newer rows from the others. Marks such a table.

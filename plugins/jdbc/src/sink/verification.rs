@@ -8,12 +8,14 @@ mod scan;
 use std::sync::Arc;
 
 use connect_api::tables::Difference;
-use connect_api::{ConnectError, Props, Result, SinkRecord, Value, async_trait};
+use connect_api::{ConnectError, Props, Result, SinkRecord, Value, async_trait, schema};
+use connect_change_events::FieldType;
 use connect_copy::{
     ColumnRule, ColumnType, ComparedField, Key, RowStream, SourceColumn, Target, TargetLayout, TargetTable,
 };
 
 use super::cells::Binding;
+use super::layout::ColumnField;
 use super::settings::{DELETE_STALE_ROWS, INSERT_MODE, SinkSettings};
 use super::tables::find_column;
 use super::targets::{SinkTarget, TargetCache, read_event};
@@ -86,6 +88,10 @@ impl Target for SinkDatabase {
         self.scanner.set_background();
     }
 
+    fn set_memo_keys(&mut self, keys: Vec<String>) {
+        self.targets.set_claimed_tables(keys);
+    }
+
     fn applies_copy_markers(&self) -> bool {
         self.replicates && self.deletes_stale_rows
     }
@@ -99,7 +105,8 @@ impl Target for SinkDatabase {
 
     fn layout(&mut self, record: &SinkRecord) -> Result<TargetLayout> {
         let target = self.target_of(record)?;
-        let fields = target.layout.fields.iter().map(|field| (field.name.clone(), field.schema.clone())).collect();
+        let fields =
+            target.layout.fields.iter().map(|field| (field.source_name().to_owned(), field.schema.clone())).collect();
 
         Ok(TargetLayout { table: target.table.to_string(), fields, key_count: target.layout.key_count() })
     }
@@ -232,6 +239,32 @@ impl TargetTable for SinkTable {
 
     fn rule(&self, column: usize) -> &ColumnRule {
         &self.columns[column].rule
+    }
+
+    fn add_generated_column(&mut self, source: &SourceColumn, field_type: &FieldType) -> bool {
+        let mut field = ColumnField::described(&source.name, &schema::OPTIONAL_STRING);
+        field.field_type = field_type.clone();
+
+        let column = self.table.as_ref().and_then(|table| find_column(table, &field, &self.target.layout.fields));
+        let is_unused = |column: &&Column| self.columns.iter().all(|other| other.definition.name != column.name);
+        let Some(column) = column.filter(is_unused) else { return false };
+
+        // The position only matters for the values of records.
+        let compared = ComparedField { position: 0, source_type: Some(source.column_type.clone()) };
+        let replicates = true;
+        let column = ComparedColumn::new(self.scanner.database.settings(), replicates, &compared, &field, Some(column));
+
+        let needs_postgres = matches!(field_type.element(), FieldType::ServerText(_));
+        if !column.rule.uses_source_value || (needs_postgres && self.dialect.product != Product::Postgres) {
+            return false;
+        }
+
+        self.columns.push(column);
+        true
+    }
+
+    fn is_generated(&self, column: usize) -> bool {
+        self.columns[column].definition.is_generated
     }
 
     fn can_look_up(&self) -> bool {

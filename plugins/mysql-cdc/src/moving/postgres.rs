@@ -22,14 +22,15 @@ pub(super) async fn compare(target: &MoveTarget, source: &[Relation]) -> Result<
     let mut comparison = Comparison { notes: vec![NOTE.to_owned()], ..Comparison::default() };
 
     for relation in source.iter().filter(|relation| relation.counter.is_some()) {
-        if find_sequence(target, relation).await?.is_some() {
+        let counter = Counter::locate(target, relation).await?;
+        if counter.find_sequence(target).await?.is_some() {
             continue;
         }
 
         // An unsigned `BIGINT` is a `numeric`, which cannot be an identity.
-        let statement = auto_increment(&relation.definition).map(|(column, _)| {
-            let sequence = dialect.quote(&format!("{}_{column}_seq", relation.name));
-            let [table, column] = [&relation.name, &column].map(|name| dialect.quote(name));
+        let statement = counter.column.as_ref().map(|column| {
+            let sequence = dialect.quote(&target.object_name(format!("{}_{column}_seq", counter.relation)));
+            let [table, column] = [&counter.relation, column].map(|name| dialect.quote(name));
 
             format!(
                 "CREATE SEQUENCE {sequence} OWNED BY {table}.{column}; \
@@ -50,7 +51,8 @@ pub(super) async fn advance_sequences(target: &MoveTarget, source: &[Relation]) 
 
     for relation in source {
         let Some(next) = relation.counter.map(|counter| counter.next) else { continue };
-        let Some(sequence) = find_sequence(target, relation).await? else { continue };
+        let counter = Counter::locate(target, relation).await?;
+        let Some(sequence) = counter.find_sequence(target).await? else { continue };
 
         let lags = format!(
             "FROM {sequence} s JOIN pg_sequence ON seqrelid = s.tableoid \
@@ -67,12 +69,30 @@ pub(super) async fn advance_sequences(target: &MoveTarget, source: &[Relation]) 
     Ok(count)
 }
 
-/// Returns a quoted name.
-async fn find_sequence(target: &MoveTarget, relation: &Relation) -> Result<Option<String>> {
-    let name = target.database.dialect().quote(&relation.name);
+/// The target's names for an `AUTO_INCREMENT` column, or for a sequence.
+struct Counter {
+    relation: String,
+    column: Option<String>,
+}
 
-    match auto_increment(&relation.definition) {
-        Some((column, _)) => target.query_text(COLUMN_SEQUENCE, &[&name, &column]).await,
-        None => target.query_text(NAMED_SEQUENCE, &[&name]).await,
+impl Counter {
+    async fn locate(target: &MoveTarget, source: &Relation) -> Result<Counter> {
+        let relation = target.table_name(&source.name).await?;
+        let column = match auto_increment(&source.definition) {
+            Some((column, _)) => Some(target.column_name(&relation, &column).await?),
+            None => None,
+        };
+
+        Ok(Counter { relation, column })
+    }
+
+    /// Returns a quoted name.
+    async fn find_sequence(&self, target: &MoveTarget) -> Result<Option<String>> {
+        let name = target.database.dialect().quote(&self.relation);
+
+        match &self.column {
+            Some(column) => target.query_text(COLUMN_SEQUENCE, &[&name, column]).await,
+            None => target.query_text(NAMED_SEQUENCE, &[&name]).await,
+        }
     }
 }

@@ -121,7 +121,8 @@ impl SinkTest<'_> {
         let details = database.table_details(&rows.table).await?;
         let key_collation = database.unicode_key_collation(&target.table).await?;
 
-        let evolution = Evolution { dialect, target, key_collation: &key_collation };
+        let has_shapes = self.settings.follows_shapes;
+        let evolution = Evolution { dialect, target, key_collation: &key_collation, has_shapes };
         let has_failed = true;
         let alterations = evolution.alterations(rows, &details, has_failed);
 

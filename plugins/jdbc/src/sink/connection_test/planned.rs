@@ -1,20 +1,25 @@
 //! Checks the target of a new copy against the tables that its source would read.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use connect_api::CapturedTables;
+use connect_api::{CapturedTable, CapturedTables};
 use connect_change_events::SourceTable;
 
 use super::SinkTest;
+use super::columns::{ColumnFindings, names_in_plan};
 use crate::grants::Privilege;
 use crate::login::JDBC_LOGIN;
 use crate::sink::moving::{PROMOTED_TARGET, promotion_remedy};
 use crate::sink::names::TOPIC_PLACEHOLDER;
+use crate::sink::names::postgres::{hashed, truncated};
 use crate::sink::settings::TABLE_NAME_FORMAT;
-use crate::{Database, Result, Select, TableName, fingerprint_query};
+use crate::{Database, Product, Result, Select, TableName, fingerprint_query};
 
 const SUBJECT: &str = "tables";
+
+/// The definitions of the source's tables, by their names in the target.
+type Definitions<'a> = BTreeMap<TableName, &'a CapturedTable>;
 
 /// How long to inspect tables, so that a large database does not make the test time out.
 const TIME_MAX: Duration = Duration::from_secs(8);
@@ -25,13 +30,16 @@ const NAMES_MAX: usize = 20;
 impl SinkTest<'_> {
     pub(super) async fn check_planned(&self, source: &CapturedTables, is_new_file: bool) -> Result<()> {
         let names = self.target_names(source)?;
+        let definitions = self.definitions(source, &names)?;
+
+        self.report_long_names(&names);
 
         match &self.database {
             Some(database) if is_source(database, source).await? => {
                 let message = "the target is the source database itself";
                 self.test.failed(SUBJECT, JDBC_LOGIN.address, message, "Choose another database.");
             }
-            Some(database) => self.check_planned_tables(database, names).await?,
+            Some(database) => self.check_planned_tables(database, names, &definitions, &source.connector).await?,
             None if is_new_file => self.report_tables("will be created", &names),
             None => {}
         }
@@ -63,7 +71,59 @@ impl SinkTest<'_> {
         Ok(names)
     }
 
-    async fn check_planned_tables(&self, database: &Database, mut names: BTreeSet<TableName>) -> Result<()> {
+    fn definitions<'a>(&self, source: &'a CapturedTables, names: &BTreeSet<TableName>) -> Result<Definitions<'a>> {
+        let CapturedTables { connector, database, .. } = source;
+        let mut definitions = Definitions::new();
+
+        for definition in source.definitions.iter().filter(|_| !names.is_empty()) {
+            let (schema, name) = &definition.name;
+            let table = SourceTable { connector, database, schema: schema.as_deref(), name };
+
+            definitions.insert(self.settings.names.table_for_source("", table)?, definition);
+        }
+
+        definitions.retain(|name, _| names.contains(name));
+        Ok(definitions)
+    }
+
+    /// Lists the tables that PostgreSQL gives other names.
+    fn report_long_names(&self, names: &BTreeSet<TableName>) {
+        if self.settings.names.dialect.product != Product::Postgres {
+            return;
+        }
+
+        let short = |table: &TableName| TableName::new(table.schema.as_deref(), truncated(&table.name));
+        let mut counts: BTreeMap<TableName, usize> = BTreeMap::new();
+        for name in names {
+            *counts.entry(short(name)).or_default() += 1;
+        }
+
+        let describe = |table: &TableName| match short(table) {
+            new if counts[&new] > 1 => {
+                Some(format!("{table} becomes {} if it arrives first, and otherwise {}", new.name, hashed(&table.name)))
+            }
+            new if new != *table => Some(format!("{table} becomes {}", new.name)),
+            _ => None,
+        };
+
+        let renamed: Vec<String> = names.iter().filter_map(describe).collect();
+        if !renamed.is_empty() {
+            self.test.passed(SUBJECT, format!("PostgreSQL's names have at most 63 bytes: {}", names_in_plan(&renamed)));
+        }
+    }
+
+    async fn check_planned_tables(
+        &self,
+        database: &Database,
+        mut names: BTreeSet<TableName>,
+        definitions: &Definitions<'_>,
+        connector: &str,
+    ) -> Result<()> {
+        let mut columns = ColumnFindings::new(&self.settings, connector);
+        for (name, definition) in definitions {
+            columns.add_names(name, definition);
+        }
+
         self.check_row_security(&Vec::from_iter(names.iter().cloned())).await?;
 
         let started = Instant::now();
@@ -84,6 +144,10 @@ impl SinkTest<'_> {
                 continue;
             };
 
+            if let Some(definition) = definitions.get(&name).filter(|_| columns.compares_types()) {
+                columns.add_types(&name, definition, &table, &database.table_details(&table).await?);
+            }
+
             self.check_constraints(&table).await?;
             if self.check_privileges(&table.name, &needed).await? {
                 let group = if database.has_rows(&table.name).await? { &mut filled } else { &mut empty };
@@ -93,6 +157,10 @@ impl SinkTest<'_> {
 
         self.report_tables("will be created", &missing);
         self.report_tables("exist and are empty", &empty);
+        columns.report(self.test);
+
+        missing.retain(|name| definitions.get(name).is_some_and(|definition| !definition.has_key));
+        self.check_required_keys(&missing).await?;
 
         let may_have_rows = !filled.is_empty() || !names.is_empty();
         let is_guarded = |sink: &str| may_have_rows || sink == self.settings.name;
@@ -135,7 +203,7 @@ async fn is_source(database: &Database, source: &CapturedTables) -> Result<bool>
     Ok(found.eq([source.fingerprint.as_deref(), Some(source.database.as_str())]))
 }
 
-fn list(tables: &BTreeSet<TableName>) -> String {
+pub(super) fn list(tables: &BTreeSet<TableName>) -> String {
     let first: Vec<String> = tables.iter().take(NAMES_MAX).map(TableName::to_string).collect();
 
     match tables.len() - first.len() {

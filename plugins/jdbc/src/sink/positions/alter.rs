@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::slice;
 
+use connect_api::Condition;
 use connect_change_events::shape::{CustomType, QualifiedName};
 use connect_change_events::{SourceTable, is_own_table};
 use connect_positions::{Alteration, Failure, FailureKind, Reshape, Work};
@@ -12,10 +13,10 @@ use crate::database::{DDL_LOGGER, SINK_LOCK_TIMEOUT};
 use crate::dialect::{self, mysql_size};
 use crate::error::{ErrorReason, Result, SqlError};
 use crate::sink::evolution::Evolution;
-use crate::sink::memos::store_error;
+use crate::sink::memos::{forget_notes, note_retyped, store_error};
 use crate::sink::shapes::postgres::catalog::Catalog;
-use crate::sink::shapes::postgres::{self, Planner};
-use crate::sink::shapes::{self, Conversion, Script, ShapeChange, fragments};
+use crate::sink::shapes::postgres::{self, Planner, collations};
+use crate::sink::shapes::{self, Conversion, RetypedColumn, Script, ShapeChange, fragments};
 use crate::sink::table_cache::check_triggers;
 use crate::sink::tables::comparable_name;
 use crate::sink::targets::read_event;
@@ -82,7 +83,7 @@ impl SqlStore {
 
         let dialect = self.writer.database.dialect();
         let key_collation = self.writer.database.unicode_key_collation(&target.table).await?;
-        let evolution = Evolution { dialect, target: &target, key_collation: &key_collation };
+        let evolution = Evolution { dialect, target: &target, key_collation: &key_collation, has_shapes: true };
         let change = ShapeChange { shape: &reshape.shape, previous: reshape.previous.as_deref(), evolution };
 
         let outcome = match dialect.product {
@@ -133,9 +134,22 @@ impl SqlStore {
             }
         }
 
-        let unusable = HashSet::new();
-        let mut planner =
-            Planner { change, catalog: &catalog, name: &names[0], partition_names: &names[1..], unusable };
+        let described = match &facts {
+            Some(facts) if !source.is_postgres() => self.describe(&facts.name).await?,
+            _ => None,
+        };
+
+        let mut planner = Planner {
+            change,
+            catalog: &catalog,
+            name: &names[0],
+            partition_names: &names[1..],
+            described: described.as_ref(),
+            unusable: HashSet::new(),
+            missing_collations: Vec::new(),
+            changes_collations: false,
+        };
+        Box::pin(self.provide_collations(work, &mut planner)).await?;
 
         for (fragment, probe) in planner.probes(&work.row.id) {
             let prelude = self.hold_position(work).await?;
@@ -150,7 +164,89 @@ impl SqlStore {
             }
         }
 
+        if Box::pin(self.reshape_with_collations(work, &mut planner)).await? {
+            return Ok(Outcome::Committed);
+        }
         self.convert(work, reshape, facts.is_some(), &|conversion| planner.plan(conversion)).await
+    }
+
+    /// Creates the stated collations that the target lacks, and tells the planner of those that it cannot have.
+    async fn provide_collations(&mut self, work: &Work<'_>, planner: &mut Planner<'_>) -> Result<()> {
+        for collation in planner.unproven_collations() {
+            let mut rejection = self.try_statements(work, &[collations::probe(collation)]).await?;
+
+            if let Some(creation) = collations::creation(planner.catalog, collation).filter(|_| rejection.is_some()) {
+                rejection = self.try_statements(work, &creation.statements).await?;
+            }
+
+            let health = &self.writer.database.settings().health;
+            let QualifiedName { schema, name } = &collation.name;
+            let subject = format!("collation {schema}.{name}");
+
+            let Some(error) = rejection else {
+                health.clear(&subject);
+                continue;
+            };
+
+            let message = format!(
+                "the target lacks the {subject}, so its columns can sort, compare and compute differently: {}. Create \
+                 it, and copy their tables again",
+                error.summary()
+            );
+            health.set(&subject, Condition::info(message));
+            planner.missing_collations.push(&collation.name);
+        }
+        Ok(())
+    }
+
+    /// Commits a shape that gives existing columns other collations. Returns false if there are none, or if the table
+    /// has to do without them. The rows are right either way, so a view must not stop it.
+    async fn reshape_with_collations(&mut self, work: &Work<'_>, planner: &mut Planner<'_>) -> Result<bool> {
+        let table = &planner.change.evolution.target.table;
+        if planner.change.shape.collations.is_empty() {
+            return Ok(false);
+        }
+
+        planner.changes_collations = true;
+        let script = planner.plan(Conversion::Cast)?;
+        planner.changes_collations = false;
+
+        // The shape before the next copy is another chance.
+        if script.doubt.is_some() {
+            return Ok(false);
+        }
+
+        let health = self.writer.database.settings().health.clone();
+        let subject = format!("collations of {table}");
+        health.clear(&subject);
+
+        if script.statements == planner.plan(Conversion::Cast)?.statements {
+            return Ok(false);
+        }
+
+        self.writer.reports.generated.set_missing(table, script.uncomputed.clone());
+        match self.run(work, &script).await {
+            Err(error) if !error.is_retriable() => {
+                let message = format!(
+                    "the columns of {table} have other collations than in the source: {}. Then copy it again",
+                    error.message_with_statement().trim_end_matches(';')
+                );
+
+                health.set(&subject, Condition::info(message));
+                Ok(false)
+            }
+            result => result.map(|()| true),
+        }
+    }
+
+    /// Runs statements without advancing the position. Returns the error if the target rejects them.
+    async fn try_statements(&mut self, work: &Work<'_>, statements: &[String]) -> Result<Option<SqlError>> {
+        let prelude = self.hold_position(work).await?;
+
+        match self.execute(prelude, statements).await {
+            Err(error) if error.is_retriable() => Err(error),
+            result => Ok(result.err()),
+        }
     }
 
     async fn reshape_derived(
@@ -208,6 +304,10 @@ impl SqlStore {
                 check_triggers(&self.writer.database, &details)?;
             }
 
+            for RetypedColumn { name, old_type, new_type } in &script.retyped {
+                note_retyped(&self.writer.database.settings().health, &table, name, old_type, new_type);
+            }
+
             self.writer.reports.generated.set_missing(&table, script.uncomputed.clone());
             match self.run(work, &script).await {
                 Err(error) if rejects_conversion(&error) => rejected = Some((script, error)),
@@ -252,6 +352,10 @@ impl SqlStore {
 
         to.iter().chain([&from]).for_each(|name| self.writer.tables.reset(name));
         self.run(work, &script).await?;
+
+        if to.is_none() {
+            forget_notes(&self.writer.database.settings().health, &from).await;
+        }
 
         self.claims.release(&from);
         self.writer.reports.removed(&from, to.as_ref().filter(|to| !is_own_table(&to.name)));
@@ -399,7 +503,9 @@ fn explain(error: SqlError, script: &Script) -> SqlError {
 
     let is_key_mismatch = error.sqlstate() == "42804" && error.summary().starts_with("foreign key");
     if script.obstacles.is_empty() || !(is_key_mismatch || OBSTACLE_STATES.contains(&error.sqlstate())) {
-        return error.with_context("it cannot follow the source's schema").with_statement(script.statements.join("; "));
+        return error
+            .with_context("it cannot follow the source's schema")
+            .with_failed_ddl(script.statements.join("; "));
     }
 
     let (names, drops): (Vec<&str>, Vec<&str>) = script.obstacles.iter().map(|(name, sql)| (&**name, &**sql)).unzip();

@@ -2,16 +2,19 @@
 
 use connect_change_events::has_computed_default;
 use connect_change_events::shape::{ColumnShape, Generation};
+use connect_positions::AppliedShape;
 
 use super::{Conversion, Script, ShapeChange};
 use crate::Dialect;
 use crate::error::Result;
 use crate::sink::layout::ColumnField;
+use crate::sink::names::postgres::{hashed, renamed_columns};
 use crate::sink::tables::comparable_name;
 use crate::table::is_same_key;
 
 /// A column that the table should have.
 pub(super) struct PlannedColumn<'a> {
+    /// Its name in the target.
     pub name: &'a str,
     /// `None` if a transformation has added the field.
     pub stated: Option<&'a ColumnShape>,
@@ -23,6 +26,10 @@ pub(super) struct PlannedColumn<'a> {
 }
 
 impl<'a> PlannedColumn<'a> {
+    fn source_name(&self) -> &'a str {
+        self.field.map_or(self.name, ColumnField::source_name)
+    }
+
     pub fn is_key(&self) -> bool {
         self.field.is_some_and(|field| field.is_key)
     }
@@ -51,14 +58,16 @@ impl<'a> ShapeChange<'a> {
     pub(super) fn columns(&self) -> Vec<PlannedColumn<'a>> {
         let fields = &self.evolution.target.layout.fields;
         let planned = |name: &'a str, stated| {
-            let field = fields.iter().find(|field| field.name == name);
+            let field = fields.iter().find(|field| field.source_name() == name);
+            let name = field.map_or(name, |field| &field.name);
+
             PlannedColumn { name, stated, field, previous: None, existing: None }
         };
 
         let stated = self.shape.columns.iter().map(|column| planned(&column.name, Some(column)));
-        let unstated = fields.iter().filter(|field| self.shape.columns.iter().all(|it| it.name != field.name));
+        let unstated = fields.iter().filter(|field| self.shape.columns.iter().all(|it| it.name != field.source_name()));
 
-        stated.chain(unstated.map(|field| planned(&field.name, None))).collect()
+        stated.chain(unstated.map(|field| planned(field.source_name(), None))).collect()
     }
 
     pub(super) fn match_columns(&self, existing: &[&'a str], script: &mut Script) -> ColumnMatch<'a> {
@@ -70,17 +79,24 @@ impl<'a> ShapeChange<'a> {
         };
 
         let previous = self.previous.map_or(&[][..], |previous| &previous.columns);
-        let mut owned: Vec<&str> = previous.iter().filter_map(|(_, name)| find(name)).collect();
+        let previous: Vec<&str> = previous.iter().map(|(_, name)| name.as_str()).collect();
+
+        let renamed = renamed_columns(self.evolution.dialect, &previous);
+        let find_previous = |name: &str| match renamed.get(name) {
+            Some(new_name) => find(&hashed(name)).or_else(|| find(new_name)),
+            None => find(name),
+        };
+        let mut owned: Vec<&str> = previous.iter().filter_map(|name| find_previous(name)).collect();
 
         let mut columns = self.columns();
-        let names = columns.iter().map(|column| column.name);
+        let names = columns.iter().map(PlannedColumn::source_name);
         let indexes = self.previous.map(|previous| previous.find_columns(self.shape, names)).unwrap_or_default();
 
         for (position, column) in columns.iter_mut().enumerate() {
             column.previous = indexes.get(position).copied().flatten();
 
             let adopted = find(column.name).filter(|name| !owned.contains(name));
-            column.existing = adopted.or_else(|| find(&previous[column.previous?].1));
+            column.existing = adopted.or_else(|| find_previous(previous[column.previous?]));
 
             if adopted.is_some() && self.previous.is_some() && column.stated.is_some() && column.field.is_some() {
                 script.doubt(format!("the target already had a column {}", column.name));
@@ -133,10 +149,18 @@ impl<'a> ShapeChange<'a> {
         let adds = !key.is_empty() && !serves(primary) && !unique.iter().any(|columns| serves(columns));
         let is_obsolete = adds
             || primary.iter().any(is_dropped)
-            || self.previous.is_some_and(|previous| is_same_key(&previous.key, primary))
+            || self.previous.is_some_and(|previous| is_same_key(&self.previous_key(previous), primary))
             || (key.is_empty() && primary.iter().all(|name| matched.new_name(name).is_some()));
 
         KeyPlan { drops: !primary.is_empty() && !serves(primary) && is_obsolete, adds }
+    }
+
+    /// Returns the target's names for the columns of the previous key.
+    fn previous_key(&self, previous: &AppliedShape) -> Vec<String> {
+        let names: Vec<&str> = previous.columns.iter().map(|(_, name)| name.as_str()).collect();
+        let renamed = renamed_columns(self.evolution.dialect, &names);
+
+        previous.key.iter().map(|name| renamed.get(name.as_str()).unwrap_or(name).clone()).collect()
     }
 }
 

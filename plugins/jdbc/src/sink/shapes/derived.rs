@@ -2,16 +2,19 @@
 
 use connect_change_events::FieldType;
 
+use super::adoption::{self, Fit};
 use super::columns::{ColumnMatch, KeyPlan, default_clause, rename_clauses};
 use super::{Conversion, Script, ShapeChange};
 use crate::dialect::Alteration;
 use crate::error::{ErrorReason, Result, SqlError};
+use crate::sink::cells::Binding;
 use crate::table::TableDetails;
 use crate::{Column, Product, Table};
 
 struct Diff<'a> {
     change: &'a ShapeChange<'a>,
     table: &'a Table,
+    details: &'a TableDetails,
     matched: ColumnMatch<'a>,
     key: KeyPlan,
     /// Existing columns with their new types.
@@ -43,7 +46,7 @@ pub(in crate::sink) fn plan(
     };
 
     let key = change.plan_key(&matched, &table.primary_key, &details.unique_keys);
-    let mut diff = Diff { change, table, matched, key, retyped: Vec::new(), added: Vec::new() };
+    let mut diff = Diff { change, table, details, matched, key, retyped: Vec::new(), added: Vec::new() };
 
     change.check_unpartitioned(&mut script);
     diff.compare_columns(conversion, &mut script)?;
@@ -59,7 +62,9 @@ pub(in crate::sink) fn plan(
 impl Diff<'_> {
     fn compare_columns(&mut self, conversion: Conversion, script: &mut Script) -> Result<()> {
         let types = self.change.field_types();
-        let is_mysql = self.change.evolution.dialect.product == Product::MySql;
+        let product = self.change.evolution.dialect.product;
+        let is_mysql = product == Product::MySql;
+        let is_other_product = !adoption::is_same_product(product, self.change.evolution.target.change.origin);
 
         for column in &self.matched.columns {
             let Some(field) = column.field else { continue };
@@ -76,7 +81,15 @@ impl Diff<'_> {
             // A table from `mysqldump` also has the stated types that the sink would not declare.
             let is_other = |name: &str| storage(name, is_mysql) != storage(&actual.type_name, is_mysql);
             let differs = is_other(&type_name) && self.change.stated_mysql_type(column.name).is_none_or(is_other);
-            let has_changed = self.change.has_new_type(column).unwrap_or(differs);
+            let has_new_type = self.change.has_new_type(column);
+
+            let is_adopted = is_other_product && has_new_type.is_none();
+            let is_kept = is_adopted && Fit::of(&Binding::new(product, field, actual), self.details) != Fit::Never;
+            let has_changed = has_new_type.unwrap_or(differs && !is_kept);
+
+            if is_adopted && has_changed && !actual.is_generated {
+                script.retype_adopted(column.name, &actual.type_name, &type_name);
+            }
 
             // Other values may get another form here, although the source has not rewritten them.
             let keeps_form = matches!(field.field_type, FieldType::Text | FieldType::Decimal(_) | FieldType::Int64);
@@ -199,7 +212,7 @@ impl Diff<'_> {
 }
 
 /// Returns the same string for a declared type and for its spelling in the catalog.
-fn storage(type_name: &str, is_mysql: bool) -> String {
+pub(super) fn storage(type_name: &str, is_mysql: bool) -> String {
     let name = type_name.to_ascii_lowercase();
     let name = name.split(' ').next().unwrap_or_default();
 

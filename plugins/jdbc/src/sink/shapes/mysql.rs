@@ -2,7 +2,10 @@
 
 use std::collections::HashMap;
 
+use connect_change_events::shape::ColumnShape;
+
 use super::ShapeChange;
+use super::columns::PlannedColumn;
 use crate::Product;
 use crate::dialect::mysql_size::{self, ColumnSize, KEY_BYTES};
 use crate::sink::layout::ColumnField;
@@ -31,6 +34,27 @@ impl ShapeChange<'_> {
 
         let allows_lengths = mysql_size::row_fits(&sizes) && key_bytes <= KEY_BYTES;
         fields.iter().map(|field| (&*field.name, choose(field, allows_lengths))).collect()
+    }
+
+    /// Returns whether the sink derives this type of PostgreSQL from the column's previous type. It knows only the types
+    /// that could [outlast a change](super::adoption::outlasts_change).
+    pub(super) fn was_derived(&self, column: &PlannedColumn<'_>, postgres_type: &str) -> bool {
+        let Some((previous, index)) = self.previous.zip(column.previous) else { return false };
+
+        let origins = match postgres_type {
+            "boolean" => "bit(1)",
+            "bigint" => "bigint,int unsigned",
+            "uuid" => "uuid",
+            "jsonb" => "json",
+            "text" => "tinytext,text,mediumtext,longtext,inet4,inet6",
+            "timestamp with time zone" => {
+                "timestamp,timestamp(1),timestamp(2),timestamp(3),timestamp(4),timestamp(5),timestamp(6)"
+            }
+            _ => return false,
+        };
+
+        let with_type = |sql: &str| ColumnShape { sql_type: Some(sql.to_owned()), ..ColumnShape::default() };
+        origins.split(',').any(|sql| previous.has_type(index, &with_type(sql)))
     }
 
     pub(super) fn stated_mysql_type(&self, column: &str) -> Option<&str> {

@@ -1,6 +1,7 @@
 //! Creates, alters, renames and drops the tables of a PostgreSQL target.
 
 pub(in crate::sink) mod catalog;
+pub(in crate::sink) mod collations;
 mod partitions;
 mod table;
 pub(in crate::sink) mod types;
@@ -16,7 +17,8 @@ use super::{Conversion, Script, ShapeChange, fragments};
 use crate::dialect::Origin;
 use crate::error::Result;
 use crate::sink::claims::stable_hash;
-use crate::{Dialect, Product};
+use crate::table::TableDetails;
+use crate::{Dialect, Product, Table};
 
 const SQL: Dialect = Dialect { product: Product::Postgres, quote_identifiers: true };
 
@@ -29,8 +31,14 @@ pub(in crate::sink) struct Planner<'a> {
     pub name: &'a QualifiedName,
     /// The target's name for each partition of the shape.
     pub partition_names: &'a [QualifiedName],
+    /// The existing table as the writer sees it, if the source is another product.
+    pub described: Option<&'a (Table, TableDetails)>,
     /// The expressions and partition keys whose [probes](Self::probes) have failed.
     pub unusable: HashSet<&'a str>,
+    /// The stated collations that the target lacks.
+    pub missing_collations: Vec<&'a QualifiedName>,
+    /// Whether an existing column is altered only because it has another collation.
+    pub changes_collations: bool,
 }
 
 impl<'a> Planner<'a> {
@@ -102,7 +110,7 @@ impl<'a> Planner<'a> {
 
     /// Returns `None` if nothing supplies the column's values.
     fn definition(&self, column: &PlannedColumn<'_>) -> Option<String> {
-        let plain = format!("{} {}", SQL.quote(column.name), self.type_name(column)?);
+        let plain = format!("{} {}{}", SQL.quote(column.name), self.type_name(column)?, self.collate_clause(column));
         let Some(generation) = self.generation(column) else { return column.field.map(|_| plain) };
 
         let storage = if generation.is_stored || self.catalog.version < 18 { "STORED" } else { "VIRTUAL" };

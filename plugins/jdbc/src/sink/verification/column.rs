@@ -100,7 +100,7 @@ impl ComparedColumn {
     pub fn can_look_up(&self, product: Product) -> bool {
         let is_found = match (&self.rule.form, self.capacity) {
             (_, Capacity::Bits | Capacity::Other) if product != Product::Postgres => false,
-            (Form::Exact, _) | (Form::Floats { .. }, Capacity::Float32 | Capacity::Float64) => true,
+            (Form::Exact | Form::Uuid, _) | (Form::Floats { .. }, Capacity::Float32 | Capacity::Float64) => true,
             (Form::Padded, _) => is_padded(&self.definition) && product != Product::Sqlite,
             (Form::Number, Capacity::Integer { .. } | Capacity::Decimal(_) | Capacity::NumericAffinity) => true,
             (Form::Time(_), capacity) => capacity.is_temporal() && self.zone.is_none(),
@@ -136,6 +136,7 @@ fn column_type(binding: Binding<'_>) -> ColumnType {
         _ if is_padded(column) => Content::PaddedText,
         _ if capacity.is_temporal() => Content::Temporal,
         Capacity::Boolean => Content::Boolean,
+        Capacity::Uuid => Content::Uuid,
         Capacity::Json if !is_postgres || column.type_word() != "json" => Content::ParsedJson,
         _ => Content::Other,
     };

@@ -11,6 +11,7 @@ use crate::sink::capacity::Capacity;
 use crate::sink::cells::Binding;
 use crate::sink::evolution::is_free_text;
 use crate::sink::memos::store_error;
+use crate::sink::shapes::adoption;
 use crate::sink::tables::find_column;
 use crate::sink::targets::SinkTarget;
 use crate::{Product, Table};
@@ -99,7 +100,7 @@ fn suits(binding: &Binding<'_>, was_binary: bool) -> bool {
         (_, Time(_)) => matches!(capacity, Capacity::Time(_)),
         (_, Json | Array(_)) => capacity == Capacity::Json,
         (_, FieldType::Uuid) => capacity == Capacity::Uuid,
-        (_, Bytes | Opaque) => false,
+        (_, Bytes | Opaque) => adoption::is_binary_uuid(binding),
         _ => capacity.is_number() || capacity == Capacity::Boolean,
     }
 }

@@ -35,6 +35,7 @@ pub(in crate::sink) struct ExistingTable {
 pub(super) struct ExistingColumn {
     pub name: String,
     pub type_name: String,
+    pub collation: Option<QualifiedName>,
     pub is_nullable: bool,
     pub is_identity: bool,
     pub is_generated: bool,

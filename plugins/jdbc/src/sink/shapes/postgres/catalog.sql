@@ -10,7 +10,11 @@ WITH RECURSIVE own AS (
 ), columns AS (
     SELECT attnum, attname AS name, format_type(atttypid, atttypmod) AS type_name, NOT attnotnull AS is_nullable,
         attidentity <> '' AS is_identity, storage <> '' AS is_generated, storage = 'v' AS is_virtual,
-        pg_get_expr(adbin, adrelid) AS expression
+        pg_get_expr(adbin, adrelid) AS expression,
+        (
+            SELECT json_build_object('schema', nspname, 'name', collname)
+            FROM pg_collation l JOIN pg_namespace n ON n.oid = collnamespace WHERE l.oid = attcollation
+        ) AS collation
     FROM pg_attribute a LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum,
         coalesce(to_jsonb(a) ->> 'attgenerated', '') storage
     WHERE attrelid = $1::text::oid AND attnum > 0 AND NOT attisdropped

@@ -3,8 +3,11 @@
 use super::catalog::{Dependent, ExistingColumn, ExistingConstraint, ExistingTable};
 use super::{ASIDE_PREFIX, Planner, SQL, alias, ignoring, quote, remove_dependent, sibling, types};
 use crate::error::Result;
+use crate::sink::cells::Binding;
+use crate::sink::shapes::adoption::{self, Fit};
 use crate::sink::shapes::columns::{ColumnMatch, PlannedColumn, default_clause, rename_clauses};
 use crate::sink::shapes::{Conversion, Script, fragments};
+use crate::{Product, ZERO_DATE_PARAMETER};
 
 /// The errors of a default, an index or a foreign key that does not suit the new columns. The source cannot have kept
 /// such an object either.
@@ -104,9 +107,13 @@ impl<'a> Diff<'a> {
                 continue;
             };
 
-            let may_be_widened =
-                !self.planner.shares_dialect() && self.planner.change.has_new_type(column) == Some(false);
-            if may_be_widened || fragments::is_same(&existing.type_name, &type_name, &[]) {
+            if fragments::is_same(&existing.type_name, &type_name, &[]) {
+                if self.planner.changes_collations && self.planner.lacks_collation(column, existing) {
+                    self.retyped.push((existing, type_name));
+                }
+                continue;
+            }
+            if self.keeps_other_type(column, existing) {
                 continue;
             }
 
@@ -114,7 +121,31 @@ impl<'a> Diff<'a> {
             if column.previous.is_none() {
                 self.script.doubt(format!("the column {} had the type {}", column.name, existing.type_name));
             }
+            if column.previous.is_none() && !self.planner.shares_dialect() {
+                self.script.retype_adopted(column.name, &existing.type_name, &type_name);
+            }
             self.retyped.push((existing, type_name));
+        }
+    }
+
+    /// Returns whether a column keeps a type that the sink would not derive from the field of another product.
+    fn keeps_other_type(&self, column: &PlannedColumn<'_>, existing: &ExistingColumn) -> bool {
+        let change = self.planner.change;
+        let Some((table, details)) = self.planner.described else { return false };
+        let Some((field, described)) = column.field.zip(table.column(&existing.name)) else { return false };
+
+        let binding = Binding::new(Product::Postgres, field, described);
+        let may_hold_values = Fit::of(&binding, details) != Fit::Never;
+
+        match change.has_new_type(column) {
+            // The sink may have widened it.
+            Some(false) => true,
+            None => may_hold_values,
+            Some(true) => {
+                may_hold_values
+                    && adoption::outlasts_change(&binding)
+                    && !change.was_derived(column, &existing.type_name)
+            }
         }
     }
 
@@ -136,6 +167,8 @@ impl<'a> Diff<'a> {
 
             match (actual, self.planner.generation(column).map(|it| &it.expression)) {
                 (None, None) => {}
+                // Another product states no expressions, so this one is the target's own.
+                (Some(old), None) if !self.planner.shares_dialect() && !column.is_key() && keeps_inputs(old) => {}
                 (Some(old), Some(new)) if keeps_inputs(old) && fragments::is_same(old, new, &renames) => {}
                 (Some(old), Some(new)) if keeps_inputs(old) && version >= 17 && !existing.is_virtual => {
                     clauses.push(format!("ALTER {} SET EXPRESSION AS ({new})", SQL.quote(column.name)));
@@ -264,6 +297,12 @@ impl<'a> Diff<'a> {
 
     fn relax_columns(&mut self, primary_key: &[String]) {
         let nullable = self.matched.columns.iter().filter(|it| it.stated.is_some_and(|stated| stated.is_nullable));
+
+        // Such a column is stated as nullable only for its zero dates. The first of them relaxes it.
+        let has_zero_dates = |column: &PlannedColumn<'_>| {
+            column.field.is_some_and(|field| field.schema.parameters().get(ZERO_DATE_PARAMETER).is_some())
+        };
+        let nullable = nullable.filter(|column| !has_zero_dates(column));
         let existing: Vec<_> = nullable.filter_map(|column| self.existing(column)).collect();
 
         for column in existing.iter().filter(|it| !it.is_nullable && !primary_key.contains(&it.name)) {
@@ -297,7 +336,11 @@ impl<'a> Diff<'a> {
                 Conversion::Nullify if column.is_nullable => "NULL".to_owned(),
                 _ => format!("{name}::text::{type_name}"),
             };
-            clauses.push(format!("ALTER {name} TYPE {type_name} USING {value}"));
+
+            let planned = self.matched.columns.iter().find(|it| it.existing == Some(&column.name));
+            let collation = planned.map(|it| self.planner.collate_clause(it)).unwrap_or_default();
+
+            clauses.push(format!("ALTER {name} TYPE {type_name}{collation} USING {value}"));
             afterwards.extend(column.type_name.contains(ASIDE_PREFIX).then(types::drop_unused));
         }
 

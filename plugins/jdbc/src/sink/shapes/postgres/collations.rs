@@ -1,0 +1,61 @@
+//! Gives columns the collations that a shape states. A column does without a collation that the target cannot have.
+
+use connect_change_events::shape::{Collation, QualifiedName};
+
+use super::catalog::{Catalog, ExistingColumn};
+use super::{Planner, SQL, create_schema, quote};
+use crate::sink::shapes::Script;
+use crate::sink::shapes::columns::PlannedColumn;
+
+impl<'a> Planner<'a> {
+    /// Returns the stated collations that no column of the table has yet.
+    pub fn unproven_collations(&self) -> Vec<&'a Collation> {
+        let columns = || self.catalog.table.iter().flat_map(|table| &table.columns);
+        let mut unproven: Vec<&Collation> = Vec::new();
+
+        for collation in self.change.shape.collations.values().filter(|_| self.shares_dialect()) {
+            let is_used = columns().any(|column| column.collation.as_ref() == Some(&collation.name));
+
+            if !is_used && !unproven.contains(&collation) {
+                unproven.push(collation);
+            }
+        }
+        unproven
+    }
+
+    fn collation(&self, column: &PlannedColumn<'_>) -> Option<&'a QualifiedName> {
+        let name = &self.change.shape.collations.get(&column.stated?.name)?.name;
+
+        (self.shares_dialect() && !self.missing_collations.contains(&name)).then_some(name)
+    }
+
+    pub(super) fn collate_clause(&self, column: &PlannedColumn<'_>) -> String {
+        self.collation(column).map(|name| format!(" COLLATE {}", quote(name))).unwrap_or_default()
+    }
+
+    /// A column without a stated collation may have any, because an older source states none.
+    pub(super) fn lacks_collation(&self, column: &PlannedColumn<'_>, existing: &ExistingColumn) -> bool {
+        self.collation(column).is_some_and(|name| existing.collation.as_ref() != Some(name))
+    }
+}
+
+/// Returns a statement that fails unless the target can use a collation.
+pub(in crate::sink) fn probe(collation: &Collation) -> String {
+    format!("SELECT 'a' < 'b' COLLATE {}", quote(&collation.name))
+}
+
+/// Returns `None` for a built-in collation, which only the server's installation can provide.
+pub(in crate::sink) fn creation(catalog: &Catalog, collation: &Collation) -> Option<Script> {
+    if collation.options.is_empty() {
+        return None;
+    }
+
+    let option = |(name, value): (&String, &String)| format!("{} = {}", SQL.quote(name), SQL.text_literal(value));
+    let options: Vec<String> = collation.options.iter().map(option).collect();
+
+    let mut script = Script::default();
+    create_schema(catalog, &collation.name.schema, &mut script);
+    script.push(format!("CREATE COLLATION IF NOT EXISTS {} ({})", quote(&collation.name), options.join(", ")));
+    script.push(probe(collation));
+    Some(script)
+}
