@@ -7,8 +7,12 @@ pub(crate) async fn cleared_columns(table: &dyn TargetTable, excluded: Vec<Strin
     let Some(others) = table.other_columns() else { return Vec::new() };
     let mut filled = Vec::new();
 
+    let may_have_values = |other: &str, column: &str| {
+        may_hold(other, column, may_rename) || table.substitute_names(column).iter().any(|name| name == other)
+    };
+
     for other in others {
-        if !excluded.iter().any(|column| may_hold(&other, column, may_rename)) {
+        if !excluded.iter().any(|column| may_have_values(&other, column)) {
             continue;
         }
 
@@ -19,7 +23,7 @@ pub(crate) async fn cleared_columns(table: &dyn TargetTable, excluded: Vec<Strin
         }
     }
 
-    excluded.into_iter().filter(|column| !filled.iter().any(|other| may_hold(other, column, may_rename))).collect()
+    excluded.into_iter().filter(|column| !filled.iter().any(|other| may_have_values(other, column))).collect()
 }
 
 /// Sources and targets change the case of names, and replace or add punctuation.

@@ -162,6 +162,11 @@ pub trait TargetTable: Send + Sync {
         Vec::new()
     }
 
+    /// Returns the names that a column gets if the database cannot have its own.
+    fn substitute_names(&self, _column: &str) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Returns the table's columns that get no field of the records, or `None` if the target cannot tell.
     fn other_columns(&self) -> Option<Vec<String>> {
         None

@@ -16,6 +16,7 @@ use connect_copy::{
 
 use super::cells::Binding;
 use super::layout::ColumnField;
+use super::names::postgres::{hashed, preferred};
 use super::settings::{DELETE_STALE_ROWS, INSERT_MODE, SinkSettings};
 use super::tables::find_column;
 use super::targets::{SinkTarget, TargetCache, read_event};
@@ -211,6 +212,10 @@ impl TargetTable for SinkTable {
             }
         }
         names
+    }
+
+    fn substitute_names(&self, column: &str) -> Vec<String> {
+        vec![preferred(self.dialect, column), hashed(column)]
     }
 
     fn other_columns(&self) -> Option<Vec<String>> {
