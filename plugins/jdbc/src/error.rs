@@ -14,9 +14,9 @@ pub(crate) const FENCED: &str = "40Z01";
 const INSUFFICIENT_PRIVILEGE: &str = "42501";
 
 /// What lets a MySQL or MariaDB server that requires primary keys have a table without one.
-pub(crate) const REQUIRED_KEY_REMEDY: &str = "Give the source's table a primary key, or turn off the target's \
-    sql_require_primary_key (innodb_force_primary_key on MariaDB)";
-const REJECTED_DDL_REMEDY: &str = "Remove the cause in the target or in the source, and the sink tries again";
+pub(crate) const REQUIRED_KEY_REMEDY: &str = "Turn off the target's sql_require_primary_key \
+    (innodb_force_primary_key on MariaDB), or give the target's table an additional AUTO_INCREMENT column as its key";
+const REJECTED_DDL_REMEDY: &str = "Remove the cause in the target, and the sink tries again";
 
 /// Classifies an error by how to recover from it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

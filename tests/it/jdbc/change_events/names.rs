@@ -63,7 +63,8 @@ async fn server_that_requires_primary_keys_is_named_in_the_plan_and_the_health()
 
     let name = unique("keyless").replace('-', "_");
     postgres().run(&format!("CREATE DATABASE {name}"));
-    postgres().run_in(&name, "CREATE TABLE log (n int); CREATE TABLE keyed (id int PRIMARY KEY)");
+    postgres()
+        .run_in(&name, "CREATE TABLE log (n int); INSERT INTO log VALUES (7); CREATE TABLE keyed (id int PRIMARY KEY)");
 
     let copy = CopyWorker::launch("public", "");
     copy.worker.ready().await;
@@ -77,5 +78,8 @@ async fn server_that_requires_primary_keys_is_named_in_the_plan_and_the_health()
 
     assert!(copy.reaches(async || tables().await.contains(variable)).await);
     assert!(!tables().await.contains("CREATE TABLE"), "{}", tables().await);
+
+    server.run("CREATE TABLE copy.log (n int, own bigint AUTO_INCREMENT PRIMARY KEY)");
+    assert!(copy.reaches(async || server.run("SELECT n FROM copy.log") == "7").await);
     copy.run(&["delete", "copy-*", "--yes", "--drop-resources"]).await.expect(0, &[]);
 }

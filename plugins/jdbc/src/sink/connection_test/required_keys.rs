@@ -28,7 +28,9 @@ impl SinkTest<'_> {
             && !is_on(GENERATING_VARIABLE)
         {
             let message = format!("these have no key, so {variable}=ON prevents their creation: {}", list(keyless));
-            self.test.warning("tables", JDBC_LOGIN.address, message, format!("{REQUIRED_KEY_REMEDY}."));
+            let remedy = format!("{REQUIRED_KEY_REMEDY}. Before the copy starts, a key in the source helps too.");
+
+            self.test.warning("tables", JDBC_LOGIN.address, message, remedy);
         }
         Ok(())
     }
