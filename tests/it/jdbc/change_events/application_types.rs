@@ -1,6 +1,10 @@
-//! Tests managed copies into tables that the application's own migrations have created in PostgreSQL.
+//! Tests managed copies into tables that the application's own migrations have created in another product.
 
 use crate::mysql_cdc::fixture::Pipeline;
+use crate::support::copy_worker::CopyWorker;
+use crate::support::mariadb::mariadb;
+use crate::support::postgres::postgres;
+use crate::support::unique;
 
 const SOURCE: &str = r#"
     CREATE TABLE t (id bigint unsigned AUTO_INCREMENT PRIMARY KEY, active tinyint(1) NOT NULL, token char(36),
@@ -97,4 +101,38 @@ async fn created_columns_follow_their_source_and_keys_of_another_notation_are_re
     pipeline.on_target("UPDATE u SET n = 2").unwrap();
     copy.run(&["verify", "copy", "--repair"]).await.expect(0, &["Columns that differ: n"]);
     assert_eq!(pipeline.on_target("SELECT n FROM u").unwrap(), "1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn mysql_target_keeps_its_types_too() {
+    let name = unique("adopted").replace('-', "_");
+    postgres().run(&format!("CREATE DATABASE {name}"));
+    postgres().run_in(
+        &name,
+        "CREATE TABLE t (id bigint PRIMARY KEY, name text, seen timestamp, data bytea); \
+         INSERT INTO t VALUES (1, 'ann', '2024-01-01', 'a')",
+    );
+    mariadb().run(&format!(
+        "CREATE DATABASE {name}; CREATE TABLE {name}.t (id int PRIMARY KEY, name varchar(9), seen datetime, data int)"
+    ));
+
+    let copy = CopyWorker::launch("public", "");
+    copy.worker.ready().await;
+
+    let source = format!("postgres://postgres@127.0.0.1:{}/{name}", postgres().port);
+    let target = format!("mysql://root@127.0.0.1:{}/{name}", mariadb().port);
+    let plan = copy.run(&["replicate", &source, &target, "--managed", "--yes", "--wait=0s", "--name=copy"]).await;
+    plan.expect(0, &["t.name (varchar(9))", "t.data from int"]);
+
+    assert!(copy.reaches(async || mariadb().run(&format!("SELECT data FROM {name}.t")) == "a").await);
+
+    let types = mariadb().run(&format!(
+        "SELECT DATA_TYPE FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = '{name}' AND TABLE_NAME = 't' \
+         ORDER BY ORDINAL_POSITION"
+    ));
+    assert_eq!(types, "int\nvarchar\ndatetime\nlongblob");
+
+    copy.run(&["verify", "copy"]).await.expect(0, &["is equal"]);
+    copy.run(&["delete", "copy-*", "--yes", "--drop-resources"]).await.expect(0, &[]);
 }
