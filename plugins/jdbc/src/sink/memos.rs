@@ -2,6 +2,7 @@
 
 use connect_api::tables::WANTED_COPY_PREFIX;
 use connect_api::{ConnectError, HealthReporter};
+use connect_copy::moving::NOTE_PREFIX;
 
 use crate::TableName;
 use crate::error::{ErrorReason, SqlError};
@@ -10,7 +11,6 @@ use crate::error::{ErrorReason, SqlError};
 pub(super) const COPY_PREFIX: &str = "__copy:";
 /// The generated columns that a table lacks.
 pub(super) const GENERATED_PREFIX: &str = "__generated_columns:";
-const NOTE_PREFIX: &str = "__promotion_note:";
 /// Left by an Iceberg sink that had the same name.
 const ICEBERG_PREFIX: &str = "__iceberg:";
 
