@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use arrow_array::{ArrayRef, RecordBatch};
 use connect_api::{ConnectError, SchemaRef, SinkRecord, Struct, Value};
-use connect_change_events::{ChangeEvent, KeyChange, Operation, Placeholder};
+use connect_change_events::{ChangeEvent, InvalidDate, KeyChange, Operation, Placeholder};
 use connect_positions::{Failure, FailureKind};
 use iceberg::spec::Schema;
 
@@ -75,6 +75,11 @@ impl<'a> Event<'a> {
     fn removes_row(&self) -> bool {
         self.key.is_some() || matches!(self.change.operation, Operation::Update | Operation::Delete)
     }
+}
+
+/// Describes a date of MySQL that no calendar has, and that one of the new rows therefore lacks.
+pub(super) fn invalid_date_loss(events: &[Event<'_>]) -> Option<String> {
+    events.iter().filter(|event| event.change.after.is_some()).find_map(|event| InvalidDate::loss(event.record))
 }
 
 pub(super) fn is_same(one: Option<&SchemaRef>, other: Option<&SchemaRef>) -> bool {
@@ -225,4 +230,52 @@ fn check_key(key: &Struct, row: &Struct, fields: &[usize]) -> Result<(), Failure
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use connect_api::{Record, SchemaAndValue, SchemaBuilder, TimestampType, TopicPartition, schema};
+    use connect_change_events::EventPart;
+
+    use super::*;
+
+    fn strings(fields: &[(&str, &str)]) -> Struct {
+        let add_field = |builder: SchemaBuilder, (name, _): &(&str, &str)| builder.field(*name, schema::STRING.clone());
+        let schema = fields.iter().fold(SchemaBuilder::new_struct(), add_field).optional().build();
+
+        Struct::from_values(schema, fields.iter().map(|(_, value)| Value::text(*value)).collect()).unwrap()
+    }
+
+    /// `row_field` is `before` or `after`.
+    fn event_with_invalid_key(operation: &str, row_field: &str) -> SinkRecord {
+        let row = strings(&[("day", "")]);
+        let source = strings(&[("connector", "mysql"), ("db", "shop"), ("table", "days")]);
+
+        let envelope = SchemaBuilder::new_struct()
+            .name("shop.days.Envelope")
+            .field("before", row.schema().clone())
+            .field("after", row.schema().clone())
+            .field("source", source.schema().clone())
+            .field("op", schema::STRING.clone())
+            .build();
+        let row_in = |field: &str| if field == row_field { row.clone().into() } else { Value::Null };
+        let values = vec![row_in("before"), row_in("after"), source.into(), Value::text(operation)];
+        let value = Struct::from_values(envelope.clone(), values).unwrap();
+
+        let mut record = Record::new("days", SchemaAndValue::new(envelope, value));
+        let date = InvalidDate { part: EventPart::Key, field: "day".to_owned(), text: "2024-02-30".to_owned() };
+        record.headers.extend(InvalidDate::header(&[date]));
+
+        let original = TopicPartition::new("days", 0);
+        SinkRecord { record, timestamp_type: TimestampType::NoTimestamp, original, original_offset: 0 }
+    }
+
+    #[test]
+    fn invalid_date_is_a_loss_unless_its_row_is_deleted() {
+        let records = [event_with_invalid_key("d", "before"), event_with_invalid_key("c", "after")];
+        let loss = |indexes: &[usize]| invalid_date_loss(&Event::read_all(&records, indexes).unwrap());
+
+        assert_eq!(loss(&[0]), None);
+        assert!(loss(&[0, 1]).unwrap().contains("column day"));
+    }
 }

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 pub(super) use self::jobs::Job;
 pub(super) use self::schedule::{Schedule, Unpublished};
-use super::changes::{Changes, Event, blocked, is_same};
+use super::changes::{Changes, Event, blocked, invalid_date_loss, is_same};
 use super::draft::Draft;
 use super::key_collisions::{KEY_COLLISION, KeyCollisions};
 use super::reports::Reports;
@@ -294,6 +294,10 @@ impl Writer {
         let changes = Changes::new(events, &encoding.row_schema, files.schema(), &encoding.encoder, placeholder)?;
 
         if let Some(loss) = encoding.loss.take() {
+            self.shared.reports.mark(name, Difference::WrongValues, &loss);
+        }
+
+        if let Some(loss) = invalid_date_loss(events) {
             self.shared.reports.mark(name, Difference::WrongValues, &loss);
         }
 
