@@ -5,6 +5,8 @@ pub(crate) mod fixture;
 #[cfg(feature = "slow-tests")]
 mod log;
 #[cfg(feature = "slow-tests")]
+mod logins;
+#[cfg(feature = "slow-tests")]
 mod operations;
 #[cfg(feature = "slow-tests")]
 mod random_changes;

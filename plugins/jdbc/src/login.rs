@@ -11,6 +11,9 @@ use crate::url::JdbcUrl;
 /// How long a connection test waits for a login.
 const TEST_TIMEOUT: Duration = Duration::from_secs(8);
 
+/// MySQL's error number for a client that lacks the user's authentication method.
+pub(crate) const MYSQL_UNSUPPORTED_AUTHENTICATION: u16 = 1251;
+
 /// The names of a connector's settings for each part of a login.
 #[derive(Debug, Clone, Copy)]
 pub struct LoginSettings {
@@ -44,7 +47,9 @@ impl LoginSettings {
         let message = error.to_string();
         let mentions = |patterns: &[&str]| patterns.iter().any(|pattern| message.contains(pattern));
 
-        if has_code("28P01", 1045) || mentions(&["password missing"]) {
+        if error.number() == Some(MYSQL_UNSUPPORTED_AUTHENTICATION) {
+            (self.user, "Give the user a password with a single supported method, or use another user.")
+        } else if has_code("28P01", 1045) || mentions(&["password missing"]) {
             (self.password, "Correct the password or the user name.")
         } else if mentions(&["pg_hba.conf"]) {
             (self.user, "Have an administrator allow this user, database and worker address in pg_hba.conf.")

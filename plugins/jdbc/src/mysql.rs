@@ -1,5 +1,6 @@
 //! Implements the connection to MySQL and MariaDB.
 
+mod authentication;
 mod catalog;
 mod columns;
 mod errors;
@@ -229,11 +230,11 @@ fn wall_clock_query(hours: i32) -> String {
 /// Connects and authenticates. Falls back to plaintext if TLS is only preferred and the server does not support it.
 /// `packet_limit` defaults to the server's `max_allowed_packet`.
 async fn connect(server: &ServerConfig, host: &Host, packet_limit: Option<usize>) -> Result<Conn> {
-    let open = |tls| Conn::new(options(server, host, tls).max_allowed_packet(packet_limit));
+    let open = |tls| authentication::log_in(options(server, host, tls).max_allowed_packet(packet_limit));
     let tls = (server.tls.mode != TlsMode::Disabled).then(|| tls::ssl_options(&server.tls)).transpose()?;
-    let conn = match open(tls).await {
+    let conn = match open(tls).await? {
         Err(Error::Driver(DriverError::NoClientSslFlagFromServer)) if server.tls.mode == TlsMode::Preferred => {
-            open(None).await
+            open(None).await?
         }
         other => other,
     };
