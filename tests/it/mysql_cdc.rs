@@ -13,6 +13,8 @@ mod random_changes;
 #[cfg(feature = "slow-tests")]
 mod records;
 #[cfg(feature = "slow-tests")]
+mod replicas;
+#[cfg(feature = "slow-tests")]
 mod snapshots;
 #[cfg(feature = "slow-tests")]
 mod targets;

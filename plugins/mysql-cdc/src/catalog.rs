@@ -18,7 +18,7 @@ use crate::table::{TableDefinition, TableName};
 
 pub(crate) use cascades::Ancestor;
 pub(crate) use description::Description;
-pub(crate) use queries::account;
+pub(crate) use queries::{account, logs_cascades};
 
 /// The number of tables that one query describes.
 const TABLES_PER_QUERY: usize = 500;
@@ -77,7 +77,6 @@ pub(crate) async fn survey(
     known: &[TableName],
 ) -> Result<BTreeMap<TableName, CatalogTable>> {
     let mut catalog = Catalog::open(session).await?;
-    let detail = if catalog.logs_cascades().await? { Detail::Privileges } else { Detail::ForeignKeys };
 
     let mut seen = catalog.list(filter).await?;
     seen.extend(known.iter().filter(|name| filter.includes(name)).cloned());
@@ -90,7 +89,7 @@ pub(crate) async fn survey(
     while !pending.is_empty() {
         let names = pending.split_off(pending.len().saturating_sub(TABLES_PER_QUERY));
 
-        for (name, description) in catalog.describe(&names, detail).await? {
+        for (name, description) in catalog.describe(&names, Detail::Full).await? {
             if selected.contains(&name) {
                 tables.insert(name.clone(), CatalogTable::new(&name, &description));
             }

@@ -27,6 +27,8 @@ struct Policy {
     sends_markers: bool,
     sends_shapes: bool,
     cascade_rows_max: u64,
+    /// Whether the log may omit cascades. Otherwise, a foreign key that was unknown for a while has done no harm.
+    hides_cascades: AtomicBool,
     rest: SharedRest,
     needs_flush: AtomicBool,
     has_changed: AtomicBool,
@@ -36,6 +38,10 @@ impl Policy {
     /// Has the memos stored before the next record is sent, and not only before its offset.
     fn require_flush(&self) {
         self.needs_flush.store(true, Ordering::Relaxed);
+    }
+
+    fn hides_cascades(&self) -> bool {
+        self.hides_cascades.load(Ordering::Relaxed)
     }
 }
 
@@ -61,6 +67,7 @@ impl Ledger {
             sends_markers: settings.has_copy_markers,
             sends_shapes: settings.provides_shapes,
             cascade_rows_max: settings.cascade_rows_max,
+            hides_cascades: AtomicBool::new(false),
             rest: SharedRest::default(),
             needs_flush: AtomicBool::new(true),
             has_changed: AtomicBool::new(true),
@@ -146,8 +153,21 @@ impl Ledger {
         self.descendants.get(name).into_iter().flatten().map(|(descendant, _)| descendant)
     }
 
+    /// Notes that the log may omit the rows that foreign keys change.
+    pub fn expect_hidden_cascades(&self) {
+        self.policy.hides_cascades.store(true, Ordering::Relaxed);
+    }
+
+    pub fn hides_cascades(&self) -> bool {
+        self.policy.hides_cascades()
+    }
+
     /// Handles a change of a table for each descendant that it `reaches`. Returns whether there was one.
     pub fn cascade(&mut self, name: &TableName, reaches: impl Fn(&Ancestor) -> bool) -> bool {
+        if !self.hides_cascades() {
+            return false;
+        }
+
         let mut has_cascade = false;
 
         for (descendant, _) in self.descendants.get(name).into_iter().flatten().filter(|(_, it)| reaches(it)) {

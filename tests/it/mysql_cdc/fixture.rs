@@ -22,7 +22,10 @@ pub struct Shop {
 impl Shop {
     /// Starts a server with additional command-line options.
     pub fn start(options: &[&str]) -> Shop {
-        let server = logging_server(options);
+        Shop::on(logging_server(options))
+    }
+
+    pub fn on(server: MariaDb) -> Shop {
         server.run(SETUP);
 
         Shop { server }

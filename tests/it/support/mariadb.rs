@@ -14,6 +14,8 @@ const SERVER_PROGRAM: &str = "/usr/sbin/mariadbd";
 const CLIENT_PROGRAM: &str = "/usr/bin/mariadb";
 /// Names a `mysqld` that [`logging_server`] starts instead of MariaDB.
 const MYSQL_VARIABLE: &str = "CONNECT_NODE_TEST_MYSQL";
+/// Names a `mysqld` of version 9.6 or later, which logs the rows that foreign keys change.
+const NEWEST_MYSQL_VARIABLE: &str = "CONNECT_NODE_TEST_NEWEST_MYSQL";
 /// The system user created by Debian's package.
 const USER: &str = "mysql";
 /// Options that reduce memory use and disable disk syncs, because the data does not have to be durable.
@@ -70,8 +72,18 @@ pub fn is_mysql() -> bool {
 
 /// Starts a dedicated server with a full row log and GTIDs. `options` override these defaults.
 pub fn logging_server(options: &[&str]) -> MariaDb {
-    let mysqld = std::env::var(MYSQL_VARIABLE).ok();
-    let server = MariaDb::start(mysqld.as_deref(), &[LOG_OPTIONS, options].concat());
+    start_logging(std::env::var(MYSQL_VARIABLE).ok().as_deref(), options)
+}
+
+/// Like [`logging_server`], for the newest MySQL. Returns `None` unless this run tests MySQL.
+pub fn newest_mysql(options: &[&str]) -> Option<MariaDb> {
+    let mysqld = std::env::var(NEWEST_MYSQL_VARIABLE).ok()?;
+
+    Some(start_logging(Some(&mysqld), options))
+}
+
+fn start_logging(mysqld: Option<&str>, options: &[&str]) -> MariaDb {
+    let server = MariaDb::start(mysqld, &[LOG_OPTIONS, options].concat());
 
     server.unwrap_or_else(|error| panic!("cannot start the server: {error}"))
 }

@@ -26,12 +26,11 @@ const LOCK_WAIT_TIMEOUT: &str = "1205";
 const MYSQL_SETUP: &str =
     "SET information_schema_stats_expiry = 0 /*!80030 , show_gipk_in_create_table_and_information_schema = ON */";
 
-/// Each level includes the previous ones.
-#[derive(Clone, Copy, PartialEq, PartialOrd)]
+#[derive(Clone, Copy, PartialEq)]
 pub(super) enum Detail {
     Definition,
-    Privileges,
-    ForeignKeys,
+    /// Also the privileges and foreign keys.
+    Full,
 }
 
 type Descriptions = BTreeMap<TableName, Result<Description>>;
@@ -57,12 +56,6 @@ impl<'a> Catalog<'a> {
         } else {
             table
         }
-    }
-
-    pub async fn logs_cascades(&mut self) -> Result<bool> {
-        let variables = self.session.variables(&["innodb_native_foreign_keys"]).await?;
-
-        Ok(variables.values().any(|value| value == "OFF"))
     }
 
     /// Lists only the names of tables and views, so that the server opens no table.
@@ -101,10 +94,8 @@ impl<'a> Catalog<'a> {
         self.read_columns(&mut tables).await?;
         self.read_indexes(&mut tables).await?;
 
-        if detail >= Detail::ForeignKeys {
+        if detail == Detail::Full {
             self.read_foreign_keys(&mut tables).await?;
-        }
-        if detail >= Detail::Privileges {
             self.read_privileges_and_actions(&mut tables).await?;
         }
         Ok(tables)
@@ -365,6 +356,18 @@ impl<'a> Catalog<'a> {
 
         Ok(rows.iter().map(|row| strings(row, 0)).collect())
     }
+}
+
+/// Returns whether the server is expected to log all rows that foreign keys change, as MySQL does from 9.6 on. A replica
+/// logs them only if its source does. Each row event has the final say.
+pub(crate) async fn logs_cascades(session: &mut Session) -> Result<bool> {
+    let variables = session.variables(&["innodb_native_foreign_keys"]).await?;
+    if !variables.values().any(|value| value == "OFF") {
+        return Ok(false);
+    }
+
+    let channels = unless_disconnected(session.query_text("SHOW REPLICA STATUS").await)?;
+    Ok(channels.is_ok_and(|channels| channels.is_empty()))
 }
 
 /// Returns the session's account as `GRANT` expects it.

@@ -48,7 +48,9 @@ impl Checks<'_> {
         self.check_spelling(&tables);
         self.check_definitions(&tables);
         self.check_keys(&tables);
-        self.check_cascades(&tables);
+        if !catalog::logs_cascades(&mut self.session).await? {
+            self.check_cascades(&tables);
+        }
         self.check_privileges(&tables).await?;
 
         let audit = self.audit(&tables, &all);
@@ -162,7 +164,8 @@ impl Checks<'_> {
         }
 
         if !large.is_empty() {
-            let remedy = "A copy then verifies and repairs them, which reads them in full. MySQL 9.6 logs cascades.";
+            let remedy = "A copy then verifies and repairs them, which reads them in full. MySQL 9.6 logs cascades, \
+                          unless it replicates an older server.";
             self.test.warning(FOREIGN_KEYS, CASCADE_COPY_MAX_ROWS, describe("marked", large), remedy);
         }
     }

@@ -57,8 +57,7 @@ fn parse(body: &[u8], flavor: Flavor) -> Result<TableMap, String> {
 
 fn decode(map: &TableMap, kind: RowsKind, body: Vec<u8>) -> Result<Vec<Change>, String> {
     let mut changes = Vec::new();
-    let result =
-        map.decode(&RowsEvent { table_id: 1, kind, checks_foreign_keys: true, body: body.into() }, &mut changes);
+    let result = map.decode(&RowsEvent { table_id: 1, kind, flags: 0, body: body.into() }, &mut changes);
 
     assert!(result.is_ok() || changes.is_empty());
     result.map(|()| changes)

@@ -201,10 +201,14 @@ impl Run<'_> {
         let mut changes = Vec::new();
         let decoded = mapping.map.as_ref().map(|map| map.decode(event, &mut changes).map(|()| &map.definition));
 
-        if mapping.has_descendants && event.checks_foreign_keys {
+        let may_hide_cascades = event.may_hide_cascades(self.session.server().flavor);
+        if may_hide_cascades {
+            self.emitter.ledger.expect_hidden_cascades();
+        }
+
+        if mapping.has_descendants && may_hide_cascades {
             transaction.has_cascade |=
                 self.emitter.ledger.cascade(&mapping.name, |ancestor| match (&event.kind, &decoded) {
-                    (RowsKind::Insert, _) => false,
                     (RowsKind::Delete, _) => ancestor.on_delete,
                     (_, Some(Ok(definition))) => {
                         ancestor.on_update.iter().any(|it| may_change(it, definition, &changes))

@@ -42,6 +42,10 @@ impl Survey {
         let started_at = Instant::now();
         let tables = catalog::survey(session, &settings.tables, &emitter.ledger.present_tables()).await?;
 
+        if !catalog::logs_cascades(session).await? {
+            emitter.ledger.expect_hidden_cascades();
+        }
+
         let known = emitter.ledger.entries().map(Entry::name);
         let absent = known.filter(|name| !tables.contains_key(name) || !emitter.selects(name)).cloned().collect();
 
@@ -171,7 +175,8 @@ impl Run<'_> {
 
     fn apply_table(&mut self, table: CatalogTable) -> std::result::Result<(), String> {
         let definition = table.definition?;
-        self.emitter.entry(&definition.name).on_survey(table.ancestors, table.estimated_rows, table.warning);
+        let warning = table.warning.filter(|_| self.emitter.ledger.hides_cascades());
+        self.emitter.entry(&definition.name).on_survey(table.ancestors, table.estimated_rows, warning);
 
         if self.surveys.definitions.get(&definition.name) != Some(&definition) {
             let origin = self.present_origin();

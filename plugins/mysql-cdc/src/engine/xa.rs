@@ -45,6 +45,10 @@ impl Run<'_> {
             ledger.doubt_all("an XA transaction was committed whose rows may precede the first copy");
         }
 
+        if !ledger.hides_cascades() {
+            return;
+        }
+
         // A verification may have removed the marks of its cascades, which it could not see.
         for entry in ledger.entries_mut().filter(|entry| !entry.ancestors().is_empty()) {
             if prepared.as_ref().is_none_or(|prepared| prepared.may_cascade_to(entry)) {

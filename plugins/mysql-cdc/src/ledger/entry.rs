@@ -311,7 +311,7 @@ impl Entry {
         }
         self.set_problem(None);
 
-        if has_new_ancestor && self.was_defined() && self.policy.sends_markers {
+        if has_new_ancestor && self.was_defined() && self.policy.sends_markers && self.policy.hides_cascades() {
             self.on_cascade();
         }
         if has_changed {

@@ -5,6 +5,7 @@ use connect_api::testing::props;
 
 use super::layout::Layout;
 use super::{Attempt, Entry, Ledger};
+use crate::catalog::Ancestor;
 use crate::settings::Settings;
 use crate::table::{Column, ColumnType, TableDefinition, TableName};
 
@@ -104,6 +105,24 @@ async fn constant_doubt_has_a_bounded_load_and_starves_no_table() {
 
     assert!(copies.iter().all(|count| *count >= 10), "{copies:?}");
     assert!(copies.iter().sum::<usize>() * ROWS / SECONDS <= 6000, "{copies:?}");
+}
+
+#[tokio::test]
+async fn new_foreign_key_needs_a_copy_only_if_the_log_may_omit_cascades() {
+    for hides_cascades in [false, true] {
+        let mut ledger = start(&TableReporter::default()).await;
+        if hides_cascades {
+            ledger.expect_hidden_cascades();
+        }
+
+        let child = table(&mut ledger, "child");
+        let attempt = send_copy(child, 1);
+        child.on_commit(attempt);
+
+        let parent = Ancestor { table: TableName::new("shop", "parent"), on_delete: true, on_update: Vec::new() };
+        child.on_survey(vec![parent], 1, None);
+        assert_eq!(child.awaits_rows(), hides_cascades);
+    }
 }
 
 #[test]

@@ -11,6 +11,7 @@ use mysql_async::binlog::{BinlogChecksumAlg, EventFlags};
 use uuid::Uuid;
 
 use super::gtid::{Gtid, GtidSource, MariaDbGtid};
+use crate::session::Flavor;
 use crate::table::TableName;
 
 /// The type codes of events. MariaDB's own start at 160.
@@ -118,9 +119,23 @@ pub(crate) enum RowsKind {
 pub(crate) struct RowsEvent {
     pub table_id: u64,
     pub kind: RowsKind,
-    pub checks_foreign_keys: bool,
+    pub flags: u16,
     /// The column count, the column bitmaps and the uncompressed rows.
     pub body: Bytes,
+}
+
+impl RowsEvent {
+    /// Returns whether foreign keys may have changed other rows, for which the log has no events.
+    pub fn may_hide_cascades(&self, flavor: Flavor) -> bool {
+        const NO_FOREIGN_KEY_CHECKS: u16 = 1 << 1;
+        /// MySQL sets it if its SQL layer has applied the foreign keys instead of InnoDB, and so has logged their rows.
+        const USE_SQL_FOREIGN_KEY: u16 = 1 << 4;
+
+        let checks_foreign_keys = self.flags & NO_FOREIGN_KEY_CHECKS == 0;
+        let logs_cascades = flavor == Flavor::MySql && self.flags & USE_SQL_FOREIGN_KEY != 0;
+
+        self.kind != RowsKind::Insert && checks_foreign_keys && !logs_cascades
+    }
 }
 
 /// The layout of a row event.
@@ -149,8 +164,6 @@ impl RowsFormat {
     }
 
     pub fn parse(&self, event: Event) -> Option<RowsEvent> {
-        const NO_FOREIGN_KEY_CHECKS: u16 = 2;
-
         let mut input = event.data();
         let table_id = input.try_get_uint_le(TABLE_ID_BYTES).ok()?;
         let flags = input.try_get_u16_le().ok()?;
@@ -166,7 +179,7 @@ impl RowsFormat {
             Bytes::from_owner(EventTail { start: event.data().len() - input.len(), event })
         };
 
-        Some(RowsEvent { table_id, kind: self.kind, checks_foreign_keys: flags & NO_FOREIGN_KEY_CHECKS == 0, body })
+        Some(RowsEvent { table_id, kind: self.kind, flags, body })
     }
 
     /// The column count and the bitmaps are not compressed.
@@ -392,4 +405,25 @@ fn checksum(header: BinlogEventHeader, data: &[u8]) -> [u8; 4] {
     hasher.update(&bytes);
     hasher.update(data);
     hasher.finalize().to_le_bytes()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flags_tell_whether_cascades_are_logged() {
+        for (kind, flags, flavor, expected) in [
+            (RowsKind::Delete, 0x01, Flavor::MySql, true),
+            (RowsKind::Update, 0x00, Flavor::MySql, true),
+            (RowsKind::Delete, 0x11, Flavor::MySql, false),
+            (RowsKind::Delete, 0x11, Flavor::MariaDb, true),
+            (RowsKind::Delete, 0x03, Flavor::MariaDb, false),
+            (RowsKind::Insert, 0x01, Flavor::MySql, false),
+        ] {
+            let event = RowsEvent { table_id: 1, kind, flags, body: Bytes::new() };
+
+            assert_eq!(event.may_hide_cascades(flavor), expected, "{event:?} on {flavor:?}");
+        }
+    }
 }

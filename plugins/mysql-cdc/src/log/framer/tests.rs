@@ -217,7 +217,7 @@ fn compressed_events_are_inflated_to_their_exact_length() {
 
     let output = framer.feed(&[mariadb_gtid(0, 0), update(4), statement]).unwrap();
     let [_, LogEvent::Rows(rows), LogEvent::Query(query)] = &output[..] else { panic!("{output:?}") };
-    assert_eq!((rows.table_id, rows.checks_foreign_keys, &rows.body[..]), (7, false, &b"\x01\x01\x01rows"[..]));
+    assert_eq!((rows.table_id, rows.flags, &rows.body[..]), (7, 2, &b"\x01\x01\x01rows"[..]));
     assert_eq!(query.text, b"DO 1");
 
     for length in [3, 5] {
