@@ -6,6 +6,7 @@ export MDBOOK_VERSION=0.5.2 LYCHEE_VERSION=0.23.0
 # The oldest and the newest version that connect-node supports.
 export OLDEST_POSTGRES=10 NEWEST_POSTGRES=18
 export TESTED_MYSQL=8.4
+NEWEST_MYSQL=9.6
 # Tools are installed here once and shared by all clones.
 export TOOL_CACHE=${XDG_CACHE_HOME:-$HOME/.cache}/connect-node-ci
 
@@ -105,8 +106,10 @@ prefer_newest_postgres() {
 # Makes the tests of the MySQL source use MySQL from conda-forge instead of Debian's MariaDB.
 select_mysql() {
     (install_conda_packages "mysql-$TESTED_MYSQL" "mysql-server=$TESTED_MYSQL")
+    (install_conda_packages "mysql-$NEWEST_MYSQL" "mysql-server=$NEWEST_MYSQL")
 
     export CONNECT_NODE_TEST_MYSQL=$TOOL_CACHE/mysql-$TESTED_MYSQL/bin/mysqld
+    export CONNECT_NODE_TEST_NEWEST_MYSQL=$TOOL_CACHE/mysql-$NEWEST_MYSQL/bin/mysqld
 }
 
 # Puts a newer Node.js on the PATH if the installed one is too old for oidc-provider and Azurite, as Debian's is.
