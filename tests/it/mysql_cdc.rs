@@ -1,6 +1,8 @@
 //! Tests the source for MySQL and MariaDB against a real server. `CONNECT_NODE_TEST_MYSQL` names a `mysqld` to use
 //! instead of Debian's MariaDB.
 
+#[cfg(feature = "slow-tests")]
+mod dates;
 pub(crate) mod fixture;
 #[cfg(feature = "slow-tests")]
 mod log;

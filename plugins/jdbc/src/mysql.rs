@@ -37,10 +37,12 @@ const SET_UTC_TIME_ZONE: &str = "SET time_zone = '+00:00'";
 const SET_AUTOCOMMIT: &str = "SET autocommit = 1";
 /// Makes a string that is too long for its column an error instead of truncating it, as Java's drivers do.
 const SET_STRICT_MODE: &str = "SET sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'STRICT_TRANS_TABLES')";
-/// Skips foreign keys, keeps a zero in a date or `AUTO_INCREMENT` column, and limits the wait for a locked row.
+/// Skips foreign keys, keeps invalid dates and a zero in an `AUTO_INCREMENT` column, and limits the wait for a locked
+/// row.
 const SET_REPLICA: &str = "SET foreign_key_checks = 0, innodb_lock_wait_timeout = @@lock_wait_timeout, \
-                           sql_mode = REPLACE(REPLACE(CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'NO_AUTO_VALUE_ON_ZERO'), \
-                           'NO_ZERO_DATE,', ''), 'TRADITIONAL,', '')";
+                           sql_mode = REPLACE(REPLACE(REPLACE(\
+                           CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES'), \
+                           'NO_ZERO_DATE,', ''), 'NO_ZERO_IN_DATE,', ''), 'TRADITIONAL,', '')";
 /// The number of prepared statements that the driver caches. It is small because a prepared statement with many
 /// parameters uses a lot of server memory.
 const STATEMENT_CACHE_SIZE: usize = 8;

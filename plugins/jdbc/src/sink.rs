@@ -41,6 +41,7 @@ mod layout;
 mod memos;
 mod moved_rows;
 mod moving;
+mod mysql_dates;
 mod names;
 mod nul;
 mod positions;
@@ -150,6 +151,7 @@ pub struct JdbcSinkTask {
     running: Option<RunningTask>,
     /// Takes the place of `running` in replicate mode.
     replication: Option<Replicator>,
+    is_mysql: bool,
 }
 
 #[async_trait]
@@ -172,6 +174,7 @@ impl SinkTask for JdbcSinkTask {
         }
 
         if settings.replicates() {
+            self.is_mysql = settings.database.dialect().product == crate::Product::MySql;
             self.replication = Some(Replicator::start(self.context.clone(), settings, writer).await?);
             return Ok(());
         }
@@ -196,7 +199,9 @@ impl SinkTask for JdbcSinkTask {
 
     async fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
         if let Some(replication) = &mut self.replication {
-            return replication.put(records).await.inspect_err(|_| self.context.timeout(retries::REPLICATION_DELAY));
+            let records = if self.is_mysql { mysql_dates::restore(records) } else { records.into() };
+
+            return replication.put(&records).await.inspect_err(|_| self.context.timeout(retries::REPLICATION_DELAY));
         }
 
         let Some(running) = &mut self.running else {

@@ -28,8 +28,7 @@ const WRITING_TRANSACTIONS: &str = "\
 
 const UNSEEN_TRANSACTIONS: &str = "Uncommitted writes were not checked, because the source's user lacks PROCESS.";
 const OTHER_SESSIONS: &str = "Uncommitted writes were not checked in sessions with another default database.";
-const ZERO_DATES: &str = "A zero date is NULL in the target, unless its column is NOT NULL in both databases. \
-                          Statements that involve zero dates need an empty sql_mode.";
+const ZERO_DATES: &str = "Statements that involve zero dates need an empty sql_mode.";
 
 struct MySqlMover {
     settings: Settings,

@@ -92,6 +92,8 @@ pub(crate) struct RecordSettings {
     pub has_headers: bool,
     pub is_compact: bool,
     pub skips_unchanged: bool,
+    /// Whether a header has the invalid dates of an event, so that its sink decides whether they are lost.
+    pub lists_invalid_dates: bool,
 }
 
 /// Validates the configuration and returns each setting with its errors.
@@ -171,6 +173,7 @@ impl RecordSettings {
             has_headers: config.bool(EXTENDED_HEADERS_ENABLED),
             is_compact: config.bool(COMPACT_ENVELOPE),
             skips_unchanged: config.bool(SKIP_MESSAGES_WITHOUT_CHANGE),
+            lists_invalid_dates: provides_positions(config)?,
         })
     }
 }

@@ -6,6 +6,7 @@ use connect_api::Value;
 use serde::{Deserialize, Serialize};
 
 use crate::values::Charset;
+use crate::values::temporal::DateTime;
 
 /// An unquoted name, spelled as in the catalog.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -85,6 +86,8 @@ pub(crate) struct Row {
     pub values: Vec<Value>,
     /// The columns whose values an event cannot hold, such as February 30.
     pub lossy_columns: Vec<usize>,
+    /// The columns whose nulls stand for a zero date or another date that no calendar has, each with that date.
+    pub invalid_dates: Vec<(usize, DateTime)>,
 }
 
 #[derive(Debug, Clone, PartialEq)]

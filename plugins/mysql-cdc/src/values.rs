@@ -9,6 +9,7 @@ pub(crate) mod temporal;
 use bytes::Bytes;
 use connect_api::{Decimal, Value};
 
+use self::temporal::DateTime;
 use crate::table::{Column, Row};
 
 pub(crate) use charset::{Charset, Collations};
@@ -20,6 +21,8 @@ pub(crate) use strings::{from_bytes, text};
 pub(crate) enum ValueError {
     /// The server accepts the value, but an event can hold only this substitute.
     Lossy(Value),
+    /// The server accepts the date, but no calendar has it. An event has a null instead.
+    InvalidDate(DateTime),
     /// The input is not a value of the column's type.
     Malformed,
 }
@@ -28,7 +31,7 @@ pub(crate) type Converted = Result<Value, ValueError>;
 
 impl Row {
     pub fn with_capacity(columns: usize) -> Row {
-        Row { values: Vec::with_capacity(columns), lossy_columns: Vec::new() }
+        Row { values: Vec::with_capacity(columns), ..Row::default() }
     }
 
     /// Appends the value of the next column.
@@ -40,10 +43,26 @@ impl Row {
                 self.lossy_columns.push(self.values.len());
                 self.values.push(substitute);
             }
+            Err(ValueError::InvalidDate(date)) => {
+                if !date.is_zero() {
+                    self.lossy_columns.push(self.values.len());
+                }
+                self.invalid_dates.push((self.values.len(), date));
+                self.values.push(Value::Null);
+            }
             Err(ValueError::Malformed) => return Err(malformed(column)),
         }
 
         Ok(())
+    }
+
+    pub fn invalid_date(&self, column: usize) -> Option<DateTime> {
+        self.invalid_dates.iter().find(|(index, _)| *index == column).map(|(_, date)| *date)
+    }
+
+    /// Returns whether two rows have the same value in a column, even if that is an invalid date.
+    pub fn has_same_value(&self, other: &Row, column: usize) -> bool {
+        self.values.get(column) == other.values.get(column) && self.invalid_date(column) == other.invalid_date(column)
     }
 
     /// Marks the zero dates in the key as lossy, because a null does not identify a row.

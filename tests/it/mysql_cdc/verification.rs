@@ -115,5 +115,5 @@ async fn impossible_date_differs_and_keeps_its_mark() {
 
     let report = pipeline.copy.run(&["verify", "copy-sink"]).await.expect(3, &["changed: id=2"]);
     assert!(!report.stdout.contains("id=1"));
-    assert!(pipeline.copy.problem().await.is_some());
+    assert!(pipeline.copy.sink_problem().await.unwrap().to_string().contains("days"));
 }

@@ -5,7 +5,7 @@
 
 use mysql_async::Value;
 
-use super::write::is_exact_number;
+use super::write::{is_exact_number, is_nullable_date, is_zero_date};
 use crate::table::Column;
 
 /// The server reads a number with more digits inexactly.
@@ -34,6 +34,8 @@ pub(super) fn inline(sql: &str, columns: &[&Column], rows: &[Vec<Value>]) -> Opt
 fn literal(column: &Column, value: &Value) -> Option<String> {
     Some(match (value, column.type_word()) {
         (Value::NULL, _) => "NULL".to_owned(),
+        // A delete that does not find this value has to try null too.
+        _ if is_zero_date(value) && is_nullable_date(column) => return None,
         (Value::Bytes(bytes), _) => bytes_literal(column, bytes)?,
         (Value::Int(number), word) if word == "bit" || is_exact_number(column) => number.to_string(),
         (Value::UInt(number), "bit") => number.to_string(),

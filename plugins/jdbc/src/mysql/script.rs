@@ -1,6 +1,5 @@
 //! Runs a transaction with a [`Prelude`] in two round trips: one for the guard, and one for all small statements.
 
-use mysql_async::Params;
 use mysql_async::prelude::Queryable;
 
 use super::Connection;
@@ -92,16 +91,12 @@ impl Connection {
 
     /// Runs the deletes for a table without a key, and fails if one finds no row.
     async fn delete_existing(&mut self, statement: PreparedWrite, write: &Write<'_>) -> Result<()> {
-        'rows: for row in statement.rows {
-            for sql in [&statement.sql].into_iter().chain(&statement.inexact_sql) {
-                let result = self.conn.exec_drop(sql.as_str(), Params::Positional(row.clone())).await;
-                result.map_err(|error| to_write_error(write, &error))?;
+        for row in &statement.rows {
+            let was_found = self.delete_row(&statement, row).await.map_err(|error| to_write_error(write, &error))?;
 
-                if self.conn.affected_rows() > 0 {
-                    continue 'rows;
-                }
+            if !was_found {
+                return Err(missing_row_error());
             }
-            return Err(missing_row_error());
         }
         Ok(())
     }

@@ -36,6 +36,9 @@ pub(super) struct PreparedWrite {
     /// A delete with the same parameters that compares by collation. It runs for each row that `sql` does not find,
     /// because a trigger may have changed the case of a value.
     pub inexact_sql: Option<String>,
+    /// The values of a deleted row that belong to nullable date columns. Release 0.5.0 has stored null there for a
+    /// zero date, so a row that is not found otherwise is also tried with that.
+    pub nullable_dates: Vec<usize>,
     /// The index of the write's column for each value of a row.
     pub order: Vec<usize>,
     pub rows: Vec<Vec<MySqlValue>>,
@@ -82,10 +85,17 @@ impl Connection {
     }
 
     pub(super) async fn send(&mut self, statement: PreparedWrite, write: &Write<'_>) -> Result<()> {
-        let PreparedWrite { sql, inexact_sql, rows, is_per_row, .. } = statement;
-        let result = if let Some(inexact_sql) = inexact_sql {
-            self.delete_each(&sql, &inexact_sql, rows).await
-        } else if is_per_row {
+        let has_zero_date = |row: &Vec<MySqlValue>| without_zero_dates(row, &statement.nullable_dates).is_some();
+
+        if statement.inexact_sql.is_some() || statement.rows.iter().any(has_zero_date) {
+            for row in &statement.rows {
+                self.delete_row(&statement, row).await.map_err(|error| to_write_error(write, &error))?;
+            }
+            return Ok(());
+        }
+
+        let PreparedWrite { sql, rows, is_per_row, .. } = statement;
+        let result = if is_per_row {
             self.conn.exec_batch(sql, rows.into_iter().map(Params::Positional)).await
         } else {
             let is_ordered_delete = write.action == WriteAction::Delete && rows.len() > 1;
@@ -99,21 +109,43 @@ impl Connection {
         result.map_err(|error| to_write_error(write, &error))
     }
 
-    async fn delete_each(
+    /// Deletes one row of a table without a key. Returns whether it has found one.
+    pub(super) async fn delete_row(
         &mut self,
-        sql: &str,
-        inexact_sql: &str,
-        rows: Vec<Vec<MySqlValue>>,
-    ) -> mysql_async::Result<()> {
-        for row in rows {
-            self.conn.exec_drop(sql, Params::Positional(row.clone())).await?;
+        statement: &PreparedWrite,
+        row: &[MySqlValue],
+    ) -> mysql_async::Result<bool> {
+        let with_nulls = without_zero_dates(row, &statement.nullable_dates);
+        let variants: Vec<&[MySqlValue]> = [row].into_iter().chain(with_nulls.as_deref()).collect();
 
-            if self.conn.affected_rows() == 0 {
-                self.conn.exec_drop(inexact_sql, Params::Positional(row)).await?;
+        for sql in [&statement.sql].into_iter().chain(&statement.inexact_sql) {
+            for values in &variants {
+                self.conn.exec_drop(sql.as_str(), Params::Positional(values.to_vec())).await?;
+
+                if self.conn.affected_rows() > 0 {
+                    return Ok(true);
+                }
             }
         }
-        Ok(())
+        Ok(false)
     }
+}
+
+pub(super) fn is_nullable_date(column: &Column) -> bool {
+    column.is_nullable && matches!(column.type_word(), "date" | "datetime" | "timestamp")
+}
+
+pub(super) fn is_zero_date(value: &MySqlValue) -> bool {
+    matches!(value, MySqlValue::Bytes(text) if matches!(&text[..], b"0000-00-00" | b"0000-00-00 00:00:00"))
+}
+
+/// Replaces the zero dates at these positions with null. Returns `None` if there are none.
+fn without_zero_dates(row: &[MySqlValue], positions: &[usize]) -> Option<Vec<MySqlValue>> {
+    let mut replaced = None;
+    for position in positions.iter().filter(|position| is_zero_date(&row[**position])) {
+        replaced.get_or_insert_with(|| row.to_vec())[*position] = MySqlValue::NULL;
+    }
+    replaced
 }
 
 /// Splits a write into statements. The server closes the connection if the SQL or the values of a statement exceed
@@ -162,7 +194,14 @@ fn prepare(write: &Write<'_>, settings: &Settings, max_packet: usize) -> Result<
             .then(|| dialect.delete_one(write.target(), |name| collated_params(write, name)))
             .filter(|inexact_sql| *inexact_sql != sql);
 
-        PreparedWrite { sql, inexact_sql, order: order.clone(), rows, is_per_row }
+        let nullable_dates = match write.action {
+            WriteAction::DeleteOne => {
+                (0..order.len()).filter(|position| is_nullable_date(columns[order[*position]])).collect()
+            }
+            _ => Vec::new(),
+        };
+
+        PreparedWrite { sql, inexact_sql, nullable_dates, order: order.clone(), rows, is_per_row }
     };
     Ok(chunks.into_iter().map(prepared).collect())
 }

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use connect_api::{Bytes, SchemaType, Struct, Value};
-use connect_change_events::{FieldType, to_json};
+use connect_change_events::{FieldType, InvalidDate, to_json};
 
 use super::capacity::Capacity;
 use super::layout::ColumnField;
+use super::mysql_dates;
 use crate::error::{Result, SqlError};
 use crate::text::write_hex;
 use crate::{Column, Product, ZERO_DATE_PARAMETER};
@@ -68,7 +69,12 @@ impl<'a> Binding<'a> {
         })
     }
 
-    /// Returns whether null is written as the zero date for which it stands.
+    /// Returns whether a date in 1 BC is written as one in the year 0. A `TIMESTAMP` starts in 1970.
+    pub fn has_year_zero(&self) -> bool {
+        self.product == Product::MySql && matches!(self.column.type_word(), "date" | "datetime")
+    }
+
+    /// Returns whether null is written as the zero date, for a source that does not list its invalid dates.
     pub fn restores_zero_dates(&self) -> bool {
         self.product == Product::MySql
             && !self.column.is_nullable
@@ -86,8 +92,12 @@ impl<'a> Binding<'a> {
     fn convert_as(&self, field_type: &FieldType, value: &Value) -> Option<Value> {
         let is_mysql = self.product == Product::MySql;
 
+        if is_mysql && let Some(date) = mysql_dates::text(field_type, value) {
+            return Some(date.into());
+        }
+
         match (field_type, value, self.capacity) {
-            (_, Value::Null, _) if self.restores_zero_dates() => return Some(Value::text("0000-00-00")),
+            (_, Value::Null, _) if self.restores_zero_dates() => return Some(Value::text(InvalidDate::ZERO)),
             (FieldType::Array(element_type), Value::Array(elements), _) if self.column.is_array() => {
                 let elements = elements.iter().map(|element| self.convert_as(element_type, element));
                 return elements.collect::<Option<Vec<Value>>>().map(Value::from);
@@ -114,6 +124,10 @@ impl<'a> Binding<'a> {
     fn adapt(&self, field_type: &FieldType, value: Value) -> Option<Value> {
         let is_mysql = self.product == Product::MySql;
         let is_sqlite = self.product == Product::Sqlite;
+
+        if let Some(date) = value.as_str().and_then(mysql_dates::in_year_zero).filter(|_| self.has_year_zero()) {
+            return Some(date.into());
+        }
 
         Some(match (&value, self.capacity) {
             (Value::Array(_), _) => to_json(&value).into(),

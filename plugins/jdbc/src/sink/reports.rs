@@ -7,7 +7,7 @@ use std::time::SystemTime;
 
 use connect_api::tables::{Difference, TableReporter, TableState, TableStatus};
 use connect_api::{Condition, HealthReporter, SchemaType, SinkRecord};
-use connect_change_events::{ChangeEvent, FieldType, ShapeEvent, new_column_loss};
+use connect_change_events::{ChangeEvent, FieldType, InvalidDate, ShapeEvent, new_column_loss};
 
 use super::batch::Batch;
 use super::capacity::{Capacity, is_numeric_code};
@@ -192,6 +192,9 @@ impl Reports {
             return;
         }
 
+        if let Some(loss) = rows.clone().find_map(|row| InvalidDate::loss(batch.record(row))) {
+            self.mark(&target.table, Difference::WrongValues, loss);
+        }
         if let Some(field) = target.layout.replaced_null(rows.map(|row| batch.record(row))) {
             let message = format!("NULL in column {} was stored as the column's default. {NULL_REMEDY}", field.name);
             self.mark(&target.table, Difference::WrongValues, message);

@@ -86,7 +86,9 @@ fn decodes_each_stored_form() {
 fn february_30_is_lossy() {
     let map = parse(&map_body(10, "", ""), Flavor::MySql).unwrap();
 
-    assert_eq!(inserted(&map, "01ff 00 5ed00f"), Row { values: vec![Value::Null], lossy_columns: vec![0] });
+    let row = inserted(&map, "01ff 00 5ed00f");
+    assert_eq!(row.invalid_date(0).unwrap().to_string(), "2024-02-30");
+    assert_eq!((row.values, row.lossy_columns), (vec![Value::Null], vec![0]));
 }
 
 #[test]

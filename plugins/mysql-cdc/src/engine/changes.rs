@@ -258,7 +258,7 @@ fn may_change(column: &str, definition: &TableDefinition, changes: &[Change]) ->
 
     changes.iter().any(|change| match change {
         Change::Update { before, after } => {
-            before.values[index] != after.values[index] || before.lossy_columns.contains(&index)
+            !before.has_same_value(after, index) || before.lossy_columns.contains(&index)
         }
         _ => false,
     })

@@ -192,12 +192,10 @@ impl Emitter {
             };
         }
 
-        if let Change::Read(row) | Change::Insert(row) | Change::Update { after: row, .. } = &change {
-            let is_sent = |column: &&usize| version.records.fields().iter().any(|field| field.0 == **column);
-
-            if let Some(&column) = row.lossy_columns.iter().find(is_sent) {
-                self.entry(name).on_lossy_value(&columns[column].name);
-            }
+        if let Change::Read(row) | Change::Insert(row) | Change::Update { after: row, .. } = &change
+            && let Some(column) = version.records.lossy_column(row)
+        {
+            self.entry(name).on_lossy_value(&columns[column].name);
         }
 
         let start = self.records.len();

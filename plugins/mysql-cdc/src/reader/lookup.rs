@@ -14,7 +14,7 @@ use crate::hex;
 use crate::log::LogOffset;
 use crate::session::Session;
 use crate::table::{Change, Column, ColumnType, Row, TableDefinition, quote};
-use crate::values::read_value;
+use crate::values::{Converted, ValueError, read_value, temporal};
 
 const RESULT_BYTES_MAX: usize = 256 << 20;
 
@@ -45,7 +45,7 @@ pub(crate) async fn look_up(
     }
 
     for row in &found.rows {
-        absent.retain(|key| definition.key.iter().any(|index| key.values[*index] != row.values[*index]));
+        absent.retain(|key| definition.key.iter().any(|index| !key.has_same_value(row, *index)));
     }
 
     // The row may exist, with the bytes that this character has replaced.
@@ -67,25 +67,28 @@ fn parse_key(definition: &TableDefinition, table: &Description, key: &[String]) 
         return None;
     }
 
-    let mut row = Row { values: vec![Value::Null; definition.columns.len()], lossy_columns: Vec::new() };
+    let mut row = Row { values: vec![Value::Null; definition.columns.len()], ..Row::default() };
     let mut conditions = Vec::new();
 
     for (index, text) in definition.key.iter().zip(key) {
         let (value, condition) = parse_part(&definition.columns[*index], table, text)?;
 
-        row.values[*index] = value;
+        match value {
+            Err(ValueError::InvalidDate(date)) => row.invalid_dates.push((*index, date)),
+            value => row.values[*index] = value.ok()?,
+        }
         conditions.push(condition);
     }
     Some((row, conditions.join(" AND ")))
 }
 
-fn parse_part(column: &Column, table: &Description, text: &str) -> Option<(Value, String)> {
+fn parse_part(column: &Column, table: &Description, text: &str) -> Option<(Converted, String)> {
     use ColumnType::*;
 
     let name = quote(&column.name);
     match &column.column_type {
         // An invalid value has the number 0, and reads as an empty label.
-        Enum { .. } if text.is_empty() => Some((String::new().into(), format!("({name} = '' OR {name} = 0)"))),
+        Enum { .. } if text.is_empty() => Some((Ok(String::new().into()), format!("({name} = '' OR {name} = 0)"))),
         Char { .. } | VarChar { .. } | Text { .. } | Enum { .. } | Set { .. } => {
             let stored = table.column(&column.name)?;
             let [charset, collation] =
@@ -93,14 +96,13 @@ fn parse_part(column: &Column, table: &Description, text: &str) -> Option<(Value
 
             // An implicit conversion would fail for a character that the column cannot hold.
             let string = format!("CONVERT(_utf8mb4 x'{}' USING {charset}) COLLATE {collation}", hex::encode(text));
-            Some((text.to_owned().into(), format!("{name} = {string}")))
+            Some((Ok(text.to_owned().into()), format!("{name} = {string}")))
         }
         other => {
             let raw = parse_value(other, text)?;
             let literal = literal(other, &to_text(other, &raw))?;
-            let value = read_value(column, raw).ok().filter(|value| !value.is_null())?;
 
-            Some((value, format!("{name} = {literal}")))
+            Some((read_value(column, raw), format!("{name} = {literal}")))
         }
     }
 }
@@ -116,12 +118,17 @@ fn parse_value(column_type: &ColumnType, text: &str) -> Option<SqlValue> {
         Double => SqlValue::Double(text.parse().ok()?),
         Bit { .. } => SqlValue::UInt(u64::from_str_radix(text, 2).ok()?),
         Date | DateTime { .. } | Timestamp { .. } => {
-            let time: jiff::civil::DateTime = text.parse().ok()?;
-            let [month, day, hour, minute, second] =
-                [time.month(), time.day(), time.hour(), time.minute(), time.second()].map(i8::unsigned_abs);
-            let micros = time.subsec_nanosecond().unsigned_abs() / 1000;
+            let time = match text.strip_suffix(" BC") {
+                Some(text) => temporal::DateTime::parse(&format!("0000-{}", text.strip_prefix("0001-")?))?,
+                None => temporal::DateTime::parse(text)?,
+            };
 
-            SqlValue::Date(time.year().try_into().ok()?, month, day, hour, minute, second, micros)
+            let seconds = time.micros / temporal::MICROS_PER_SECOND;
+            let micros = time.micros % temporal::MICROS_PER_SECOND;
+            let [month, day, hour, minute, second] =
+                [time.month, time.day, seconds / 3600, seconds / 60 % 60, seconds % 60].map(|number| number as u8);
+
+            SqlValue::Date(time.year as u16, month, day, hour, minute, second, micros as u32)
         }
         Time { .. } => {
             let (hours, rest) = text.strip_prefix('-').unwrap_or(text).split_once(':')?;
@@ -153,7 +160,10 @@ mod tests {
             (ColumnType::VarBinary { length: 4 }, "\\x00ff", Some("`k` = _binary x'00ff'")),
             (ColumnType::Decimal { precision: 5, scale: 2 }, "1 OR 1", None),
             (ColumnType::Double, "NaN", None),
-            (ColumnType::Date, "2024-02-30", None),
+            (ColumnType::Date, "2024-02-30", Some("`k` = '2024-02-30'")),
+            (ColumnType::DateTime { precision: 0 }, "0001-05-17 12:00:00 BC", Some("`k` = '0000-05-17 12:00:00'")),
+            (ColumnType::Date, "2024-02-32", None),
+            (ColumnType::Date, "0044-03-15 BC", None),
         ] {
             let column = Column { name: "k".into(), column_type, is_nullable: false };
             let condition = parse_part(&column, &Description::default(), text).map(|(_, condition)| condition);

@@ -3,8 +3,8 @@
 use connect_api::{ConnectError, Record, Result, SchemaAndValue, SchemaBuilder, SchemaRef, Struct, Value};
 use connect_capture::envelope::{CREATE, DELETE, Envelope, EventParts, READ, TRUNCATE, UPDATE};
 use connect_capture::{SkippedOperations, now_nanos};
-use connect_change_events::TableShape;
 use connect_change_events::shape::ColumnShape;
+use connect_change_events::{EventPart, InvalidDate, TableShape};
 use twox_hash::XxHash3_64;
 
 use super::RecordFactory;
@@ -26,6 +26,9 @@ pub(crate) struct TableRecords {
     source: SourceBlocks,
     skipped: SkippedOperations,
     skips_unchanged: bool,
+    lists_invalid_dates: bool,
+    /// The field of each column of the key.
+    key_fields: Vec<String>,
 }
 
 impl TableRecords {
@@ -67,6 +70,8 @@ impl TableRecords {
             source: SourceBlocks::new(factory.source.clone(), &table.name),
             skipped: factory.skipped.clone(),
             skips_unchanged: settings.skips_unchanged,
+            lists_invalid_dates: settings.lists_invalid_dates,
+            key_fields: table.key.iter().map(|index| settings.field_names.field(&table.columns[*index].name)).collect(),
         })
     }
 
@@ -79,11 +84,26 @@ impl TableRecords {
         &self.fields
     }
 
+    pub fn lists_invalid_dates(&self) -> bool {
+        self.lists_invalid_dates
+    }
+
+    /// Returns a column whose value the events of a row lose.
+    pub fn lossy_column(&self, row: &Row) -> Option<usize> {
+        let is_lost = |index: &usize| {
+            let Some(column) = self.columns.iter().find(|column| column.index == *index) else { return false };
+
+            !self.lists_invalid_dates || column.is_changed || row.invalid_date(*index).is_none()
+        };
+
+        row.lossy_columns.iter().copied().find(is_lost)
+    }
+
     /// Appends the records of a change, unless the settings skip it. A key change becomes a delete and a create.
     pub fn append(&self, change: Change, origin: &Origin, out: &mut Vec<Record>) -> Result<()> {
         let event = match change {
             Change::Read(row) => {
-                let event = EventParts::new(READ, self.key(&row)?, Value::Null, self.row(row)?);
+                let event = self.event(READ, EventPart::After, row)?;
                 return self.envelope.push(out, event, self.source.for_read(origin)?, Value::Null, now_nanos);
             }
             Change::Absent(mut row) => {
@@ -94,12 +114,12 @@ impl TableRecords {
                     }
                 }
 
-                let event = EventParts::new(DELETE, self.key(&row)?, self.row(row)?, Value::Null);
+                let event = self.event(DELETE, EventPart::Before, row)?;
                 return self.push(event, self.source.for_read(origin)?, out);
             }
             Change::Update { before, after } => return self.append_update(before, after, origin, out),
-            Change::Insert(row) => EventParts::new(CREATE, self.key(&row)?, Value::Null, self.row(row)?),
-            Change::Delete(row) => EventParts::new(DELETE, self.key(&row)?, self.row(row)?, Value::Null),
+            Change::Insert(row) => self.event(CREATE, EventPart::After, row)?,
+            Change::Delete(row) => self.event(DELETE, EventPart::Before, row)?,
             Change::Truncate => EventParts::new(TRUNCATE, SchemaAndValue::NULL, Value::Null, Value::Null),
         };
 
@@ -136,8 +156,45 @@ impl TableRecords {
         shape
     }
 
+    /// Builds an event whose only row is `part`.
+    #[inline]
+    fn event(&self, operation: &'static str, part: EventPart, row: Row) -> Result<EventParts> {
+        let dates = self.invalid_dates(&row, part);
+        let key = self.key(&row)?;
+        let row = self.row(row)?;
+
+        let mut event = match part {
+            EventPart::Before => EventParts::new(operation, key, row, Value::Null),
+            _ => EventParts::new(operation, key, Value::Null, row),
+        };
+        event.headers.extend(InvalidDate::header(&dates));
+        Ok(event)
+    }
+
+    /// Returns the dates to list for a row and its key. Those of excluded and masked columns stay hidden.
+    fn invalid_dates(&self, row: &Row, part: EventPart) -> Vec<InvalidDate> {
+        if !self.lists_invalid_dates || row.invalid_dates.is_empty() {
+            return Vec::new();
+        }
+
+        let in_key = self.table.key.iter().zip(&self.key_fields).map(|(index, field)| (EventPart::Key, *index, field));
+        let in_row = self.columns.iter().filter(|it| !it.is_changed).map(|it| (part, it.index, &it.field));
+
+        let listed = |(part, index, field): (EventPart, usize, &String)| {
+            Some(InvalidDate { part, text: row.invalid_date(index)?.to_string(), field: field.clone() })
+        };
+        in_key.chain(in_row).filter_map(listed).collect()
+    }
+
     fn append_update(&self, before: Row, after: Row, origin: &Origin, out: &mut Vec<Record>) -> Result<()> {
-        let has_new_key = self.table.key.iter().any(|index| before.values.get(*index) != after.values.get(*index));
+        let mut old_dates = self.invalid_dates(&before, EventPart::Before);
+        let mut new_dates = self.invalid_dates(&after, EventPart::After);
+
+        let has_new_date = |index: usize| self.lists_invalid_dates && !before.has_same_value(&after, index);
+        let is_new = |index: &usize| before.values.get(*index) != after.values.get(*index) || has_new_date(*index);
+        let has_new_key = self.table.key.iter().any(is_new);
+        let may_skip = self.skips_unchanged && !self.columns.iter().any(|it| !it.is_changed && has_new_date(it.index));
+
         let old_key = has_new_key.then(|| self.key(&before)).transpose()?;
         let key = self.key(&after)?;
 
@@ -146,13 +203,22 @@ impl TableRecords {
 
         match old_key {
             Some(old_key) => {
-                let [deletion, creation] = EventParts::key_change(old_key, key, before, after);
+                let [mut deletion, mut creation] = EventParts::key_change(old_key, key, before, after);
+                deletion.headers.extend(InvalidDate::header(&old_dates));
+                creation.headers.extend(InvalidDate::header(&new_dates));
 
                 self.push(deletion, source.clone(), out)?;
                 self.push(creation, source, out)
             }
-            None if self.skips_unchanged && before == after => Ok(()),
-            None => self.push(EventParts::new(UPDATE, key, before, after), source, out),
+            None if may_skip && before == after => Ok(()),
+            None => {
+                old_dates.retain(|date| date.part != EventPart::Key);
+                new_dates.append(&mut old_dates);
+
+                let mut event = EventParts::new(UPDATE, key, before, after);
+                event.headers.extend(InvalidDate::header(&new_dates));
+                self.push(event, source, out)
+            }
         }
     }
 

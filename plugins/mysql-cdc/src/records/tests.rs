@@ -1,11 +1,12 @@
 use connect_api::{Record, Value};
-use connect_change_events::{ChangeEvent, Operation, SourceColumn};
+use connect_change_events::{ChangeEvent, InvalidDate, Operation, SourceColumn};
 
 use super::*;
 use crate::log::Origin;
 use crate::settings::tests::parsed;
 use crate::table::{Change, Column, ColumnType, Row};
 use crate::values::Charset;
+use crate::values::temporal::DateTime;
 
 fn name(table: &str) -> TableName {
     TableName::new("s", table)
@@ -174,4 +175,43 @@ fn absent_row_is_deleted_with_substitutes_for_required_columns() {
 
     let before = ChangeEvent::read(&records[0]).unwrap().unwrap().before.unwrap();
     assert_eq!(before.values().iter().map(Value::to_string).collect::<Vec<_>>(), ["1", "", "0.00"]);
+}
+
+#[test]
+fn only_the_events_of_a_copy_list_their_visible_invalid_dates() {
+    let mut definition = definition("t", &["day", "born", "hidden"]);
+    definition.columns.iter_mut().for_each(|column| column.column_type = ColumnType::Date);
+
+    let row = |texts: [&str; 3]| {
+        let mut row = Row::default();
+        for (column, text) in definition.columns.iter().zip(texts) {
+            row.push(column, DateTime::parse(text).unwrap().to_date()).unwrap();
+        }
+        row
+    };
+    let before = row(["0000-00-00", "2024-01-01", "1980-00-00"]);
+    let after = row(["2024-02-30", "2024-00-00", "1980-00-00"]);
+
+    let listed = |has_positions: &str| {
+        let factory = factory(&[
+            ("column.exclude.list", "s.t.hidden"),
+            ("tombstones.on.delete", "false"),
+            ("provide.table.definitions", "true"),
+            ("provide.positions", has_positions),
+        ]);
+        let table = factory.table(&definition).unwrap();
+
+        let mut records = vec![];
+        let update = Change::Update { before: before.clone(), after: after.clone() };
+        table.append(update, &Origin::default(), &mut records).unwrap();
+
+        let describe = |date: &InvalidDate| format!("{} {} {}", date.part.name(), date.field, date.text);
+        let dates = |record: &Record| InvalidDate::all_of(record).iter().map(describe).collect::<Vec<_>>().join(", ");
+        (records.iter().map(dates).collect::<Vec<_>>(), table.lossy_column(&after))
+    };
+
+    let deletion = "key day 0000-00-00, before day 0000-00-00".to_owned();
+    let creation = "key day 2024-02-30, after day 2024-02-30, after born 2024-00-00".to_owned();
+    assert_eq!(listed("true"), (vec![deletion, creation], None));
+    assert_eq!(listed("false"), (vec![String::new()], Some(0)));
 }

@@ -1,10 +1,12 @@
 //! Converts dates and times.
 
+use std::fmt;
+
 use connect_api::Value;
 use connect_api::java_text::calendar::gregorian_date;
 use jiff::civil;
 
-use super::ValueError::{Lossy, Malformed};
+use super::ValueError::{InvalidDate, Malformed};
 use super::{Converted, ValueError};
 
 pub(crate) const MICROS_PER_SECOND: u64 = 1_000_000;
@@ -36,22 +38,34 @@ impl DateTime {
         DateTime { year: year as u64, month: month as u64, day: day as u64, micros }
     }
 
+    /// Parses the result of `to_string`. The fraction may be shorter or absent.
+    pub fn parse(text: &str) -> Option<DateTime> {
+        let (date, time) = text.split_once(' ').unwrap_or((text, "00:00:00"));
+
+        let numbers: Vec<u64> = date.split('-').map(|number| number.parse().ok()).collect::<Option<_>>()?;
+        let [year @ ..=9999, month @ ..=12, day @ ..=31] = numbers[..] else { return None };
+
+        let time: civil::Time = time.parse().ok()?;
+        let micros = time.duration_since(civil::Time::midnight()).as_micros().try_into().ok()?;
+        Some(DateTime { year, month, day, micros })
+    }
+
+    pub fn is_zero(self) -> bool {
+        self == DateTime::default()
+    }
+
     pub fn to_date(self) -> Converted {
         Ok(self.epoch_day()?.into())
     }
 
     pub fn to_datetime(self, precision: u8) -> Converted {
-        let Some(day) = self.epoch_day()? else { return Ok(Value::Null) };
-
-        let micros = i64::from(day) * MICROS_PER_DAY as i64 + self.micros as i64;
+        let micros = i64::from(self.epoch_day()?) * MICROS_PER_DAY as i64 + self.micros as i64;
         Ok(Value::Int64(if precision <= MILLIS_PRECISION { micros.div_euclid(1000) } else { micros }))
     }
 
     /// Returns ISO 8601 text in UTC, with `precision` fractional digits.
     pub fn to_timestamp(self, precision: u8) -> Converted {
-        if self.epoch_day()?.is_none() {
-            return Ok(Value::Null);
-        }
+        self.epoch_day()?;
 
         let seconds = self.micros / MICROS_PER_SECOND;
         let mut text = *b"0000-00-00T00:00:00.000000Z";
@@ -68,20 +82,34 @@ impl DateTime {
         str::from_utf8(&text[..=end]).map(Value::from).map_err(|_| Malformed)
     }
 
-    /// Returns the days since 1970, or `None` for the zero date.
-    fn epoch_day(self) -> Result<Option<i32>, ValueError> {
+    /// Returns the days since 1970.
+    fn epoch_day(self) -> Result<i32, ValueError> {
         const EPOCH: civil::Date = civil::date(1970, 1, 1);
 
-        if self == DateTime::default() {
-            return Ok(None);
+        if self.is_zero() {
+            return Err(InvalidDate(self));
         }
         if self.year > 9999 || self.month > 12 || self.day > 31 || self.micros >= MICROS_PER_DAY {
             return Err(Malformed);
         }
 
         let date = civil::Date::new(self.year as i16, self.month as i8, self.day as i8);
-        let seconds = date.map_err(|_| Lossy(Value::Null))?.duration_since(EPOCH).as_secs();
-        Ok(Some((seconds / SECONDS_PER_DAY as i64) as i32))
+        let seconds = date.map_err(|_| InvalidDate(self))?.duration_since(EPOCH).as_secs();
+        Ok((seconds / SECONDS_PER_DAY as i64) as i32)
+    }
+}
+
+/// Omits the time at midnight.
+impl fmt::Display for DateTime {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:04}-{:02}-{:02}", self.year, self.month, self.day)?;
+        if self.micros == 0 {
+            return Ok(());
+        }
+
+        let seconds = self.micros / MICROS_PER_SECOND;
+        let fraction = self.micros % MICROS_PER_SECOND;
+        write!(f, " {:02}:{:02}:{:02}.{fraction:06}", seconds / 3600, seconds / 60 % 60, seconds % 60)
     }
 }
 

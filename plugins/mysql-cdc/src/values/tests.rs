@@ -9,21 +9,25 @@ fn read(column_type: ColumnType, key: &[usize], value: SqlValue) -> Result<Row, 
 }
 
 fn row(value: impl Into<Value>, is_lossy: bool) -> Result<Row, String> {
-    Ok(Row { values: vec![value.into()], lossy_columns: if is_lossy { vec![0] } else { vec![] } })
+    Ok(Row { values: vec![value.into()], lossy_columns: if is_lossy { vec![0] } else { vec![] }, ..Row::default() })
 }
 
 #[test]
 fn only_the_zero_date_outside_a_key_is_an_exact_null() {
-    let check = |key, (year, month, day, hour), is_lossy| {
+    let check = |key, (year, month, day, hour), is_lossy, text: &str| {
         let stored = SqlValue::Date(year, month, day, hour, 0, 0, 0);
-        assert_eq!(read(ColumnType::DateTime { precision: 0 }, key, stored), row(Value::Null, is_lossy));
+        let date = DateTime::parse(text).unwrap();
+        let expected = row(Value::Null, is_lossy).map(|row| Row { invalid_dates: vec![(0, date)], ..row });
+
+        assert_eq!(read(ColumnType::DateTime { precision: 0 }, key, stored), expected);
+        assert_eq!(date.to_string(), text);
     };
 
-    check(&[], (0, 0, 0, 0), false);
-    check(&[0], (0, 0, 0, 0), true);
-    check(&[0], (2024, 2, 30, 0), true);
-    check(&[], (2024, 0, 0, 0), true);
-    check(&[], (0, 0, 0, 12), true);
+    check(&[], (0, 0, 0, 0), false, "0000-00-00");
+    check(&[0], (0, 0, 0, 0), true, "0000-00-00");
+    check(&[0], (2024, 2, 30, 0), true, "2024-02-30");
+    check(&[], (2024, 0, 0, 0), true, "2024-00-00");
+    check(&[], (0, 0, 0, 12), true, "0000-00-00 12:00:00.000000");
 }
 
 #[test]

@@ -8,15 +8,19 @@ use std::io::Write;
 use std::str::FromStr;
 
 use connect_api::{Bytes, Decimal, Logical, SchemaRef, SchemaType, Struct, Value};
-use connect_change_events::{FieldType, to_json};
+use connect_change_events::{FieldType, InvalidDate, to_json};
+use connect_copy::ColumnRule;
 
 use crate::hex;
 use crate::table::Column;
+use crate::values::temporal::DateTime;
 
 const EXACT: u8 = b'=';
 /// The value is only the substitute that an event has.
 const LOSSY: u8 = b'~';
 const LOSSY_NULL: u8 = b'!';
+/// The event has a null for this date.
+const INVALID_DATE: u8 = b'?';
 
 /// The text of such a value. It is not UTF-8, so it equals nothing in a target and is never used as a key.
 const UNREPRESENTABLE: &[u8] = b"\xff";
@@ -34,6 +38,15 @@ pub(super) fn encode(value: &Value, is_lossy: bool, out: &mut Vec<u8>) {
         (Value::Bytes(bytes), _) => out.extend_from_slice(bytes),
         _ => out.extend_from_slice(to_json(value).as_bytes()),
     }
+}
+
+pub(super) fn encode_invalid_date(date: DateTime, out: &mut Vec<u8>) {
+    if date.is_zero() {
+        return out.extend_from_slice(ColumnRule::ZERO_DATE_CELL);
+    }
+
+    out.push(INVALID_DATE);
+    out.extend_from_slice(date.to_string().as_bytes());
 }
 
 /// Reads the cells of one column.
@@ -72,7 +85,12 @@ impl CellFormat {
     pub fn text<'a>(&self, cell: &'a [u8]) -> Cow<'a, [u8]> {
         use FieldType::{Bits, Date, Time, Timestamp, ZonedTimestamp};
 
-        let [EXACT, data @ ..] = cell else { return UNREPRESENTABLE.into() };
+        let data = match cell {
+            [EXACT, data @ ..] => data,
+            [INVALID_DATE, text @ ..] => return text.into(),
+            ColumnRule::ZERO_DATE_CELL => return InvalidDate::ZERO.as_bytes().into(),
+            _ => return UNREPRESENTABLE.into(),
+        };
 
         match self.field_type {
             FieldType::Bytes => format!("\\x{}", hex::encode(data)).into_bytes().into(),

@@ -78,6 +78,11 @@ impl Projection {
 
     fn append(&self, row: &Row, batch: &mut RowBatch) {
         for position in &self.positions {
+            if let Some(date) = position.and_then(|index| row.invalid_date(index)) {
+                batch.push_with(|out| cell::encode_invalid_date(date, out));
+                continue;
+            }
+
             let value = position.map(|index| (&row.values[index], row.lossy_columns.contains(&index)));
 
             match value.filter(|(value, is_lossy)| *is_lossy || !value.is_null()) {
@@ -155,7 +160,11 @@ impl TableRows {
                 let changes = look_up(&mut session, table, &remaining[start..], None).await?;
                 remaining.truncate(start);
 
-                let key = |row: &Row| table.key.iter().map(|index| to_json(&row.values[*index])).collect();
+                let text = |row: &Row, index: usize| match row.invalid_date(index) {
+                    Some(date) => date.to_string(),
+                    None => to_json(&row.values[index]),
+                };
+                let key = |row: &Row| table.key.iter().map(|index| text(row, *index)).collect();
                 let rows = changes.into_iter().filter_map(|change| match change {
                     Change::Read(row) if found.insert(key(&row)) => Some(row),
                     _ => None,

@@ -33,7 +33,7 @@ impl CapturedTable {
     ) -> Result<CapturedTable> {
         let records = factory.table(&definition)?;
 
-        shape.columns = definition.columns.iter().map(source_column).collect();
+        shape.columns = definition.columns.iter().map(|column| source_column(column, &records)).collect();
         shape.key.clone_from(&definition.key);
         shape.fields = records.columns().iter().map(|column| column.index).collect();
 
@@ -64,7 +64,7 @@ impl SourceTable for CapturedTable {
     fn event(&self, row: connect_copy::Row<'_>, kind: EventKind) -> Result<Record> {
         let no_event = || ConnectError::data("a row has no change event");
         let values: Option<Vec<Value>> = (0..self.columns.len()).map(|index| self.value(row, index)).collect();
-        let row = Row { values: values.ok_or_else(no_event)?, lossy_columns: Vec::new() };
+        let row = Row { values: values.ok_or_else(no_event)?, ..Row::default() };
 
         // The settings may skip an update that changes nothing, so the later event is an insert.
         let (change, origin) = match kind {
@@ -90,11 +90,16 @@ fn later_origin() -> Origin {
     Origin { server_id: 1, gtid: Some("1".into()), file: "1".into(), position: 1, time_micros: LATER_MICROS }
 }
 
-fn source_column(column: &Column) -> SourceColumn {
+fn source_column(column: &Column, records: &TableRecords) -> SourceColumn {
     let content = match column.column_type {
         ColumnType::Decimal { .. } => Content::Decimal,
         ColumnType::Binary { .. } | ColumnType::VarBinary { .. } | ColumnType::Blob { .. } => Content::Bytes,
         ColumnType::Json => Content::ParsedJson,
+        ColumnType::Date | ColumnType::DateTime { .. } | ColumnType::Timestamp { .. }
+            if records.lists_invalid_dates() =>
+        {
+            Content::AnyDate
+        }
         _ => Content::Other,
     };
 

@@ -8,6 +8,7 @@ use jiff::Timestamp;
 use crate::sink::capacity::Capacity;
 use crate::sink::cells::Binding;
 use crate::sink::layout::ColumnField;
+use crate::sink::mysql_dates;
 use crate::text::write_timestamp;
 use crate::{Column, Dialect, Product, Settings, Zone};
 
@@ -21,6 +22,7 @@ pub(super) struct ComparedColumn {
     capacity: Capacity,
     /// Whether a zero date stands for null.
     has_zero_dates: bool,
+    has_year_zero: bool,
     /// `db.timezone`, if the column has local times.
     zone: Option<Zone>,
 }
@@ -41,7 +43,8 @@ impl ComparedColumn {
         let logical = field.schema.logical().filter(|_| !needs_conversion);
         let is_local = logical == Some(Logical::Timestamp) && capacity.is_temporal() && !definition.is_zone_aware();
 
-        let mut rule = ColumnRule::new(&field.field_type, compared.source_type.as_ref(), &column_type(binding));
+        let target_type = column_type(binding, replicates);
+        let mut rule = ColumnRule::new(&field.field_type, compared.source_type.as_ref(), &target_type);
         if logical == Some(Logical::Date) && binding.product == Product::Sqlite {
             rule.form = Form::Time(FieldType::Timestamp(TimeUnit::Millis));
         }
@@ -49,10 +52,11 @@ impl ComparedColumn {
         ComparedColumn {
             field: compared.position,
             exists: column.is_some(),
+            has_zero_dates: binding.restores_zero_dates() && !rule.keeps_zero_dates,
+            has_year_zero: binding.has_year_zero(),
             rule,
             needs_conversion,
             capacity,
-            has_zero_dates: binding.restores_zero_dates(),
             zone: (is_local && settings.zone != Zone::UTC).then(|| settings.zone.clone()),
             definition,
         }
@@ -119,6 +123,10 @@ impl ComparedColumn {
             return format!("X'{digits}'");
         }
 
+        if let Some(date) = mysql_dates::in_year_zero(text).filter(|_| self.has_year_zero) {
+            return dialect.text_literal(&date);
+        }
+
         // MySQL would compare a string with a number as a float.
         let is_number = self.capacity.is_number() && text.parse().is_ok_and(f64::is_finite);
 
@@ -126,11 +134,13 @@ impl ComparedColumn {
     }
 }
 
-fn column_type(binding: Binding<'_>) -> ColumnType {
-    let Binding { product, column, capacity, .. } = binding;
+fn column_type(binding: Binding<'_>, replicates: bool) -> ColumnType {
+    let Binding { product, field, column, capacity } = binding;
+    let is_date = matches!(field.field_type, FieldType::Date | FieldType::Timestamp(_) | FieldType::ZonedTimestamp);
     let is_postgres = product == Product::Postgres;
 
     let content = match capacity {
+        _ if is_date && replicates && product == Product::MySql => Content::AnyDate,
         Capacity::Integer { .. } => Content::Integer,
         Capacity::Bytes(_) => Content::Bytes,
         _ if is_padded(column) => Content::PaddedText,

@@ -45,7 +45,8 @@ impl Scanner {
     pub fn new(settings: &Settings) -> Scanner {
         let read_only = Settings {
             create_if_missing: false,
-            is_replica: false,
+            // MySQL looks up an invalid date only in a session that may store it.
+            is_replica: settings.is_replica && settings.dialect().product == crate::Product::MySql,
             lock_timeout: Some(LOCK_TIMEOUT),
             ..settings.clone()
         };
