@@ -3,6 +3,8 @@
 
 #[cfg(feature = "slow-tests")]
 mod dates;
+#[cfg(feature = "slow-tests")]
+mod debezium;
 pub(crate) mod fixture;
 #[cfg(feature = "slow-tests")]
 mod log;

@@ -9,6 +9,7 @@ mod run;
 mod size;
 mod statements;
 mod surveys;
+mod takeover;
 mod xa;
 
 use std::collections::{BTreeMap, HashMap};
@@ -151,7 +152,10 @@ impl Engine {
 
         let starts_over = is_stuck && context.may_start_over(is_lost, &survey, emitter).await?;
         let (offset, phase) = match context.output.offset().filter(|_| !starts_over) {
-            Some(offset) => resume(offset.clone(), &session, &context.settings, emitter),
+            Some(offset) => {
+                let offset = takeover::translate(offset, &mut session, &context.settings, &survey, emitter).await?;
+                resume(offset, &session, &context.settings, emitter)
+            }
             None => start_at(present, emitter),
         };
 
@@ -198,7 +202,7 @@ fn resume(mut offset: Offset, session: &Session, settings: &Settings, emitter: &
 
     // Another server may divide a transaction into other events, and a sink with positions expects all of it.
     if !is_same_server || settings.provides_positions {
-        offset.events = 0;
+        offset.restart_transaction();
     }
 
     let phase = Phase::Resumed(offset.position(0, 0));

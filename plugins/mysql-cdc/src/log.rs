@@ -2,6 +2,7 @@
 //!
 //! `resume` decides where to start, `dump` receives the events, and `framer` groups them and tracks the offset.
 
+mod debezium;
 mod dump;
 mod error;
 mod events;
@@ -15,6 +16,7 @@ mod stream;
 
 use connect_api::ByteString;
 
+pub(crate) use debezium::DebeziumOffset;
 pub(crate) use error::LogError;
 pub(crate) use events::{MapEvent, QueryEvent, RowsEvent, RowsKind};
 pub(crate) use position::{FilePosition, LogOffset};

@@ -7,11 +7,12 @@ use connect_api::{ConnectError, FieldMap, Result, Value};
 use connect_change_events::Position;
 use twox_hash::XxHash3_64;
 
-use crate::log::LogOffset;
+use crate::log::{DebeziumOffset, LogOffset};
 
 const TRANSACTIONS: &str = "transactions";
 const HISTORY: &str = "history";
 const EVENTS: &str = "events";
+const ROWS: &str = "rows";
 const PREPARED: &str = "prepared";
 const AWAITED: &str = "awaited";
 const BATCH: &str = "batch";
@@ -29,6 +30,10 @@ pub(crate) struct Offset {
     pub history: u64,
     /// How many row events of the next transaction have been sent.
     pub events: u64,
+    /// How many rows of the row event after those Debezium has sent.
+    pub rows: u64,
+    /// Set until such an offset is translated. `log` may then be inside a transaction.
+    pub debezium: Option<DebeziumOffset>,
     /// The XA transactions whose rows have been sent, but whose outcome is open.
     pub prepared: BTreeSet<u64>,
     /// Numbers the batches, so that the task can tell which ones are committed.
@@ -44,6 +49,8 @@ impl Offset {
             transactions: now_micros(),
             history: 0,
             events: 0,
+            rows: 0,
+            debezium: None,
             prepared: BTreeSet::new(),
             batch: 0,
             awaited: BTreeSet::new(),
@@ -58,6 +65,8 @@ impl Offset {
             transactions: number(TRANSACTIONS)?.unwrap_or_else(now_micros),
             history: number(HISTORY)?.unwrap_or_default(),
             events: number(EVENTS)?.unwrap_or_default(),
+            rows: number(ROWS)?.unwrap_or_default(),
+            debezium: DebeziumOffset::read(fields).map_err(|cause| invalid(&cause))?,
             prepared: read_numbers(fields, PREPARED)?,
             batch: number(BATCH)?.unwrap_or_default(),
             awaited: read_numbers(fields, AWAITED)?,
@@ -65,14 +74,21 @@ impl Offset {
     }
 
     pub fn to_fields(&self) -> FieldMap {
-        self.log
+        if let Some(debezium) = &self.debezium {
+            return debezium.fields.clone();
+        }
+
+        let fields = self
+            .log
             .to_fields()
             .with(TRANSACTIONS, write_numbers([&self.transactions]))
             .with(HISTORY, write_numbers([&self.history]))
             .with(EVENTS, write_numbers([&self.events]))
             .with(PREPARED, write_numbers(&self.prepared))
             .with(BATCH, write_numbers([&self.batch]))
-            .with(AWAITED, write_numbers(&self.awaited))
+            .with(AWAITED, write_numbers(&self.awaited));
+
+        if self.rows == 0 { fields } else { fields.with(ROWS, write_numbers([&self.rows])) }
     }
 
     /// Returns the position of a table's event in the next transaction, which has this ID.
@@ -85,7 +101,13 @@ impl Offset {
 
         self.transactions = position.commit;
         self.history = position.time;
+        self.restart_transaction();
+    }
+
+    /// Forgets which part of the next transaction has been sent.
+    pub fn restart_transaction(&mut self) {
         self.events = 0;
+        self.rows = 0;
     }
 
     pub fn awaits_rows(&self, table: &str) -> bool {

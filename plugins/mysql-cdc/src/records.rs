@@ -3,6 +3,7 @@
 mod audit;
 mod column;
 mod history;
+mod integers;
 mod modes;
 mod source;
 mod table;
@@ -20,6 +21,7 @@ use connect_capture::envelope::{EnvelopeFormat, run_headers};
 use self::column::RuledColumn;
 pub(crate) use self::column::zero_value;
 use self::history::NameHistory;
+pub(crate) use self::integers::{BigintMode, IntegerDifference, IntegerModes, TinyintMode};
 pub(crate) use self::modes::ValueModes;
 use self::source::SourceFormat;
 pub(crate) use self::table::TableRecords;
@@ -61,7 +63,7 @@ impl RecordFactory {
         let source = SourceFormat::new(connector, &settings.topic_prefix, is_compact);
 
         RecordFactory {
-            modes: ValueModes::default(),
+            modes: ValueModes::with_integers(settings.records.integers),
             settings: settings.records.clone(),
             filter: settings.tables.clone(),
             skipped: settings.skipped.clone(),

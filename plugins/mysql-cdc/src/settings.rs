@@ -23,11 +23,14 @@ use connect_jdbc::{JdbcUrl, LoginSettings};
 pub(crate) use self::definition::definition;
 pub(crate) use self::filter::{TableFilter, is_shadow_table};
 pub(crate) use self::unsupported::unsupported_settings;
+use crate::records::{BigintMode, IntegerModes, TinyintMode};
 
 pub(crate) const DATABASE_SERVER_ID: &str = "database.server.id";
 pub(crate) const DATABASE_SSL_MODE: &str = "database.ssl.mode";
 pub(crate) const DATABASE_INCLUDE_LIST: &str = "database.include.list";
 pub(crate) const DATABASE_EXCLUDE_LIST: &str = "database.exclude.list";
+pub(crate) const BIGINT_UNSIGNED_MODE: &str = "bigint.unsigned.handling.mode";
+pub(crate) const TINYINT_MODE: &str = "tinyint.handling.mode";
 pub(crate) const CASCADE_COPY_MAX_ROWS: &str = "cascade.copy.max.rows";
 
 /// The settings that fix a failed login.
@@ -86,6 +89,7 @@ pub(crate) struct RecordSettings {
     pub schema_names: NameMode,
     pub field_names: NameMode,
     pub rules: ColumnRules,
+    pub integers: IntegerModes,
     /// The unknown settings that were probably meant as rules.
     pub misspelled_rules: Vec<RuleProblem>,
     pub emits_tombstones: bool,
@@ -158,7 +162,19 @@ impl RecordSettings {
             rules.adapt_to_copy();
         }
 
+        let integers = IntegerModes {
+            bigint: config.opt_string(BIGINT_UNSIGNED_MODE).and_then(BigintMode::parse),
+            tinyint: config.opt_string(TINYINT_MODE).and_then(TinyintMode::parse),
+        };
+        if integers.bigint == Some(BigintMode::Long) && config.bool(PROVIDE_TABLE_DEFINITIONS) {
+            return Err(format!(
+                "{BIGINT_UNSIGNED_MODE}: long turns large values negative, so it cannot be used for a copy. Remove \
+                 it, or {PROVIDE_TABLE_DEFINITIONS}"
+            ));
+        }
+
         Ok(RecordSettings {
+            integers,
             topics: TopicNames {
                 prefix: config.string(TOPIC_PREFIX).to_owned(),
                 delimiter: config.string(TOPIC_DELIMITER).to_owned(),

@@ -8,6 +8,7 @@ use connect_jdbc::ErrorReason;
 
 use super::emitter::{Emitter, Version};
 use super::run::Run;
+use super::takeover::skip_sent_rows;
 use super::xa::Prepared;
 use super::{Interruption, Result};
 use crate::catalog::{self, Refined};
@@ -192,6 +193,7 @@ impl Run<'_> {
         transaction.row_events += 1;
 
         let was_sent = transaction.row_events <= self.offset.events;
+        let sent_rows = if was_sent { 0 } else { std::mem::take(&mut self.offset.rows) };
         self.offset.events = self.offset.events.max(transaction.row_events);
 
         let Some(mapping) = transaction.mappings.get(&event.table_id).cloned() else {
@@ -230,6 +232,7 @@ impl Run<'_> {
                 if was_sent || (version.definition.key.is_empty() && self.emitter.entry(&mapping.name).is_new()) {
                     changes.clear();
                 }
+                skip_sent_rows(&mut changes, sent_rows, &version.definition.key);
 
                 self.batch_bytes += event.body.len();
                 self.push_changes(mapping.name.clone(), version, changes);

@@ -56,7 +56,8 @@ impl Run<'_> {
     }
 
     fn on_truncate(&mut self, table: TableName) {
-        if !self.emitter.ledger.get(&table).is_some_and(|entry| entry.was_defined()) || !self.emitter.selects(&table) {
+        let has_events = self.emitter.ledger.get(&table).is_some_and(|it| it.was_defined() || it.is_inherited());
+        if !has_events || !self.emitter.selects(&table) {
             return;
         }
 

@@ -92,6 +92,10 @@ impl Surveys {
         self.definitions.contains_key(name)
     }
 
+    pub fn definitions(&self) -> impl Iterator<Item = &TableDefinition> {
+        self.definitions.values()
+    }
+
     pub fn outdate(&mut self, name: &TableName) {
         self.request();
         self.definitions.remove(name);
@@ -165,6 +169,7 @@ impl Run<'_> {
         if outdated.is_empty() {
             let definitions: Vec<&TableDefinition> = self.surveys.definitions.values().collect();
             self.context.health.set_rule_problems(self.emitter.factory.rule_problems(&definitions));
+            self.report_changed_keys();
         }
 
         self.emitter.ledger.index_descendants();

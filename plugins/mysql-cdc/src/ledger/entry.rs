@@ -39,6 +39,8 @@ pub(super) struct Memo {
     estimated_rows: u64,
     /// Whether its first copy has yet to begin.
     is_new: bool,
+    /// Whether Debezium's connector has sent its earlier events.
+    is_inherited: bool,
     /// Whether another copy has to begin, whatever the settings.
     is_due: bool,
     is_doubted: bool,
@@ -145,6 +147,22 @@ impl Entry {
 
     pub fn is_new(&self) -> bool {
         self.memo.is_new
+    }
+
+    pub fn is_inherited(&self) -> bool {
+        self.memo.is_inherited
+    }
+
+    /// Takes a new table over from Debezium's connector.
+    pub fn inherit(&mut self, has_sent_rows: bool) {
+        self.memo.is_inherited = true;
+
+        if has_sent_rows {
+            self.memo.is_new = false;
+            self.memo.is_due = false;
+            self.needs_markers = true;
+        }
+        self.store();
     }
 
     pub fn is_gone(&self) -> bool {

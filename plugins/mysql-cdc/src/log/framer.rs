@@ -82,6 +82,11 @@ impl Framer {
         self.state != State::Idle
     }
 
+    /// Returns whether the events come from a compressed transaction, at whose end the position already is.
+    pub fn is_unpacking(&self) -> bool {
+        self.is_compressed
+    }
+
     /// Returns an event that is due without further input. Call it until it returns `None` before each `push`.
     pub fn pop(&mut self) -> Framed {
         if matches!(self.state, State::Complete | State::Cut) {

@@ -68,7 +68,7 @@ async fn open_file(
     Ok(dump)
 }
 
-async fn find_position(session: &mut Session, stored: &LogOffset) -> Result<LogOffset, LogError> {
+pub(super) async fn find_position(session: &mut Session, stored: &LogOffset) -> Result<LogOffset, LogError> {
     let position = &stored.position;
     let files = files(session).await?;
 

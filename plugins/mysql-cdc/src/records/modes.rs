@@ -1,5 +1,5 @@
-//! Implements Debezium's other representations of values. The connector offers only the defaults, but a verification
-//! has to predict the records of Debezium's JARs too.
+//! Implements Debezium's other representations of values. The connector offers only those of
+//! [integers](super::integers), but a verification has to predict the records of Debezium's JARs too.
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
@@ -8,6 +8,7 @@ use connect_api::{ConnectError, Props, Result, SchemaBuilder, SchemaType, Value}
 use connect_capture::modes;
 use connect_change_events::{FieldType, TimeUnit};
 
+use super::IntegerModes;
 use crate::hex;
 use crate::table::{Column, ColumnType};
 use crate::values::temporal::MILLIS_PRECISION;
@@ -50,6 +51,8 @@ pub(crate) struct ValueModes {
     decimals: Option<DecimalMode>,
     binaries: Option<BinaryMode>,
     times: Option<TimeMode>,
+    /// The builder of the records converts these values itself.
+    integers: IntegerModes,
 }
 
 impl ValueModes {
@@ -58,7 +61,12 @@ impl ValueModes {
             decimals: read(props, "decimal.handling.mode", DecimalMode::parse)?,
             binaries: read(props, "binary.handling.mode", BinaryMode::parse)?,
             times: read(props, "time.precision.mode", TimeMode::parse)?,
+            integers: IntegerModes::default(),
         })
+    }
+
+    pub fn with_integers(integers: IntegerModes) -> ValueModes {
+        ValueModes { integers, ..ValueModes::default() }
     }
 
     pub fn schema(self, column: &Column) -> SchemaBuilder {
@@ -68,9 +76,10 @@ impl ValueModes {
     }
 
     fn other_schema(self, column_type: &ColumnType) -> Option<SchemaBuilder> {
-        use ColumnType::{Binary, Blob, Date, DateTime, Decimal, Time, VarBinary};
+        use ColumnType::{Binary, Blob, Date, DateTime, Decimal, Integer, Time, VarBinary};
 
         let (logical, name) = match column_type {
+            Integer { .. } => return self.integers.schema(column_type),
             Decimal { .. } if self.decimals? == DecimalMode::Double => {
                 return Some(SchemaBuilder::new(SchemaType::Float64));
             }

@@ -9,6 +9,7 @@ use twox_hash::XxHash3_64;
 
 use super::RecordFactory;
 use super::column::{RuledColumn, SentColumn, zero_value};
+use super::integers::narrow;
 use super::source::SourceBlocks;
 use crate::log::Origin;
 use crate::table::{Change, Row, TableDefinition};
@@ -20,6 +21,8 @@ pub(crate) struct TableRecords {
     fields: Vec<(usize, u32)>,
     /// Whether the rules leave rows as they are.
     is_plain: bool,
+    /// The columns whose integers get Debezium's types.
+    narrowed: Vec<usize>,
     key_schema: Option<SchemaRef>,
     row_schema: SchemaRef,
     envelope: Envelope,
@@ -55,6 +58,7 @@ impl TableRecords {
             .fold(named("Key"), |key, it| key.field(settings.field_names.field(&it.column.name), it.schema.clone()));
         let key_schema = (!table.key.is_empty()).then_some(key_schema.try_build().map_err(invalid)?);
 
+        let is_narrowed = |index: &usize| settings.integers.schema(&table.columns[*index].column_type).is_some();
         let has_tombstones = settings.emits_tombstones && key_schema.is_some();
         let field = |it: &SentColumn| (it.index, stable_hash(&it.describe(&table.columns[it.index].column_type)));
 
@@ -64,6 +68,7 @@ impl TableRecords {
             is_plain: columns.len() == ruled.len()
                 && columns.iter().all(|it| !it.is_changed && it.schema.fields().is_empty()),
             columns,
+            narrowed: (0..table.columns.len()).filter(is_narrowed).collect(),
             envelope: Envelope::new(&factory.envelope, &topic, named("Envelope"), &row_schema, has_tombstones),
             key_schema,
             row_schema,
@@ -232,13 +237,21 @@ impl TableRecords {
 
     fn key(&self, row: &Row) -> Result<SchemaAndValue> {
         let Some(schema) = &self.key_schema else { return Ok(SchemaAndValue::NULL) };
-        let values = self.table.key.iter().map(|index| row.values[*index].clone()).collect();
+        let value = |index: &usize| {
+            let mut value = row.values[*index].clone();
+            if self.narrowed.contains(index) {
+                narrow(&mut value);
+            }
+            value
+        };
+        let values = self.table.key.iter().map(value).collect();
 
         Ok(SchemaAndValue::new(schema.clone(), self.to_struct(schema, values)?))
     }
 
     fn row(&self, row: Row) -> Result<Value> {
         let mut values = row.values;
+        self.narrowed.iter().for_each(|index| narrow(&mut values[*index]));
 
         if !self.is_plain {
             // A field never comes after its column, so the values can move in place.

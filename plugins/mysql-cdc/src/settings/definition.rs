@@ -8,10 +8,11 @@ use connect_jdbc::health::HEALTH_CHECKS_ENABLED;
 
 use super::unsupported::unsupported_keys;
 use super::{
-    CASCADE_COPY_MAX_ROWS, DATABASE_EXCLUDE_LIST, DATABASE_HOSTNAME, DATABASE_INCLUDE_LIST, DATABASE_PORT,
-    DATABASE_SERVER_ID, DATABASE_SSL_MODE, DATABASE_USER, MESSAGE_KEY_COLUMNS, SKIP_MESSAGES_WITHOUT_CHANGE,
-    SNAPSHOT_MODE, SnapshotMode,
+    BIGINT_UNSIGNED_MODE, CASCADE_COPY_MAX_ROWS, DATABASE_EXCLUDE_LIST, DATABASE_HOSTNAME, DATABASE_INCLUDE_LIST,
+    DATABASE_PORT, DATABASE_SERVER_ID, DATABASE_SSL_MODE, DATABASE_USER, MESSAGE_KEY_COLUMNS,
+    SKIP_MESSAGES_WITHOUT_CHANGE, SNAPSHOT_MODE, SnapshotMode, TINYINT_MODE,
 };
+use crate::records::{BigintMode, TinyintMode};
 
 pub(crate) fn definition() -> ConfigDef {
     connect_jdbc::grouped([
@@ -135,6 +136,18 @@ fn records() -> Vec<ConfigKey> {
             "Whether to skip updates that change no included column.",
         )
         .default_value(false),
+        key(
+            BIGINT_UNSIGNED_MODE,
+            Type::String,
+            Medium,
+            "The type for BIGINT UNSIGNED: precise (the default) for a Decimal, or long for Debezium's default of \
+             int64, in which values from 2^63 on are negative.",
+        )
+        .optional()
+        .validator(Validator::text("precise or long", |text| text.is_empty() || BigintMode::parse(text).is_some())),
+        key(TINYINT_MODE, Type::String, Low, "The type for a signed TINYINT: int16 (the default), or Debezium's int8.")
+            .optional()
+            .validator(Validator::text("int16 or int8", |text| text.is_empty() || TinyintMode::parse(text).is_some())),
         shared::extended_headers_enabled(),
         shared::compact_envelope(),
         shared::max_batch_size(),

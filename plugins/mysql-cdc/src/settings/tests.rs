@@ -48,6 +48,16 @@ fn errors_name_their_setting_and_tell_whether_debezium_is_needed() {
 }
 
 #[test]
+fn only_a_copy_needs_debezium_for_signed_bigints() {
+    let long = (BIGINT_UNSIGNED_MODE, "long");
+    let of_copy = with(&[long, (PROVIDE_TABLE_DEFINITIONS, "true")]);
+
+    assert_eq!(parsed(&[long]).records.integers.bigint, Some(BigintMode::Long));
+    assert!(Settings::parse(&of_copy).is_err());
+    assert_eq!(unsupported_settings(&of_copy), [BIGINT_UNSIGNED_MODE]);
+}
+
+#[test]
 fn system_tables_and_those_of_a_sink_are_never_captured() {
     let tables = parsed(&[(TABLE_INCLUDE_LIST, ".*"), (DATABASE_EXCLUDE_LIST, "hr")]).tables;
 

@@ -4,12 +4,12 @@
 use connect_api::{ConfigKey, Props};
 use connect_capture::UnsupportedSetting;
 
-use super::{SNAPSHOT_MODE, SnapshotMode};
+use super::{BIGINT_UNSIGNED_MODE, SNAPSHOT_MODE, SnapshotMode};
+use crate::records::BigintMode;
 
 const REMEDY: &str = "Remove the setting, or use Debezium's own connector from its JAR (docs/guides/java-plugins.md)";
 
 const UNSUPPORTED: &[UnsupportedSetting] = &[
-    UnsupportedSetting("bigint.unsigned.handling.mode", &["", "precise"], "Sending BIGINT UNSIGNED as a signed number"),
     UnsupportedSetting("binary.handling.mode", &["", "bytes"], "Sending binary values as strings"),
     UnsupportedSetting("decimal.handling.mode", &["", "precise"], "Sending decimals as doubles or strings"),
     UnsupportedSetting("time.precision.mode", &["", "adaptive_time_microseconds"], "Another representation of times"),
@@ -62,10 +62,11 @@ pub(super) fn unsupported_keys() -> Vec<ConfigKey> {
     UNSUPPORTED.iter().map(|setting| setting.key(REMEDY)).collect()
 }
 
-/// Returns the names of the settings whose values need Debezium itself. The configuration may be incomplete.
+/// Returns the names of the settings with which a copy needs Debezium itself. The configuration may be incomplete.
 pub(crate) fn unsupported_settings(props: &Props) -> Vec<String> {
     let is_unsupported = |name: &str, value: &str| match name {
         SNAPSHOT_MODE => SnapshotMode::parse(value).is_none(),
+        BIGINT_UNSIGNED_MODE => !value.is_empty() && BigintMode::parse(value) != Some(BigintMode::Precise),
         _ => UNSUPPORTED.iter().any(|setting| setting.0 == name && !setting.accepts(value)),
     };
 
