@@ -110,6 +110,34 @@ async fn stop_at_end(pipeline: &mut Pipeline) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
+async fn connection_is_replaced_after_a_long_pause() {
+    const ROWS: u32 = 20;
+
+    let pipeline = Pipeline::new(&[]).await;
+    let Pipeline { shop, copy, .. } = &pipeline;
+    let readers = || shop.run("SELECT ID FROM information_schema.PROCESSLIST WHERE COMMAND LIKE 'Binlog Dump%'");
+
+    shop.run(TABLE);
+    pipeline.create_source(&[]).await;
+    await_events(&pipeline, "r1").await;
+    await_offset_at_end(&pipeline, shop).await;
+    let old_reader = readers();
+
+    // These rows fill the task's queue and the socket. They take ten seconds, which is twice the limit for a pause.
+    copy.run(&["pause", "copy-source"]).await.expect(0, &[]);
+    for id in 2..=ROWS + 1 {
+        shop.run(&format!("INSERT INTO t VALUES ({id}, REPEAT('a', 400000)); DO SLEEP(IF({id} > 11, 1, 0.1))"));
+    }
+    copy.run(&["resume", "copy-source"]).await.expect(0, &[]);
+
+    let created: String = (2..=ROWS + 1).map(|id| format!(" c{id}")).collect();
+    await_events(&pipeline, &format!("r1{created}")).await;
+    assert!(copy.reaches(async || readers().lines().all(|reader| reader != old_reader)).await);
+    assert!(!copy.worker.log_tail().contains("will retry"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
 async fn tls_verifies_the_server() {
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name).display().to_string();

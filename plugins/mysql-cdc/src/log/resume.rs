@@ -4,7 +4,7 @@ use super::dump::{Dump, DumpFrom};
 use super::gtid::GtidSet;
 use super::status::{files, gtids_at, select_gtids};
 use super::{FilePosition, LogError, LogOffset};
-use crate::session::{Endpoint, Flavor, Session};
+use crate::session::{Endpoint, Flavor, ServerInfo, Session};
 
 /// A request with this server ID does not disconnect any other reader.
 const PROBE_SERVER_ID: u32 = 0;
@@ -43,12 +43,21 @@ pub(super) async fn resume(session: &mut Session, server_id: u32, stored: &LogOf
         offset.gtids = gtids_at(session, &offset.position).await?;
     }
 
-    // A request has only 32 bits for the position, and MySQL lists earlier GTIDs only at the start of a file.
-    let replays_file = offset.position.offset > u64::from(u32::MAX) || (server.has_gtids && offset.gtids.is_none());
+    let replays_file = needs_replay(&offset, &server);
     let start = if replays_file { offset.position.file_start() } else { offset.position.clone() };
 
     let dump = open_file(session, server_id, &start, offset.file_time).await?;
     Ok(Resumed { dump, offset, replays_file })
+}
+
+/// A request has only 32 bits for the position, and MySQL lists earlier GTIDs only at the start of a file.
+fn needs_replay(offset: &LogOffset, server: &ServerInfo) -> bool {
+    offset.position.offset > u64::from(u32::MAX) || (server.has_gtids && offset.gtids.is_none())
+}
+
+/// Returns whether a new connection can start at an offset without reading its file up to there.
+pub(super) fn is_direct(offset: &LogOffset, server: &ServerInfo) -> bool {
+    !offset.by_gtid && !needs_replay(offset, server)
 }
 
 async fn open_file(

@@ -2,16 +2,23 @@
 
 use std::future::poll_fn;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::dump::Dump;
 use super::framer::Framer;
-use super::resume::{Resumed, resume, skip_cut_event};
+use super::resume::{Resumed, is_direct, resume, skip_cut_event};
 use super::{FilePosition, LogError, LogEvent, LogOffset, Origin, status};
-use crate::session::{Endpoint, Session};
+use crate::session::{Endpoint, ServerInfo, Session};
+
+/// While nothing reads the socket, its receive window closes, and the server's TCP probes it at doubling intervals. If
+/// the window reopens by less than a segment, the server waits for its next probe, which can take as long as the pause
+/// did. A new connection is faster after a pause of this length.
+const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 enum Input {
     Open(Box<Dump>),
@@ -27,6 +34,9 @@ pub(crate) struct LogStream {
     replay_end: Option<LogOffset>,
     endpoint: Endpoint,
     server_id: u32,
+    read_at: Instant,
+    /// Whether the connection was ever left unread for [`PAUSE_MAX`].
+    was_paused: bool,
 }
 
 impl LogStream {
@@ -42,7 +52,13 @@ impl LogStream {
 
         let framer = Framer::new(offset, dump.start.clone(), dump.file_time, log_end);
         let endpoint = session.endpoint().clone();
-        Ok(LogStream { input: Input::Open(Box::new(dump)), framer, replay_end, endpoint, server_id })
+        let input = Input::Open(Box::new(dump));
+        Ok(LogStream { input, framer, replay_end, endpoint, server_id, read_at: Instant::now(), was_paused: false })
+    }
+
+    /// Returns whether the caller should now replace the stream with one that starts at its offset.
+    pub fn should_reopen(&self, server: &ServerInfo) -> bool {
+        self.was_paused && !self.is_in_transaction() && is_direct(self.offset(), server)
     }
 
     /// Returns the last point between two transactions.
@@ -67,6 +83,10 @@ impl LogStream {
 
     /// Is cancel safe. After an error, every call returns that error.
     pub async fn next(&mut self) -> Result<LogEvent, LogError> {
+        let now = Instant::now();
+        self.was_paused |= now - self.read_at >= PAUSE_MAX;
+        self.read_at = now;
+
         match poll_fn(|context| self.poll_next(context)).await {
             Err(mut error) if !matches!(self.input, Input::Failed(_)) => {
                 if let LogError::Damaged(cause) = &mut error {
