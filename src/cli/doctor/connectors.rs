@@ -50,15 +50,19 @@ fn examine_unguarded(worker: &Worker, name: &str, resolved: &ResolvedConfig) -> 
     let DryStart { kind, selected, errors: start_errors } =
         DryStart::new(&worker.config, &worker.registry, worker.is_standalone, name, settings);
 
+    let redactor = resolved.error_redactor();
+
     let absent = referenced(settings).filter(|wanted| usable(&worker.registry, wanted).is_none());
-    let absent =
-        absent.map(|wanted| SettingError { message: why_absent(worker, &wanted), setting: Some(wanted.setting) });
+    let absent = absent.map(|wanted| SettingError {
+        message: redactor.redact(None, &why_absent(worker, &wanted)),
+        setting: Some(wanted.setting),
+    });
     let mut errors: Vec<SettingError> = absent.collect();
     let remedy = if errors.is_empty() { CHANGE_SETTINGS } else { INSTALL_PLUGINS };
 
     let start_errors = start_errors.into_vec().into_iter().map(|error| SettingError {
         setting: error.setting().map(str::to_owned),
-        message: resolved.error_redactor().redact(None, &error.to_string()),
+        message: redactor.redact(None, &error.to_string()),
     });
     add_new(&mut errors, start_errors);
 

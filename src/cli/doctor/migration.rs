@@ -147,8 +147,7 @@ pub fn check_connectors(
         settings.entry("name".into()).or_insert_with(|| name.clone());
         let resolved = resolve(worker, name, &settings, runtime);
         let differences = resolved.as_ref().map(|resolved| differences_of(worker, resolved)).unwrap_or_default();
-        let checked =
-            resolved.and_then(|resolved| check_connector(worker, name, &settings, &resolved, logins.as_mut(), runtime));
+        let checked = resolved.and_then(|resolved| check_connector(worker, name, &resolved, logins.as_mut(), runtime));
         let (runs, reasons, remedy) = match checked {
             Ok(Runnable { runs, reason, jvm, .. }) => {
                 if !is_stopped(connector) {
@@ -213,16 +212,24 @@ async fn check_overlaps(worker: &Worker, source: &SourceCluster, backend: Option
     checks
 }
 
-/// Resolves the references of a connector, if its team may use them.
+/// Resolves the references of a connector. As in a worker, nothing gets settings that exceed the connector's limits.
 fn resolve(worker: &Worker, name: &str, settings: &Props, runtime: &Runtime) -> Result<ResolvedConfig, Blocked> {
     limits::check_unresolved(&worker.config, name, settings)
         .map_err(|forbidden| Blocked { reasons: vec![forbidden.to_string()], remedy: CHANGE_SETTINGS.into() })?;
 
     let resolved = references::resolve_config(settings.clone(), &worker.config.providers);
-    runtime.block_on(resolved.boxed_local()).map_err(|error| Blocked {
+    let resolved = runtime.block_on(resolved.boxed_local()).map_err(|error| Blocked {
         reasons: vec![error.to_string()],
         remedy: "Run doctor on a worker's machine, with the worker's environment and config.providers".into(),
-    })
+    })?;
+
+    let within_limits = limits::check_values(&worker.config, &worker.registry, name, settings, resolved.settings());
+    runtime.block_on(within_limits.boxed_local()).map_err(|forbidden| Blocked {
+        reasons: vec![resolved.error_redactor().redact(None, &forbidden.to_string())],
+        remedy: CHANGE_SETTINGS.into(),
+    })?;
+
+    Ok(resolved)
 }
 
 fn differences_of(worker: &Worker, resolved: &ResolvedConfig) -> Vec<Difference> {
@@ -240,19 +247,11 @@ fn differences_of(worker: &Worker, resolved: &ResolvedConfig) -> Vec<Difference>
 fn check_connector(
     worker: &Worker,
     name: &str,
-    unresolved: &Props,
     resolved: &ResolvedConfig,
     logins: Option<&mut Logins>,
     runtime: &Runtime,
 ) -> Result<Runnable, Blocked> {
     let settings = resolved.settings();
-
-    // As in a worker, no plugin gets settings that exceed the connector's limits.
-    let within_limits = limits::check_values(&worker.config, &worker.registry, name, unresolved, settings);
-    runtime.block_on(within_limits.boxed_local()).map_err(|forbidden| Blocked {
-        reasons: vec![resolved.error_redactor().redact(None, &forbidden.to_string())],
-        remedy: CHANGE_SETTINGS.into(),
-    })?;
 
     let runnable = {
         // Plugins expect to be configured on a thread of a runtime.

@@ -306,3 +306,43 @@ async fn unsupported_worker_settings_hide_neither_each_other_nor_the_connectors(
         assert!(run.stdout.contains(&format!("FAIL  {name}: ")), "{name}");
     }
 }
+
+#[tokio::test]
+async fn missing_plugin_is_named_by_its_reference() {
+    let provider = [
+        ("config.providers", "file"),
+        ("config.providers.file.class", "org.apache.kafka.common.config.provider.FileConfigProvider"),
+    ];
+    let worker = start_in_memory(&provider).await;
+
+    let file = worker.directory().join("values.properties");
+    fs::write(&file, "class=org.apache.kafka.connect.storage.StringConverter").unwrap();
+    let reference = format!("${{file:{}:class}}", file.display());
+    start_sink(&worker, "sink", "FileStreamSink", &[("topics", "orders"), ("key.converter", &reference)]).await;
+
+    fs::write(&file, "class=Hush7").unwrap();
+    let run = check_file(&worker, &format!("--url {}", worker.url())).await.expect(3, &["key.converter", "1 blocked"]);
+
+    assert!(!run.stdout.contains("Hush7"), "{}", run.stdout);
+}
+
+#[tokio::test]
+async fn overrides_of_a_connector_beyond_its_team_limits_are_not_translated() {
+    let running = start_in_memory(&[]).await;
+    let settings = [("topics", "shop.orders"), ("consumer.override.interceptor.classes", "a.Tracing")];
+    start_sink(&running, "shop-sink", "FileStreamSink", &settings).await;
+
+    let users = running.directory().join("users");
+    fs::write(&users, "").unwrap();
+    let team = [
+        ("access.users.file", users.to_str().unwrap()),
+        ("access.team.shop.connectors", "shop-*"),
+        ("access.team.shop.topics", "shop.*"),
+    ];
+    let worker = Worker::new("memory:unused", &team);
+
+    let run = check_file(&worker, &format!("--url {}", running.url())).await;
+
+    let run = run.expect(3, &["access.team.shop.paths", "1 blocked"]);
+    assert!(!run.stdout.contains("interceptor.classes"), "{}", run.stdout);
+}
