@@ -6,7 +6,13 @@ mod fixture;
 #[cfg(feature = "slow-tests")]
 mod operations;
 #[cfg(feature = "slow-tests")]
+mod ownership;
+#[cfg(feature = "slow-tests")]
 mod publishing;
+#[cfg(feature = "slow-tests")]
+mod renames;
+#[cfg(feature = "slow-tests")]
+mod rest_catalog;
 #[cfg(feature = "slow-tests")]
 mod tables;
 #[cfg(feature = "slow-tests")]

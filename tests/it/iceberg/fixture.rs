@@ -95,6 +95,14 @@ impl Pipeline {
         events.iter().filter(|event| event["payload"]["op"] == "r").count()
     }
 
+    /// Returns the current metadata of a table.
+    pub fn metadata(&self, table: &str) -> Value {
+        let directory = self.lake.path.join("public").join(table).join("metadata");
+        let version = std::fs::read_to_string(directory.join("version-hint.text")).unwrap();
+
+        serde_json::from_slice(&std::fs::read(directory.join(format!("v{version}.metadata.json"))).unwrap()).unwrap()
+    }
+
     /// Returns a table's entry in the sink's list, or null.
     pub async fn status(&self, table: &str) -> Value {
         let list = self.copy.get(&format!("{SINK}/tables")).await;

@@ -144,3 +144,26 @@ async fn verification_commits_only_the_table_that_it_compares() {
 
     assert_eq!(pipeline.lake.execute("SELECT count(*) FROM visits").unwrap(), "30");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn infinite_keys_are_stored_within_the_year_9999_and_repaired() {
+    let pipeline = Pipeline::new(&["
+        CREATE TABLE prices (day date PRIMARY KEY, at timestamptz, note text);
+        INSERT INTO prices VALUES ('infinity', '-infinity', 'a'), ('-infinity', 'infinity', 'b'), ('2020-01-01', NULL, 'c')"])
+    .await;
+    pipeline.replicate_and_wait(&["--managed"]).await;
+
+    let rows = "SELECT * FROM prices WHERE at IS NOT NULL ORDER BY day";
+    let expected = "0001-01-01|9999-12-31 23:59:59.999999|b\n9999-12-31|0001-01-01 00:00:00.000000|a";
+    assert_eq!(pipeline.lake.execute(rows).unwrap(), expected);
+    pipeline.assert_verified().await;
+
+    // The source would find no row with the stored key, so a repair by key could not restore it.
+    pipeline.lake.execute("DELETE FROM prices").unwrap();
+    pipeline.copy.run(&["verify", "copy", "--repair"]).await.expect(0, &[]);
+    assert_eq!(pipeline.lake.execute(rows).unwrap(), expected);
+
+    pipeline.source.run("INSERT INTO prices VALUES ('9999-12-31', NULL, 'finite')");
+    pipeline.await_report("prices", "stored alike").await;
+}
