@@ -21,6 +21,8 @@ pub struct Contents {
     pub positions: BTreeMap<String, Row>,
     /// A column with a unique index, in each table that has a key.
     pub unique_column: Option<String>,
+    /// See [`Store::keeps_reused_names`].
+    pub keeps_reused_names: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -181,6 +183,10 @@ impl Store for MemoryStore {
     async fn discard(&mut self, work_table: &TargetName) -> Result<(), Failure> {
         self.lock().tables.remove(&work_table.name);
         Ok(())
+    }
+
+    fn keeps_reused_names(&self) -> bool {
+        self.lock().keeps_reused_names
     }
 
     fn matches_keys(&self) -> bool {

@@ -122,6 +122,10 @@ pub(crate) struct Table {
     /// Whether it was last absent because of a drop.
     #[serde(skip_serializing_if = "Not::not")]
     pub is_dropped: bool,
+    /// Whether it has the rows of a source table that has lost its name to another. It takes no events until a repeated
+    /// copy begins.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub is_superseded: bool,
     /// The last shape that the source has stated.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shape: Option<Arc<AppliedShape>>,

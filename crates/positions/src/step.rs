@@ -227,6 +227,10 @@ impl Planner<'_> {
             step.progress.doubt(event.table, "it has changed after the source had dropped or renamed it");
         }
 
+        if step.progress.state.tables[event.table].is_superseded {
+            return;
+        }
+
         // Without a key, a repeated change duplicates its row.
         let is_keyless = event.record.key.value.is_null() && event.change.operation != Operation::Truncate;
         if is_keyless && std::mem::take(&mut step.progress.state.tables[event.table].is_rewound) {
@@ -317,7 +321,9 @@ impl Planner<'_> {
     }
 
     fn define(&self, step: &mut Step<'_>, event: Event<'_>) {
-        if self.treatment != Treatment::Write {
+        let begins_copy = matches!(CopyMarker::of(event.record), Some(CopyMarker::Begin(_)));
+        let awaits_copy = step.progress.state.tables[event.table].is_superseded && !begins_copy;
+        if self.treatment != Treatment::Write || awaits_copy {
             return;
         }
 
@@ -437,6 +443,7 @@ fn begin_recopy(progress: &mut Progress, event: Event<'_>, id: String) -> Option
 
     table.is_doubted = false;
     table.is_marked = false;
+    table.is_superseded = false;
     table.is_abandoned = false;
     table.coverage = None;
     table.last_copy = Some(id);

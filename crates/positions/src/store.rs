@@ -26,6 +26,13 @@ pub struct Row {
 }
 
 impl Row {
+    /// Returns whether its tables are known to come from another source database.
+    pub fn has_other_database(&self, database: &str) -> bool {
+        let tables = State::decode(&self.state).map(|state| state.tables).unwrap_or_default();
+
+        !tables.is_empty() && tables.iter().all(|table| table.source.as_table().database != database)
+    }
+
     /// Returns the offset before which every record is in the target.
     pub fn written_until(&self) -> i64 {
         let tables = State::decode(&self.state).into_iter().flat_map(|state| state.tables);
@@ -186,6 +193,17 @@ pub trait Store: Send {
 
     /// Returns false if a renamed table has to be dropped and copied again.
     fn can_rename(&self) -> bool {
+        true
+    }
+
+    /// Returns whether a table stays if another source table takes its name, until a repeated copy replaces its rows.
+    /// Otherwise it is moved away first, and readers briefly find no table.
+    fn keeps_reused_names(&self) -> bool {
+        false
+    }
+
+    /// Returns whether the name of a table may start with an underscore.
+    fn allows_leading_underscores(&self) -> bool {
         true
     }
 

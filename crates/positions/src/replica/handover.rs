@@ -7,7 +7,6 @@ use std::time::Duration;
 use connect_api::tables::Difference;
 use connect_api::{ConnectError, TopicPartition};
 use connect_change_events::shape::Rename;
-use tokio::time::Instant;
 use twox_hash::XxHash3_64;
 
 use super::Replica;
@@ -21,11 +20,26 @@ use crate::store::{Failure, FailureKind, Row, Store};
 const QUIET_WAIT: Duration = Duration::from_secs(5);
 /// The table is copied instead once that topic has not advanced for this long.
 const WAIT_MAX: Duration = Duration::from_secs(120);
+/// How long a store that [keeps reused names](Store::keeps_reused_names) waits for another table to take a name. A
+/// source states a table without changes only at its next survey of the catalog, which is up to ten seconds later.
+const REUSE_WAIT: Duration = Duration::from_secs(15);
 
 const PARKED_PREFIX: &str = "__connect_copy_moved_";
+const BARE_PARKED_PREFIX: &str = "connect_copy_moved_";
+
+const SUPERSEDED: &str = "another table has taken its name in the source";
 
 const LEFT_OVER: &str = "the source has dropped, renamed or deselected it, and this sink may not drop it. Drop it, and \
     dismiss this mark";
+
+impl TargetName {
+    /// Returns whether this is the temporary name of a renamed table.
+    pub fn is_parked(&self) -> bool {
+        let hash = self.name.trim_start_matches('_').strip_prefix(BARE_PARKED_PREFIX);
+
+        hash.is_some_and(|hash| hash.len() == 16 && u64::from_str_radix(hash, 16).is_ok())
+    }
+}
 
 impl<S: Store> Replica<S> {
     /// Each step changes the progress before its transaction, because any failure discards the progress.
@@ -39,8 +53,61 @@ impl<S: Store> Replica<S> {
 
         match handover {
             Handover::Arrive(rename) => self.arrive(name, index, rename).await,
-            Handover::Depart { rename_id, is_stale } => self.depart(name, index, rename_id, is_stale).await,
+            Handover::Depart { rename_id, is_stale, is_name_reused } => {
+                if self.may_keep(name, index).await? {
+                    if is_name_reused {
+                        return self.supersede(name, index, rename_id).await;
+                    }
+                    self.await_reuse(name)?;
+                }
+
+                self.partition(name).handover_wait = None;
+                self.depart(name, index, rename_id, is_stale).await
+            }
         }
+    }
+
+    /// Returns whether the table would stay if another source table took its name.
+    async fn may_keep(&mut self, name: &TopicPartition, index: usize) -> Result<bool, Failure> {
+        if !(self.store.keeps_reused_names() && self.may_remove(name, index).await?) {
+            return Ok(false);
+        }
+
+        let table = &self.progress(name).state.tables[index];
+        Ok(table.exists && !table.is_absent && table.shape.is_some())
+    }
+
+    /// Leaves a table as it is until a repeated copy replaces it with the source table that now has its name.
+    async fn supersede(
+        &mut self,
+        name: &TopicPartition,
+        index: usize,
+        rename_id: Option<String>,
+    ) -> Result<(), Failure> {
+        self.partition(name).handover_wait = None;
+
+        let progress = self.progress(name);
+        let table = &mut progress.state.tables[index];
+        table.is_superseded = true;
+
+        // The other topic of that rename must not wait for this one.
+        if let Some(id) = rename_id {
+            table.remember_rename(id);
+        }
+
+        progress.doubt(index, SUPERSEDED);
+        self.alter(name, None).await
+    }
+
+    /// Fails while the source may still state that another table has taken the name. The retry reads further.
+    fn await_reuse(&mut self, name: &TopicPartition) -> Result<(), Failure> {
+        let offset = self.progress(name).cursor;
+
+        if self.partition(name).handover_waited(offset) < REUSE_WAIT {
+            let reason = ConnectError::retriable("another table may take its name");
+            return Err(Failure::new(FailureKind::Outdated, reason));
+        }
+        Ok(())
     }
 
     /// Moves the tables to which the settings have given other names.
@@ -98,7 +165,10 @@ impl<S: Store> Replica<S> {
         is_stale: bool,
     ) -> Result<(), Failure> {
         let may_remove = self.may_remove(name, index).await?;
-        let is_awaited = match rename_id.as_ref().filter(|_| self.store.can_rename()) {
+        let is_superseded = std::mem::take(&mut self.progress(name).state.tables[index].is_superseded);
+        let prefix = if self.store.allows_leading_underscores() { PARKED_PREFIX } else { BARE_PARKED_PREFIX };
+
+        let is_awaited = match rename_id.as_ref().filter(|_| self.store.can_rename() && !is_superseded) {
             Some(id) => !self.stored_tables(id).await?.iter().any(|table| table.renames.contains(id)),
             None => false,
         };
@@ -109,7 +179,7 @@ impl<S: Store> Replica<S> {
 
         let hash =
             XxHash3_64::oneshot(format!("{} {}", progress.row.id, rename_id.as_deref().unwrap_or("")).as_bytes());
-        let to = TargetName { schema: from.schema.clone(), name: format!("{PARKED_PREFIX}{hash:016x}") };
+        let to = TargetName { schema: from.schema.clone(), name: format!("{prefix}{hash:016x}") };
 
         let alteration = match rename_id.clone().filter(|_| is_awaited) {
             _ if !may_remove => None,
@@ -141,9 +211,7 @@ impl<S: Store> Replica<S> {
 
     /// Unlike a work table, a parked one can have dependents, so a failure has to be reported.
     pub(super) async fn drop_unclaimed_tables(&mut self, name: &TopicPartition) -> Result<(), Failure> {
-        let is_parked = |table: &TargetName| table.name.starts_with(PARKED_PREFIX);
-
-        while let Some(index) = self.progress(name).state.leftovers.iter().position(is_parked) {
+        while let Some(index) = self.progress(name).state.leftovers.iter().position(TargetName::is_parked) {
             let table = self.progress(name).state.leftovers.remove(index);
             self.alter(name, Some(Alteration::Drop(table))).await?;
         }
@@ -177,13 +245,14 @@ impl<S: Store> Replica<S> {
         former.retain(|table| table.source.as_table().name == rename.from.name);
 
         let parked = former.iter().flat_map(|table| &table.parked).find(|parked| parked.rename_id == rename.id);
-        let may_remove = self.may_remove(name, index).await?;
+        let is_kept = self.may_keep(name, index).await?;
+        let may_remove = !is_kept && self.may_remove(name, index).await?;
 
         let may_arrive = may_remove && self.store.can_rename();
         if may_arrive && parked.is_none() && !former.iter().any(|table| table.renames.contains(&rename.id)) {
             self.await_departure(name, &rename, former.iter().map(|table| table.next_offset).sum())?;
         }
-        self.partition(name).awaited_departure = None;
+        self.partition(name).handover_wait = None;
 
         if let Some(parked) = parked.filter(|_| may_remove)
             && self.exists(&parked.table).await?
@@ -194,6 +263,7 @@ impl<S: Store> Replica<S> {
         let progress = self.progress(name);
         progress.state.leftovers.extend(parked.map(|parked| parked.table.clone()));
         progress.state.tables[index].remember_rename(rename.id);
+        progress.state.tables[index].is_superseded |= is_kept;
 
         progress.doubt(index, &format!("it was renamed, and the target's rows of {} cannot be used", rename.from.name));
         self.alter(name, None).await
@@ -224,15 +294,13 @@ impl<S: Store> Replica<S> {
 
     /// Fails while the old topic, which has reached `offset`, may still get to the rename.
     fn await_departure(&mut self, name: &TopicPartition, rename: &Rename, offset: i64) -> Result<(), Failure> {
-        let awaited = &mut self.partition(name).awaited_departure;
-        awaited.take_if(|(earlier, _)| *earlier != offset);
-
-        let idle = awaited.get_or_insert((offset, Instant::now())).1.elapsed();
+        let idle = self.partition(name).handover_waited(offset);
         if idle >= WAIT_MAX {
             return Ok(());
         }
 
-        let kind = if idle < QUIET_WAIT { FailureKind::Outdated } else { FailureKind::Blocked };
+        let quiet_wait = if self.store.keeps_reused_names() { QUIET_WAIT + REUSE_WAIT } else { QUIET_WAIT };
+        let kind = if idle < quiet_wait { FailureKind::Outdated } else { FailureKind::Blocked };
         let message = format!("it was renamed, and the last changes of {} are not written yet", rename.from.name);
         Err(Failure::new(kind, ConnectError::retriable(message)))
     }

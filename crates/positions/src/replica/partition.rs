@@ -18,6 +18,7 @@ use crate::rule::Rule;
 use crate::store::{Failure, Store};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const HANDOVER_POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// How long a copy may send only changes before the table is reported. Its source may never end it.
 const SILENCE_MAX: Duration = Duration::from_secs(300);
 const SILENT_COPY: &str = "the source has stopped in the middle of a repeated copy. Until it continues, stale rows \
@@ -53,8 +54,8 @@ pub(super) struct Partition {
     /// The marks that were stored for a step which has not been committed yet.
     stored_marks: Vec<Mark>,
     pub last_read: Instant,
-    /// The offset that the old topic of a renamed table has reached, and since when.
-    pub awaited_departure: Option<(i64, Instant)>,
+    /// The offset at which a handover waits for another record, and since when.
+    pub handover_wait: Option<(i64, Instant)>,
     /// Whether the status of its tables may have changed.
     needs_report: bool,
     /// The tables that are reported as being copied again.
@@ -102,7 +103,7 @@ impl Partition {
             wait: None,
             stored_marks: Vec::new(),
             last_read: Instant::now(),
-            awaited_departure: None,
+            handover_wait: None,
             needs_report: false,
             recopied: Vec::new(),
         }
@@ -151,7 +152,16 @@ impl Partition {
     }
 
     pub fn retry_soon(&mut self) {
-        self.retry_at = Instant::now() + POLL_INTERVAL;
+        let waited = self.handover_wait.map_or(Duration::ZERO, |(_, since)| since.elapsed());
+
+        self.retry_at = Instant::now() + (waited / 2).clamp(POLL_INTERVAL, HANDOVER_POLL_INTERVAL_MAX);
+    }
+
+    /// Returns how long a handover has waited while a topic was at this offset.
+    pub fn handover_waited(&mut self, offset: i64) -> Duration {
+        self.handover_wait.take_if(|(earlier, _)| *earlier != offset);
+
+        self.handover_wait.get_or_insert((offset, Instant::now())).1.elapsed()
     }
 
     pub fn has_new_table(&self) -> bool {

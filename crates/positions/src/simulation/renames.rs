@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use connect_api::tables::WANTED_COPY_PREFIX;
-use connect_api::{HealthReporter, Record, TopicPartition};
+use connect_api::{HealthReporter, Record, TopicPartition, Value};
 use connect_change_events::shape::{QualifiedName, Rename};
-use connect_change_events::{Phase, ShapeEvent, Stamper, TableShape};
+use connect_change_events::{CopyMarker, Phase, ShapeEvent, Stamper, TableShape};
 use fastrand::Rng;
 
 use super::sink::{Log, Task, Topics};
@@ -92,6 +92,24 @@ impl World {
         }
     }
 
+    fn copy(&mut self, name: &'static str) {
+        let (id, rows) = self.tables[name];
+        let copy_id = self.clock.to_string();
+
+        self.send_marker(name, CopyMarker::Begin(copy_id.clone()));
+        for _ in 0..rows {
+            self.send(name, event(name, "r", None, Some([id, 0, 0])));
+        }
+        self.send_marker(name, CopyMarker::End(copy_id));
+    }
+
+    fn send_marker(&mut self, name: &'static str, marker: CopyMarker) {
+        let mut record = event(name, "s", None, None);
+
+        marker.attach(&mut record);
+        self.send(name, record);
+    }
+
     fn deliver(&mut self, name: &'static str) {
         let log = self.topics.get_mut(&TopicPartition::new(name, 0)).unwrap();
 
@@ -121,6 +139,13 @@ impl World {
 
     fn target_names(&self) -> Vec<String> {
         self.target.lock().tables.keys().cloned().collect()
+    }
+
+    /// Returns the identity of a table in the target, and for each row the ID of its source table.
+    fn target_table(&self, name: &str) -> (u64, Vec<Value>) {
+        let table = self.target.lock().tables[name].clone();
+
+        (table.identity, table.rows.iter().map(|row| row.1.values()[0].clone()).collect())
     }
 
     fn marked(&self) -> Vec<String> {
@@ -229,4 +254,61 @@ async fn table_that_had_rows_is_not_dropped() {
 
     assert_eq!(world.target_names(), ["b"]);
     assert_eq!(world.marked(), ["b"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn reused_name_keeps_its_table_until_a_copy_replaces_the_rows() {
+    for is_stated_late in [false, true] {
+        let mut world = World::new();
+        world.target.lock().keeps_reused_names = true;
+        let mut sink = world.start_sink(true).await;
+
+        world.insert("a");
+        world.insert("b");
+        world.settle(&mut sink, &NAMES).await;
+        let before = world.target_table("a");
+
+        world.swap("a", "c");
+        if is_stated_late {
+            world.deliver("a");
+            for _ in 0..10 {
+                world.put(&mut sink, i64::MAX).await;
+            }
+        }
+
+        world.swap("b", "a");
+        world.insert("a");
+        world.settle(&mut sink, &NAMES).await;
+
+        assert_eq!(world.target_table("a"), before);
+        assert_eq!(world.target_names(), ["a", "c"]);
+        assert_eq!(world.marked(), ["a", "c"]);
+
+        world.copy("a");
+        world.insert("a");
+        world.settle(&mut sink, &NAMES).await;
+
+        assert_eq!(world.target_table("a"), (before.0, vec![world.tables["a"].0.into(); 3]));
+        assert_eq!(world.marked(), ["c"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn name_that_is_not_reused_loses_its_table() {
+    let mut world = World::new();
+    world.target.lock().keeps_reused_names = true;
+    let mut sink = world.start_sink(true).await;
+
+    world.insert("a");
+    world.insert("b");
+    world.settle(&mut sink, &NAMES).await;
+    let before = world.target_table("a");
+
+    world.swap("a", "c");
+    world.drop_table("b");
+    world.settle(&mut sink, &NAMES).await;
+
+    assert_eq!(world.target_names(), ["c"]);
+    assert_eq!(world.target_table("c"), before);
+    assert_eq!(world.wishes().await, 0);
 }

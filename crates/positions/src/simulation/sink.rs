@@ -137,6 +137,10 @@ impl Store for Connection {
         self.pass()?.discard(work_table).await
     }
 
+    fn keeps_reused_names(&self) -> bool {
+        self.store.keeps_reused_names()
+    }
+
     fn matches_keys(&self) -> bool {
         self.store.matches_keys()
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use connect_api::tables::Difference;
 use connect_change_events::shape::Rename;
-use connect_change_events::{ShapeEvent, TableShape};
+use connect_change_events::{ShapeEvent, Stamp, TableShape};
 
 use super::{Event, Planner, Step};
 use crate::alteration::{Alteration, AppliedShape, Reshape};
@@ -14,8 +14,9 @@ use crate::progress::Progress;
 pub(crate) enum Handover {
     /// Take over the table that another topic had.
     Arrive(Rename),
-    /// Give the table up. `is_stale` says that it needs a copy.
-    Depart { rename_id: Option<String>, is_stale: bool },
+    /// Give the table up. `is_stale` says that it needs a copy, and `is_name_reused` that a later record has a table
+    /// with its name.
+    Depart { rename_id: Option<String>, is_stale: bool, is_name_reused: bool },
 }
 
 /// Returns whether the event needs no transaction of its own.
@@ -54,12 +55,12 @@ impl Planner<'_> {
                 }
             }
             ShapeEvent::Renamed { .. } if is_replaying => {}
-            ShapeEvent::Renamed { table_id, rename_id } => depart(step, event.table, &table_id, Some(rename_id)),
+            ShapeEvent::Renamed { table_id, rename_id } => depart(step, event, &table_id, Some(rename_id)),
             ShapeEvent::Dropped { table_id } => {
                 // A source may state a rename before it knows whether the table gets another name.
                 step.progress.release_parked(|id| id == table_id);
 
-                depart(step, event.table, &table_id, None);
+                depart(step, event, &table_id, None);
             }
         }
     }
@@ -97,6 +98,11 @@ impl Planner<'_> {
         table.exists = true;
         table.facts = None;
 
+        // The repeated copy replaces its columns together with its rows.
+        if table.is_superseded {
+            return;
+        }
+
         let reshape = Reshape { table: table.target.clone(), shape, previous, may_lose_rows: table.is_doubted };
         step.work.alteration = Some(Alteration::Reshape(reshape));
     }
@@ -120,12 +126,15 @@ fn take_previous(progress: &mut Progress, index: usize, shape: &TableShape) -> O
     (!was_absent).then_some(previous)
 }
 
-fn depart(step: &mut Step<'_>, index: usize, table_id: &str, rename_id: Option<String>) {
+fn depart(step: &mut Step<'_>, event: Event<'_>, table_id: &str, rename_id: Option<String>) {
+    let index = event.table;
+    let is_name_reused = is_stated_later(step, event);
+
     let table = &mut step.progress.state.tables[index];
     let is_here = !table.is_absent && table.shape.as_ref().is_none_or(|shape| shape.id == table_id);
 
     if is_here && rename_id.as_ref().is_none_or(|id| !table.renames.contains(id)) {
-        step.handover = Some((index, Handover::Depart { rename_id, is_stale: table.is_stale() }));
+        step.handover = Some((index, Handover::Depart { rename_id, is_stale: table.is_stale(), is_name_reused }));
         return;
     }
 
@@ -135,4 +144,16 @@ fn depart(step: &mut Step<'_>, index: usize, table_id: &str, rename_id: Option<S
     if table.is_absent && !table.is_foreign {
         step.progress.clear_marks(index);
     }
+}
+
+/// Returns whether one of the records after an event states a shape, and is not resent.
+fn is_stated_later(step: &Step<'_>, event: Event<'_>) -> bool {
+    let mut stream = step.progress.state.tables[event.table].stream.clone();
+
+    step.work.records[event.index + 1..].iter().any(|record| {
+        let may_miss_records = true;
+        let is_new = Stamp::of(record).is_none_or(|stamp| stream.accept(&stamp, may_miss_records).is_new);
+
+        is_new && !stream.is_replaying() && matches!(ShapeEvent::of(record), Ok(Some(ShapeEvent::Stated { .. })))
+    })
 }
