@@ -238,7 +238,7 @@ def assert_equal(cluster, namespace, table):
 
 
 def check_signed_copy(cluster):
-    """A managed copy with SigV4 and its own keys follows schema changes, and purges a renamed table."""
+    """A managed copy with SigV4 and its own keys follows schema changes, renames a table, and purges a dropped one."""
     settings = {
         "rest.auth.type": "sigv4",
         "rest.signing-name": "s3tables",
@@ -255,11 +255,15 @@ def check_signed_copy(cluster):
     wait_for("the new column", lambda: (101, 8) in cluster.engines.read_with_pyiceberg("signed.items"))
     assert_equal(cluster, "signed", "items")
 
+    uuid = cluster.engines.catalog.load_table("signed.items").metadata.table_uuid
     cluster.source.execute("ALTER TABLE items RENAME TO goods")
     wait_for("the new name", lambda: cluster.engines.catalog.list_tables("signed") == [("signed", "goods")])
     wait_for("the rows", lambda: len(cluster.engines.read_with_pyiceberg("signed.goods")) == 101)
-    wait_for("the purge", lambda: not any(".parquet" in key for key in cluster.store.keys("lake", "signed/items/")))
+    assert cluster.engines.catalog.load_table("signed.goods").metadata.table_uuid == uuid
     assert_equal(cluster, "signed", "goods")
+
+    cluster.source.execute("DROP TABLE goods")
+    wait_for("the purge", lambda: not any(".parquet" in key for key in cluster.store.keys("lake", "signed/items/")))
 
 
 def check_large_file(cluster):

@@ -66,6 +66,16 @@ pub(crate) trait Catalog: Send + Sync {
     /// Drops a table with its files. It is safe to repeat.
     async fn drop_table(&self, table: &Table) -> Result<()>;
 
+    /// Returns whether [`Catalog::rename_table`] is worth an attempt.
+    fn can_rename(&self) -> bool {
+        false
+    }
+
+    /// Renames a table without moving its files. Returns `false` if the catalog refuses that.
+    async fn rename_table(&self, _table: &Table, _to: &TargetName) -> Result<bool> {
+        Ok(false)
+    }
+
     async fn list_tables(&self) -> Result<Vec<TargetName>>;
 
     /// Tests the connection, without creating anything.

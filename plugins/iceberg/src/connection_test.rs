@@ -93,12 +93,13 @@ impl SinkTest<'_> {
         let sampled = self.check_samples()?;
         let names = planned.as_ref().map_or(Ok(sampled), |source| self.planned_names(source))?;
 
+        let database = planned.as_ref().map(|source| &*source.database);
         let deadline = Instant::now() + TIME_MAX;
         let mut groups: BTreeMap<TableState, Vec<String>> = BTreeMap::new();
 
         for (schema, name) in names {
             let name = TargetName { schema, name };
-            let state = self.inspect(catalog, &name, deadline).await?;
+            let state = self.inspect(catalog, &name, database, deadline).await?;
 
             groups.entry(state).or_default().push(name.to_string());
         }
@@ -186,7 +187,13 @@ impl SinkTest<'_> {
         Ok(names)
     }
 
-    async fn inspect(&self, catalog: &dyn Catalog, name: &TargetName, deadline: Instant) -> Result<TableState> {
+    async fn inspect(
+        &self,
+        catalog: &dyn Catalog,
+        name: &TargetName,
+        database: Option<&str>,
+        deadline: Instant,
+    ) -> Result<TableState> {
         if Instant::now() >= deadline {
             return Ok(TableState::Unchecked);
         }
@@ -197,7 +204,9 @@ impl SinkTest<'_> {
 
         let has_rows = has_rows(&table.metadata);
         let sinks = position::rows(&table.metadata).into_iter().map(|row| row.connector).collect();
-        let ownership = Ownership::of(&table, &self.settings, |row| row.connector == self.settings.replica.connector);
+        let ownership = Ownership::of(&table, &self.settings, |row| {
+            row.connector == self.settings.replica.connector && !database.is_some_and(|it| row.has_other_database(it))
+        });
 
         Ok(match ownership {
             Ownership::Own | Ownership::Vacant | Ownership::Merged if !has_rows => TableState::Empty,

@@ -13,7 +13,7 @@ const ALL_TABLES: &str = "*";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Ownership {
-    /// It has a position of this copy.
+    /// It has a position of this copy, or the temporary name that the sink has given it.
     Own,
     /// It has neither rows nor a position.
     Vacant,
@@ -30,7 +30,7 @@ impl Ownership {
         let positions = position::rows(&table.metadata);
         let name = table.name.to_string();
 
-        if positions.iter().any(is_own) {
+        if positions.iter().any(is_own) || table.name.is_parked() {
             Ownership::Own
         } else if positions.is_empty() && !has_rows(&table.metadata) {
             Ownership::Vacant

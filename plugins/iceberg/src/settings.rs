@@ -33,6 +33,7 @@ pub(crate) struct Settings {
     /// The user's properties for new tables.
     pub table_properties: HashMap<String, String>,
     pub does_upkeep: bool,
+    pub has_one_task: bool,
     /// The foreign tables that the user has handed over.
     pub taken_over: Vec<String>,
     pub names: Names,
@@ -100,6 +101,7 @@ impl Settings {
             commit_interval: millis(config, COMMIT_INTERVAL),
             table_properties: table_properties::parse(props)?,
             does_upkeep: config.bool(UPKEEP),
+            has_one_task: value(props, "tasks.max").is_none_or(|count| count == "1"),
             taken_over: config.list(TAKE_OVER).to_vec(),
             names,
             replica: replica(config, props),

@@ -29,10 +29,12 @@ use self::store_config::StoreConfig;
 use self::vended::TableKeys;
 use super::{Catalog, Table};
 use crate::error::{Error, ErrorKind, Result};
+use crate::files::{Layout, is_sink_file};
 use crate::settings::{CatalogSettings, Settings};
 use crate::storage::{Stores, TableStorage};
 
 const NAMESPACES: &str = "namespaces";
+const RENAME: &str = "tables/rename";
 const MAX_PAGES: usize = 2000;
 const MAX_LISTED_NAMES: usize = 100_000;
 
@@ -174,8 +176,8 @@ impl Catalog for RestCatalog {
         let path = tables_path(namespace(name))?;
         let mut response = self.client.post(&path, &request).await?;
 
-        // Glue requires a location, which other catalogs reject.
-        if response.status() == 400 && response.mentions("location") {
+        // Glue requires a location, which other catalogs reject. Polaris needs one if a renamed table has the default.
+        if matches!(response.status(), 400 | 403) && response.mentions("location") {
             request["location"] = self.choose_location(name).await?.into();
             response = self.client.post(&path, &request).await?;
         }
@@ -190,8 +192,7 @@ impl Catalog for RestCatalog {
         updates: Vec<TableUpdate>,
     ) -> Result<Table> {
         let name = &table.name;
-        let identifier = json!({"namespace": [namespace(name)], "name": name.name});
-        let request = json!({"identifier": identifier, "requirements": requirements, "updates": updates});
+        let request = json!({"identifier": identifier(name), "requirements": requirements, "updates": updates});
 
         let response = self.client.post(&table_path(name)?, &request).await?;
         if response.is_missing() {
@@ -213,6 +214,13 @@ impl Catalog for RestCatalog {
         let path = table_path(name)?;
         self.vended.lock().remove(&path);
 
+        if let Some(own_files) = files_in_shared_location(table).await? {
+            let dropped = self.client.send(Method::DELETE, &path, &[("purgeRequested", "false")], None).await?;
+            dropped.check()?;
+
+            return table.storage.delete(&own_files).await;
+        }
+
         // S3 Tables requires a purge. Glue rejects it, and so does Polaris by default.
         let purged = self.client.send(Method::DELETE, &path, &[("purgeRequested", "true")], None).await?;
         if !matches!(purged.status(), 400 | 403 | 406 | 501) {
@@ -228,6 +236,29 @@ impl Catalog for RestCatalog {
         let location = table.metadata.location();
         tracing::warn!(table = %name, location, "the catalog does not purge tables, so the dropped table's files remain");
         Ok(())
+    }
+
+    fn can_rename(&self) -> bool {
+        true
+    }
+
+    async fn rename_table(&self, table: &Table, to: &TargetName) -> Result<bool> {
+        check_name(&to.name)?;
+        self.ensure_namespace(namespace(to)).await?;
+
+        let request = json!({"source": identifier(&table.name), "destination": identifier(to)});
+        let response = self.client.post(RENAME, &request).await?;
+
+        // The endpoint is optional, and needs privileges of its own.
+        if matches!(response.status(), 400 | 403 | 404 | 405 | 406 | 501) {
+            let error = response.check().err().map(|error| error.message);
+            tracing::warn!(table = %table.name, error, "the catalog does not rename the table, so it is copied again");
+            return Ok(false);
+        }
+        response.check()?;
+
+        self.vended.lock().remove(&table_path(&table.name)?);
+        Ok(true)
     }
 
     async fn list_tables(&self) -> Result<Vec<TargetName>> {
@@ -261,6 +292,34 @@ impl Catalog for RestCatalog {
     async fn check(&self) -> Result<()> {
         self.client.get(NAMESPACES, &[]).await?.json::<Value>().map(drop)
     }
+}
+
+/// Returns the sink's files of a table if another table has files in its location, which a purge could delete. Some
+/// catalogs give the location of a renamed table to the next one with its former name.
+async fn files_in_shared_location(table: &Table) -> Result<Option<Vec<String>>> {
+    let layout = Layout::new(&table.metadata)?;
+
+    let mut files = list_if_allowed(table, &layout.metadata_directory).await?;
+    if !files.iter().any(|path| is_sink_file(path) && !layout.is_own(path)) {
+        return Ok(None);
+    }
+
+    files.extend(list_if_allowed(table, &layout.data_directory).await?);
+    files.retain(|path| layout.is_own(path));
+    Ok(Some(files))
+}
+
+/// A catalog that forbids listing manages its locations itself.
+async fn list_if_allowed(table: &Table, directory: &str) -> Result<Vec<String>> {
+    match table.storage.list(directory).await {
+        Ok(files) => Ok(files.into_iter().map(|file| file.path).collect()),
+        Err(error) if error.kind == ErrorKind::Unreachable => Err(error),
+        Err(_) => Ok(Vec::new()),
+    }
+}
+
+fn identifier(name: &TargetName) -> Value {
+    json!({"namespace": [namespace(name)], "name": name.name})
 }
 
 fn too_many_names() -> Error {

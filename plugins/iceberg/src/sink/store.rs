@@ -99,7 +99,8 @@ impl IcebergStore {
         let table = self.shared.catalog.load(name).await?;
         let summary = table.as_ref().map(TableSummary::of);
 
-        for position in summary.iter().flat_map(|summary| &summary.positions) {
+        // The positions in a parked table are earlier, or belong to an unfinished rename.
+        for position in summary.iter().filter(|_| !name.is_parked()).flat_map(|summary| &summary.positions) {
             let writer = self.slots.get_mut(&position.id).and_then(Slot::writer);
 
             if let Some(writer) = writer.filter(|writer| writer.table().is_none()) {
@@ -233,7 +234,17 @@ impl Store for IcebergStore {
         false
     }
 
+    /// A task does not see the position that another one keeps in a memo, and so would not find a parked table.
     fn can_rename(&self) -> bool {
+        self.shared.catalog.can_rename() && self.shared.settings.has_one_task
+    }
+
+    fn keeps_reused_names(&self) -> bool {
+        true
+    }
+
+    /// S3 Tables rejects them.
+    fn allows_leading_underscores(&self) -> bool {
         false
     }
 

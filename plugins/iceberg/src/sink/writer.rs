@@ -1,5 +1,7 @@
-//! Applies the work of one partition to its draft, and says which job has to run first. Only `jobs` does I/O.
+//! Applies the work of one partition to its draft, and says which job has to run first. Only `jobs` and
+//! `departures` do I/O.
 
+mod departures;
 mod jobs;
 mod schedule;
 
@@ -16,7 +18,7 @@ use tokio::time::Instant;
 
 pub(super) use self::jobs::Job;
 pub(super) use self::schedule::{Schedule, Unpublished};
-use super::changes::{Changes, Event, blocked, invalid_date_loss, is_same};
+use super::changes::{Changes, Event, invalid_date_loss, is_same};
 use super::draft::Draft;
 use super::key_collisions::{KEY_COLLISION, KeyCollisions};
 use super::reports::Reports;
@@ -97,6 +99,8 @@ pub(super) struct Writer {
     shared: Arc<Shared>,
     id: String,
     partition: TopicPartition,
+    /// The source's database, once an event has named it.
+    database: Option<String>,
     /// The position after the draft.
     pub position: Option<Row>,
     memo: Option<Memo>,
@@ -142,6 +146,7 @@ impl Writer {
             shared,
             id,
             partition,
+            database: None,
             position,
             memo,
             target: None,
@@ -174,7 +179,10 @@ impl Writer {
     pub fn apply(&mut self, work: &Work<'_>) -> Result<Option<Job>, Failure> {
         let indexes = match &work.alteration {
             Some(Alteration::Drop(name)) => return Ok(Some(Job::Drop(name.clone(), work.row.clone()))),
-            Some(Alteration::Rename { .. }) => return Err(blocked("this sink cannot rename a table")),
+            Some(Alteration::Rename { .. }) if self.recopy.is_some() => return Ok(Some(Job::Abandon)),
+            Some(Alteration::Rename { from, to }) => {
+                return Ok(Some(Job::Rename { from: from.clone(), to: to.clone(), next: work.row.clone() }));
+            }
             Some(Alteration::Reshape(_)) => vec![0],
             None => self.record_indexes(work),
         };
@@ -187,6 +195,7 @@ impl Writer {
 
         let name = self.shared.settings.names.table(&last.record.topic, last.change.table)?;
         if self.table() != Some(&name) {
+            self.database = Some(last.change.table.database.to_owned());
             return Ok(Some(Job::Attach(name, SourceColumns::new(row_schema)?)));
         }
 

@@ -12,6 +12,8 @@ const LOAD: &str = "GET /v1/namespaces/shop/tables/orders";
 const COMMIT: &str = "POST /v1/namespaces/shop/tables/orders";
 const PURGE: &str = "DELETE /v1/namespaces/shop/tables/orders?purgeRequested=true";
 const DROP: &str = "DELETE /v1/namespaces/shop/tables/orders?purgeRequested=false";
+const RENAME_TABLE: &str = "POST /v1/tables/rename";
+const LIST_FILES: &str = "GET /lake?list-type=2&prefix=shop%2Forders%2Fmetadata%2F";
 const LOCATION: &str = "s3://lake/shop/orders";
 const OWN_KEYS: [(&str, &str); 2] = [("s3.access-key-id", "OWN"), ("s3.secret-access-key", "own-secret")];
 
@@ -258,6 +260,7 @@ async fn drops_with_a_purge_where_that_is_allowed() {
         (&[503], Some(ErrorKind::Unreachable)),
     ] {
         mock.on(LOAD, 200, table_body("VENDED"));
+        mock.on(LIST_FILES, 400, Value::Null);
         for (request, status) in [PURGE, DROP].into_iter().zip(statuses) {
             mock.on(request, *status, Value::Null);
         }
@@ -271,6 +274,24 @@ async fn drops_with_a_purge_where_that_is_allowed() {
 
     mock.on(LOAD, 200, replacement);
     catalog.drop_table(&table).await.unwrap();
+}
+
+#[tokio::test]
+async fn refused_rename_is_told_from_a_failed_one() {
+    let (mock, catalog) = start(&[]).await;
+    let table = load(&mock, &catalog, "VENDED").await;
+
+    for (status, expected) in [(200, Ok(true)), (403, Ok(false)), (406, Ok(false)), (503, Err(ErrorKind::Unreachable))]
+    {
+        mock.on("GET /v1/namespaces/eu", 200, json!({}));
+        mock.on(RENAME_TABLE, status, Value::Null);
+
+        assert_eq!(catalog.rename_table(&table, &name("eu", "sales")).await.map_err(|error| error.kind), expected);
+    }
+
+    let body: Value = serde_json::from_str(mock.last_request().lines().last().unwrap()).unwrap();
+    assert_eq!(body["source"], json!({"namespace": ["shop"], "name": "orders"}));
+    assert_eq!(body["destination"], json!({"namespace": ["eu"], "name": "sales"}));
 }
 
 #[tokio::test]

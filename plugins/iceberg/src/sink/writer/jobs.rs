@@ -44,6 +44,11 @@ pub(in crate::sink) enum Job {
     /// Return to the start of a repeated copy.
     Abandon,
     Drop(TargetName, Row),
+    Rename {
+        from: TargetName,
+        to: TargetName,
+        next: Row,
+    },
     Upkeep,
 }
 
@@ -52,12 +57,14 @@ impl Job {
         matches!(self, Job::Alter(evolution, _) if evolution.needs_rewrite)
     }
 
-    /// Returns its table, unless that is the one to which the writer is attached.
+    /// Returns its table, unless that is the one to which the writer is attached, or has a temporary name.
     pub fn table(&self) -> Option<&TargetName> {
-        match self {
-            Job::Open(name) | Job::Attach(name, _) | Job::Drop(name, _) => Some(name),
+        let name = match self {
+            Job::Open(name) | Job::Attach(name, _) | Job::Drop(name, _) | Job::Rename { to: name, .. } => Some(name),
             _ => None,
-        }
+        };
+
+        name.filter(|name| !name.is_parked())
     }
 }
 
@@ -75,6 +82,7 @@ impl Writer {
             Job::Begin(recopy, columns, next) => self.begin_recopy(recopy, columns, next).await,
             Job::Abandon => self.abandon_recopy().await,
             Job::Drop(name, next) => self.drop_table(name, next).await,
+            Job::Rename { from, to, next } => self.rename_table(from, to, next).await,
             Job::Upkeep => self.maintain().await,
         }
     }
@@ -92,7 +100,7 @@ impl Writer {
         Ok(())
     }
 
-    fn set_target(&mut self, target: Option<Target>) {
+    pub(super) fn set_target(&mut self, target: Option<Target>) {
         self.target = target;
         self.draft = Draft::default();
         self.pending = PendingCommit::default();
@@ -100,7 +108,7 @@ impl Writer {
         self.schedule.on_draft_ended(Instant::now());
     }
 
-    fn target_for(&self, table: &Table) -> Result<Target> {
+    pub(super) fn target_for(&self, table: &Table) -> Result<Target> {
         Ok(Target {
             name: table.name.clone(),
             base: self.base_of(table),
@@ -110,7 +118,7 @@ impl Writer {
         })
     }
 
-    fn base_of(&self, table: &Table) -> Base {
+    pub(super) fn base_of(&self, table: &Table) -> Base {
         Base {
             uuid: table.metadata.uuid(),
             schema_id: table.metadata.current_schema_id(),
@@ -119,7 +127,7 @@ impl Writer {
         }
     }
 
-    fn remember(&mut self, name: &TargetName, table: Option<&Table>) {
+    pub(super) fn remember(&mut self, name: &TargetName, table: Option<&Table>) {
         self.shared.tables.lock().insert(name.clone(), table.map(TableSummary::of));
         self.schedule.loaded_at = Instant::now();
     }
@@ -140,20 +148,26 @@ impl Writer {
         Ok(table)
     }
 
-    fn ownership(&self, table: &Table) -> Ownership {
+    pub(super) fn ownership(&self, table: &Table) -> Ownership {
         Ownership::of(table, &self.shared.settings, |row| self.is_own(row))
     }
 
-    /// Also accepts the position of an ended copy with the same name, or of a topic that was created again.
+    /// Also accepts the position of an ended copy with the same name and source, or of a topic that was created again.
     fn is_own(&self, row: &Row) -> bool {
-        row.connector == self.shared.settings.replica.connector && row.topic == *self.partition.topic
+        let has_same_names =
+            row.connector == self.shared.settings.replica.connector && row.topic == *self.partition.topic;
+        let has_other_database = || self.database.as_ref().is_some_and(|database| row.has_other_database(database));
+
+        row.id == self.id || (has_same_names && !has_other_database())
     }
 
     /// Fails if another topic of this sink has taken the table first.
     fn check_claim(&self, table: &Table) -> Result<()> {
         let settings = &self.shared.settings.replica;
         let mut rows = position::rows(&table.metadata);
-        rows.retain(|row| settings.deletes_stale_rows && row.connector == settings.connector);
+        rows.retain(|row| {
+            settings.deletes_stale_rows && row.connector == settings.connector && !table.name.is_parked()
+        });
 
         match rows.first().filter(|_| rows.iter().all(|row| row.topic != *self.partition.topic)) {
             Some(other) => {
@@ -254,7 +268,7 @@ impl Writer {
     }
 
     /// Returns the table with the draft in it, or `None` after a restart.
-    async fn publish(&mut self) -> Result<Option<Table>> {
+    pub(super) async fn publish(&mut self) -> Result<Option<Table>> {
         let Some(table) = self.spill_and_check().await? else { return Ok(None) };
         if self.schedule.unpublished.is_none() {
             return Ok(Some(table));
@@ -300,11 +314,11 @@ impl Writer {
     }
 
     /// Writes the files of a commit that stores `next`, or else the writer's position.
-    async fn prepare(&mut self, mut edit: Edit, table: &Table, next: Option<&Row>) -> Result<()> {
+    pub(super) async fn prepare(&mut self, mut edit: Edit, table: &Table, next: Option<&Row>) -> Result<()> {
         position::store(&mut edit, table, self.next_position(next));
 
-        // Without its position, the former owner waits instead of writing here too.
-        if self.ownership(table) == Ownership::HandedOver {
+        // The table changes its owner. Without its position, a former one waits instead of writing here too.
+        if table.name.is_parked() || self.ownership(table) == Ownership::HandedOver {
             position::rows(&table.metadata).iter().for_each(|row| position::remove(&mut edit, row));
         }
 
@@ -316,11 +330,11 @@ impl Writer {
     }
 
     /// Sends the commit that was prepared with the same `next`.
-    async fn commit(&mut self, table: &Table, next: Option<&Row>) -> Result<Table> {
+    pub(super) async fn commit(&mut self, table: &Table, next: Option<&Row>) -> Result<Table> {
         let position = self.next_position(next).clone();
 
         // Marks are stored before the position passes their evidence.
-        self.shared.reports.tables.flush().await.map_err(|error| Error::other(error.message()))?;
+        self.flush_marks().await?;
 
         let table = self.pending.send(&*self.shared.catalog, table).await?;
         if self.base_of(&table).position != Some(position) {
@@ -330,6 +344,10 @@ impl Writer {
         self.remember(&table.name, Some(&table));
         self.restart(Some(&table))?;
         Ok(table)
+    }
+
+    pub(super) async fn flush_marks(&mut self) -> Result<()> {
+        self.shared.reports.tables.flush().await.map_err(|error| Error::other(error.message()))
     }
 
     async fn fill(&mut self, changes: &Changes, next: &Row) -> Result<()> {
@@ -382,26 +400,6 @@ impl Writer {
 
         let name = self.target().name.clone();
         self.reopen(&name).await
-    }
-
-    async fn drop_table(&mut self, name: &TargetName, next: &Row) -> Result<()> {
-        if let Some(table) = self.shared.catalog.load(name).await? {
-            let stored = self.base_of(&table).position;
-            if stored.as_ref() != self.target.as_ref().and_then(|target| target.base.position.as_ref()) {
-                return self.restart(Some(&table));
-            }
-
-            if matches!(self.ownership(&table), Ownership::Own | Ownership::Vacant) {
-                self.shared.catalog.drop_table(&table).await?;
-            }
-        }
-
-        self.remember(name, None);
-        self.shared.reports.dropped(name);
-
-        self.set_target(None);
-        self.advance(next);
-        Ok(())
     }
 
     fn plan_upkeep(&mut self, table: &Table) {
