@@ -40,7 +40,7 @@ async fn tables_of_another_copy_wait_until_they_are_handed_over() {
     pipeline.replicate(&["--managed"]).await;
     pipeline.await_target("SELECT * FROM leads", "1").await;
     pipeline.await_report("notes", TAKE_OVER).await;
-    pipeline.await_report("orders", TAKE_OVER).await;
+    assert!(copy.reaches(async || pipeline.status("orders").await["setting"] == TAKE_OVER).await);
     assert_eq!(["orders", "notes"].map(|table| pipeline.metadata(table)), before);
 
     copy.send("PATCH", &format!("{SINK}/config"), json!({ TAKE_OVER: "public.orders, public.notes" })).await;
