@@ -9,10 +9,14 @@ mod followed_schemas;
 mod health;
 mod identities;
 mod incremental;
+mod large_rows;
 mod offsets;
 #[cfg(feature = "slow-tests")]
 mod outages;
 mod own_publication;
+#[cfg(feature = "slow-tests")]
+mod partition_churn;
+mod partitions;
 mod positions;
 mod publications;
 mod random_changes;

@@ -19,10 +19,12 @@
 //! | `failover` | decides whether standbys get the slot |
 //! | `replay` | verifies after a server restart that the WAL is still the one that the offset belongs to |
 //! | `watch` | detects changes to the publication, and publishes new tables |
+//! | `split` | publishes the partitions of a copy's tables one by one |
 //! | `membership`, `write_safety` | define which tables are published, and which are safe to publish |
 //! | `rule_check`, `ignored` | name the exclusions, masks and settings that have no effect |
 //! | `table_status`, `ledger` | list the tables, and mark those whose rows have changed without events |
 //! | `commit_wait`, `reselect` | wait until a streamed commit is visible, and read the values that an update omits |
+//! | `size_limit` | recognizes the events that are too large to be sent |
 //! | `verification` | reads the tables for a comparison with their copies |
 //! | `resources` | drops the slot and the publication of a deleted connector |
 //! | `liveness` | detects connections that are open but dead |
@@ -79,8 +81,10 @@ mod scan;
 mod server;
 mod session;
 mod settings;
+mod size_limit;
 mod snapshot;
 mod snapshot_tables;
+mod split;
 mod standby;
 mod startup;
 mod streaming;

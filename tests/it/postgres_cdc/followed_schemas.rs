@@ -23,14 +23,14 @@ const CONSTRAINTS: &str = "\
 const TIMEOUT: Duration = Duration::from_secs(150);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-struct ManagedCopy {
-    worker: Worker,
-    postgres: Postgres,
+pub(super) struct ManagedCopy {
+    pub worker: Worker,
+    pub postgres: Postgres,
     directory: TempDir,
 }
 
 impl ManagedCopy {
-    async fn new(setup: &str) -> ManagedCopy {
+    pub async fn new(setup: &str) -> ManagedCopy {
         let directory = tempfile::tempdir().unwrap();
         let store = format!("embedded:{}/store", directory.path().display());
 
@@ -45,11 +45,11 @@ impl ManagedCopy {
         ManagedCopy { worker, postgres, directory }
     }
 
-    fn url(&self, database: &str) -> String {
+    pub fn url(&self, database: &str) -> String {
         format!("postgres://postgres@127.0.0.1:{}/{database}", self.postgres.port)
     }
 
-    async fn replicate(&self, target: &str) {
+    pub async fn replicate(&self, target: &str) {
         let mut command = Command::new(binary());
         command.args(["replicate", &self.url("source"), target, "--managed", "--yes", "--wait=0s", "--name=copy"]);
 
@@ -73,7 +73,7 @@ impl ManagedCopy {
         }
     }
 
-    async fn await_equal(&self, query: &str) {
+    pub async fn await_equal(&self, query: &str) {
         let expected = self.postgres.run_script("source", query).unwrap();
 
         self.await_healthy(&expected, || self.postgres.run_script("target", query)).await;

@@ -1,6 +1,6 @@
 //! Tests `replica.identity.automatic`.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use connect_api::Connector;
 use connect_api::tables::TableState;
@@ -9,7 +9,7 @@ use connect_node::postgres_cdc::connector::PostgresConnector;
 
 use super::copies::{is_streaming, poll_until, tables};
 use super::own_publication::{MEMBERS, await_state};
-use super::{CdcDatabase, ORDERS, Runner};
+use super::{CdcDatabase, ORDERS, Runner, next_events};
 use crate::support::node::WAIT_TIMEOUT;
 
 const AUTOMATIC: &[(&str, &str)] = &[("replica.identity.automatic", "true"), ("publish.via.partition.root", "true")];
@@ -82,7 +82,48 @@ async fn identities_follow_migrations_from_postgres_18() {
     await_identities(&db, &mut source, "events:f events1:f orders:f reset:f users:i").await;
 
     db.run(&["DELETE FROM events; DELETE FROM orders; DELETE FROM reset; DELETE FROM users"]).await;
-    assert_eq!(db.query_string(MEMBERS).await, "events orders reset users");
+    let is_published = async || db.query_string(MEMBERS).await.contains("events1");
+    let deadline = Instant::now() + WAIT_TIMEOUT;
+    while !is_published().await {
+        assert!(Instant::now() < deadline, "the new partition was not published");
+        source.poll().await.unwrap();
+    }
+    assert_eq!(db.query_string(MEMBERS).await, "events events1 orders reset users");
+    db.tear_down(source).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn table_with_a_key_is_copied_while_a_reader_delays_its_identity() {
+    let db = CdcDatabase::new(&[ORDERS, "INSERT INTO orders VALUES (1, 'a')"]).await;
+    let reader = db.new_session();
+    reader.run(&["BEGIN", "SELECT FROM orders"]).await;
+
+    let mut source = db.start_source(&db.copy_settings(AUTOMATIC), &MemoryOffsets::default()).await;
+    assert_eq!(next_events(&mut source, 2).await[..2].iter().filter(|event| event.starts_with("r ")).count(), 1);
+    await_state(&mut source, "public.orders", TableState::Streaming).await;
+
+    // After the watcher's first attempt, the application's queries never queue up behind another one.
+    let attempted = "SELECT count(*) FROM pg_locks WHERE relation = 'orders'::regclass AND NOT granted";
+    poll_until(&mut source, is_streaming).await;
+    source.poll().await.unwrap();
+
+    let end = Instant::now() + Duration::from_secs(3);
+    let poll = async {
+        while Instant::now() < end {
+            source.poll().await.unwrap();
+        }
+    };
+    let watch_locks = async {
+        while Instant::now() < end {
+            assert_eq!(db.query_string(attempted).await, "0");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::join!(poll, watch_locks);
+    assert_eq!(tables(&source).status("public.orders").unwrap().problem, None);
+
+    reader.run(&["COMMIT"]).await;
+    await_identities(&db, &mut source, "orders:f").await;
     db.tear_down(source).await;
 }
 

@@ -1,5 +1,5 @@
 //! Reads the existing rows of tables while streaming continues, without writing to the database. This finishes an
-//! interrupted snapshot, and copies added, marked and requested tables.
+//! interrupted snapshot, and copies added, marked and requested tables, and new [partitions].
 //!
 //! 1. The table is divided into ranges of pages by its current size. Rows on later pages arrive in the stream.
 //! 2. Each range is read in a short transaction, which must see all changes that have been streamed before.
@@ -9,6 +9,7 @@
 //! 6. A table or partition starts over if it gets a new file.
 
 mod changes;
+mod partitions;
 mod plan;
 mod queue;
 mod streamed;
@@ -24,27 +25,34 @@ use connect_jdbc::{ErrorReason, SqlError};
 use tokio::time::Instant;
 
 use self::changes::Change;
+use self::partitions::{PartitionQueue, PartitionWork};
 use self::plan::CopyPlan;
 pub(super) use self::plan::SentChanges;
 use self::queue::{CopyQueue, Work};
 use self::streamed::StreamedTransactions;
-use self::table_copy::TableCopy;
+use self::table_copy::{Purpose, TableCopy};
 use super::altered::CurrentCatalog;
 use super::incremental::MvccSnapshot;
 use super::ledger::Survey;
 use super::offset::Offset;
 use super::processor::ChangeProcessor;
-use super::scan::Readers;
+use super::scan::{PartFilter, Readers};
 use super::session::SqlSession;
 use super::settings::ConnectorSettings;
+use super::split::NewPartitions;
 use crate::Relation;
 use crate::stream::Event;
 
 const REQUEST_POLL_INTERVAL: Duration = Duration::from_millis(400);
+/// How long the copy of a table runs before it makes way for new partitions.
+const TURN_DURATION: Duration = Duration::from_secs(5);
 
 /// The backfill of one connection. What must outlast the connection is in the offset.
 pub(super) struct Backfill {
     queue: CopyQueue,
+    partitions: PartitionQueue,
+    /// Whether partitions were read last. Tables go next then, so that neither can starve the other.
+    was_partition_turn: bool,
     active: Option<TableCopy>,
     readers: Readers,
     streamed: StreamedTransactions,
@@ -59,6 +67,8 @@ impl Backfill {
     pub async fn new(session: &SqlSession) -> Result<Backfill> {
         Ok(Backfill {
             queue: CopyQueue::default(),
+            partitions: PartitionQueue::default(),
+            was_partition_turn: false,
             active: None,
             readers: Readers::default(),
             streamed: StreamedTransactions::load(session).await?,
@@ -82,6 +92,18 @@ impl Backfill {
         self.queue.has_work(settings, processor)
     }
 
+    pub fn set_new_partitions(&mut self, partitions: NewPartitions) {
+        self.partitions.set_new(partitions);
+    }
+
+    pub fn awaits_partitions(&self) -> bool {
+        !self.partitions.is_empty() || self.active.as_ref().is_some_and(TableCopy::reads_partitions)
+    }
+
+    pub fn partition_problem(&self, table: u32) -> Option<String> {
+        self.partitions.problem(table)
+    }
+
     pub fn needs_survey(&self) -> bool {
         self.queue.needs_survey()
     }
@@ -102,6 +124,7 @@ impl Backfill {
 
         let before = definition(&self.queue);
         self.queue.on_survey(survey, settings, processor);
+        self.partitions.on_survey(&self.queue, processor);
 
         // Rows with the old columns must not follow the new definition.
         if definition(&self.queue) != before {
@@ -113,7 +136,9 @@ impl Backfill {
 
     /// Lists the tables that wait for their turn.
     fn report(&self, processor: &ChangeProcessor) {
-        self.queue.report(self.active_table(), processor);
+        let copied = self.active.as_ref().filter(|copy| !copy.reads_partitions());
+
+        self.queue.report(copied.map(TableCopy::oid), processor);
     }
 
     /// Returns whether the event has to wait for the rows of its table.
@@ -147,7 +172,8 @@ impl Backfill {
     pub fn on_locked_table(&mut self, table: u32, processor: &mut ChangeProcessor) {
         if let Some(copy) = self.active.take_if(|copy| copy.oid() == table || !copy.is_in_single_pass()) {
             let error = SqlError::new(ErrorReason::Contention, "the stream is waiting for a locked table");
-            self.fail(copy.oid(), None, error, processor);
+            let purpose = if copy.reads_partitions() { &copy.purpose } else { &Purpose::Table };
+            self.fail(copy.oid(), purpose, error, processor);
         }
     }
 
@@ -159,11 +185,13 @@ impl Backfill {
         }
     }
 
-    /// Fills the rest of a batch with the rows that are due, and keeps the readers busy.
+    /// Fills the rest of a batch with the rows that are due, and keeps the readers busy. `has_survey` says whether one
+    /// is pending.
     pub async fn advance(
         &mut self,
         session: &SqlSession,
         settings: &ConnectorSettings,
+        has_survey: bool,
         processor: &mut ChangeProcessor,
         out: &mut Vec<SourceRecord>,
     ) -> Result<()> {
@@ -177,11 +205,19 @@ impl Backfill {
         if let Some(mut copy) = self.active.take() {
             match copy.update(session, processor.offset().resume_lsn(), &mut self.passed).await {
                 Ok(()) => self.emit(copy, settings, processor, out)?,
-                Err(error) => self.fail(copy.oid(), copy.repair.as_deref(), error, processor),
+                Err(error) => self.fail(copy.oid(), &copy.purpose, error, processor),
             }
         }
 
+        // Publishing the partitions of a table with a key leaves their rows to the next round.
+        while let Some(work) = self.next_partitions(processor, has_survey) {
+            Box::pin(self.open_partitions(work, session, settings, processor, out)).await?;
+            self.was_partition_turn = self.active.is_some();
+        }
+
         if self.active.is_none() {
+            self.was_partition_turn = false;
+
             match self.queue.next(&processor.offset().copies) {
                 Some(work) => Box::pin(self.open(work, session, settings, processor, out)).await?,
                 None if self.readers.count() > 0 => self.interrupt(),
@@ -195,6 +231,16 @@ impl Backfill {
         Ok(())
     }
 
+    fn next_partitions(&mut self, processor: &ChangeProcessor, has_survey: bool) -> Option<PartitionWork> {
+        let is_their_turn = match &self.active {
+            _ if self.partitions.is_empty() => false,
+            Some(copy) => copy.can_resume_later() && copy.started_at.elapsed() >= TURN_DURATION,
+            None => !self.was_partition_turn || self.queue.next(&processor.offset().copies).is_none(),
+        };
+
+        is_their_turn.then(|| self.partitions.next(&self.queue, processor, !has_survey)).flatten()
+    }
+
     async fn take_requests(&mut self, processor: &mut ChangeProcessor) -> Result<()> {
         if Instant::now() >= self.next_request_poll_at {
             self.next_request_poll_at = Instant::now() + REQUEST_POLL_INTERVAL;
@@ -205,7 +251,7 @@ impl Backfill {
         }
 
         let restarted = self.queue.accept_requests(processor);
-        let is_displaced = self.active.as_ref().is_some_and(|copy| {
+        let is_displaced = self.active.as_ref().filter(|copy| !copy.reads_partitions()).is_some_and(|copy| {
             restarted.contains(&copy.oid()) || (copy.plan.scan.is_paged() && self.queue.next_repair().is_some())
         });
 
@@ -227,16 +273,10 @@ impl Backfill {
         out: &mut Vec<SourceRecord>,
     ) -> Result<()> {
         let (request, keys) = work.repair.unzip();
-        let factory = processor.record_factory();
-        let ledger = processor.ledger();
+        let purpose = request.map_or(Purpose::Table, Purpose::Repair);
         let planning = async {
-            let mut plan = CopyPlan::load(session, settings, factory, work.oid, &work.name).await?;
-            if settings.provides_shapes && !ledger.has_stated(&plan.scan.records) {
-                return Err(SqlError::new(
-                    ErrorReason::Contention,
-                    "the stream has not reached its last schema change",
-                ));
-            }
+            let filter = PartFilter::Published(&settings.publication.name);
+            let mut plan = CopyPlan::load(session, settings, processor, work.oid, &work.name, filter).await?;
 
             if let Some(keys) = &keys {
                 plan.select_keys(session, keys).await?;
@@ -245,20 +285,24 @@ impl Backfill {
         };
 
         let copy = match planning.await {
-            Ok(plan) => TableCopy::open(plan, request, settings, processor, out)?,
+            Ok(plan) => TableCopy::open(plan, purpose, settings, processor, out)?,
             Err(error) => {
-                self.fail(work.oid, request.as_deref(), error, processor);
+                self.fail(work.oid, &purpose, error, processor);
                 return Ok(());
             }
         };
 
         let sessions_max = if work.prefers_one_session { 1 } else { settings.snapshot.sessions };
-        while self.readers.count() < sessions_max.min(copy.plan.scan.range_count()) {
-            self.readers.add(CurrentCatalog::new(settings), None);
-        }
+        self.add_readers(settings, &copy, sessions_max);
 
         self.active = Some(copy);
         Ok(())
+    }
+
+    fn add_readers(&mut self, settings: &ConnectorSettings, copy: &TableCopy, sessions_max: usize) {
+        while self.readers.count() < sessions_max.min(copy.plan.scan.range_count()) {
+            self.readers.add(CurrentCatalog::new(settings), None);
+        }
     }
 
     fn emit(
@@ -271,11 +315,11 @@ impl Backfill {
         let start = copy.cursor.next;
         copy.emit(processor, settings.max_batch_size, out)?;
 
-        if copy.is_finished() || copy.cursor.next != start {
+        if !copy.reads_partitions() && (copy.is_finished() || copy.cursor.next != start) {
             self.queue.on_progress(copy.oid());
         }
 
-        if copy.repair.is_none() {
+        if copy.purpose == Purpose::Table {
             let rows = copy.cursor.rows;
             let total = if copy.is_finished() { Some(rows) } else { copy.plan.estimated_rows.map(|it| it.max(rows)) };
 
@@ -285,24 +329,24 @@ impl Backfill {
             processor.ledger().set_snapshot_status(copy.name(), Some(status.with_progress(rows, total)));
         }
 
-        if !copy.is_finished() {
-            self.active = Some(copy);
-        } else if let Some(request) = &copy.repair {
-            self.queue.end_repair(request);
-        } else {
-            self.queue.on_copied(copy.oid(), copy.started_at.elapsed());
+        match &copy.purpose {
+            _ if !copy.is_finished() => self.active = Some(copy),
+            Purpose::Table => self.queue.on_copied(copy.oid(), copy.started_at.elapsed()),
+            Purpose::Repair(request) => self.queue.end_repair(request),
+            Purpose::Partitions(_) => self.partitions.on_success(copy.oid()),
         }
         Ok(())
     }
 
     /// Postpones a table. A repair whose keys do not fit the table becomes a copy of it.
-    fn fail(&mut self, table: u32, repair: Option<&str>, error: SqlError, processor: &mut ChangeProcessor) {
+    fn fail(&mut self, table: u32, purpose: &Purpose, error: SqlError, processor: &mut ChangeProcessor) {
         let is_hopeless = error.reason() == ErrorReason::Data || self.queue.problem(table).is_some();
         self.interrupt();
 
-        match repair.filter(|_| is_hopeless) {
-            Some(request) => self.queue.copy_again(&[table], request, processor),
-            None => self.queue.on_failure(table, error),
+        match purpose {
+            Purpose::Repair(request) if is_hopeless => self.queue.copy_again(&[table], request, processor),
+            Purpose::Table | Purpose::Repair(_) => self.queue.on_failure(table, error),
+            Purpose::Partitions(_) => self.partitions.on_failure(table, error),
         }
         self.report(processor);
     }

@@ -9,8 +9,10 @@ mod compare;
 mod departures;
 mod entry;
 mod inventory;
+mod large_rows;
 mod layout;
 mod memo;
+mod partitions;
 mod samples;
 mod shape;
 mod stated_partitions;
@@ -40,6 +42,8 @@ use super::offset::Offset;
 use super::plan::SnapshotMode;
 use super::reselect::{self, POST_PROCESSORS};
 use super::settings::ConnectorSettings;
+use super::size_limit::SizeLimit;
+use crate::Relation;
 use crate::records::{HISTORY_MEMO_PREFIX, RecordFactory, RowChange, SET_FULL_IDENTITY, TableRecordBuilder};
 use crate::stream::{Event, Lsn};
 
@@ -54,6 +58,7 @@ pub(super) struct TableLedger {
     health: HealthReporter,
     /// The settings that would keep the converter from replacing NULL with a default, if it does that.
     null_remedy: Option<String>,
+    size_limit: Option<SizeLimit>,
     options: Arc<RepairOptions>,
     state: Mutex<State>,
 }
@@ -70,7 +75,7 @@ struct State {
     position: Lsn,
     committed_at: i64,
     /// The table that the server has just described. If a change to another table follows, it is a partition of that.
-    described: Option<u32>,
+    described: Option<Arc<Relation>>,
     /// The commit time of the last change to each table that has changed in this batch.
     last_changes: HashMap<String, i64>,
     has_reported_placeholder: bool,
@@ -134,7 +139,13 @@ impl TableLedger {
         }
 
         state.repeat_departures();
-        TableLedger { health, null_remedy: settings.null_remedy.clone(), options, state: Mutex::new(state) }
+        TableLedger {
+            health,
+            null_remedy: settings.null_remedy.clone(),
+            size_limit: settings.size_limit,
+            options,
+            state: Mutex::new(state),
+        }
     }
 
     /// Finds out whether the memos are lost. Debezium and release 0.3 stored none, but neither had the settings of a
@@ -385,17 +396,18 @@ impl TableLedger {
             Event::Begin { transaction, commit, committed_at } => {
                 (state.transaction, state.position, state.committed_at) = (*transaction, *commit, *committed_at);
             }
-            Event::Relation(relation) => state.described = Some(relation.id),
+            Event::Relation(relation) => state.described = Some(relation.clone()),
             Event::Insert { relation, .. } | Event::Update { relation, .. } | Event::Delete { relation, .. } => {
-                let Some(partition) = described.filter(|oid| *oid != relation.id) else { return };
+                let Some(partition) = described.filter(|described| described.id != relation.id) else { return };
 
                 // This may be the first change after a rename.
                 let name = format!("{}.{}", relation.schema, relation.name);
                 let name = self.states_shapes().then(|| state.name_of(relation.id, &name)).flatten().unwrap_or(name);
 
-                if let Some(table) = state.tables.get_mut(&name)
-                    && table.memo.filled_parts.insert(partition)
-                {
+                let Some(table) = state.tables.get_mut(&name) else { return };
+
+                table.partial_identities.observe(&partition);
+                if table.memo.filled_parts.insert(partition.id) {
                     table.save();
                 }
             }
@@ -451,9 +463,11 @@ impl TableLedger {
                 table.mark_fault(RowFault::Duplicate, ExtraRows, || cause.to_owned());
             }
 
+            table.check_skipped_rows(records, change);
+
             match change {
                 RowChange::Truncate => table.on_truncate(),
-                RowChange::Delete(old) if records.has_full_old_keys() => table.check_old_key(records, old),
+                RowChange::Delete(old) if records.has_full_old_keys() => table.check_old_key(records, Some(old), old),
                 RowChange::Delete(_) => table.mark_fault(RowFault::PartialKey, ExtraRows, || {
                     format!("a delete event lacked its key. {SET_FULL_IDENTITY}")
                 }),
@@ -462,7 +476,7 @@ impl TableLedger {
 
                     if let RowChange::Update { old, new } = change {
                         table.check_key_change(records, old, new);
-                        table.check_old_key(records, old.unwrap_or(new));
+                        table.check_old_key(records, old, new);
                     }
 
                     if let Some(column) = records.lossy_column(row) {

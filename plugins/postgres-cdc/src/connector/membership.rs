@@ -3,6 +3,14 @@
 //! The view `pg_publication_tables` is not used. On newer servers it locks every published table, so it waits for
 //! migrations, and then describes a later moment than the rest of its statement.
 
+use std::collections::HashSet;
+
+use connect_jdbc::Result;
+use tokio_postgres::types::Type;
+
+use super::session::{SqlSession, get};
+use super::split::publications::{roots_name, select_ready};
+
 /// The condition for a table `c` that `FOR ALL TABLES` and `FOR TABLES IN SCHEMA` include.
 const IS_PUBLISHABLE: &str = "c.relkind IN ('r', 'p') AND c.relpersistence = 'p' AND c.oid >= 16384";
 
@@ -10,7 +18,9 @@ const IS_PUBLISHABLE: &str = "c.relkind IN ('r', 'p') AND c.relpersistence = 'p'
 ///
 /// - `pub`: its OID as `id`, and whether it `has_generated` columns;
 /// - `implied`: the `id` of each table that it contains without naming it;
-/// - `published`: the `id` of each table under whose name the server sends changes.
+/// - `published`: the `id` of each table under whose name the server sends changes;
+/// - `split`: the OIDs `roots` and `parts` of the publications of [split](super::split) tables, if there are any;
+/// - `withheld`: the `id` of each split table, and of each of its partitions whose changes the server does not send.
 pub(super) fn with_published(version: u32) -> String {
     let via_root = if version >= 13 { "p.pubviaroot" } else { "false" };
     let has_generated = if version >= 18 { "p.pubgencols = 's'" } else { "false" };
@@ -19,18 +29,51 @@ pub(super) fn with_published(version: u32) -> String {
         _ => "ARRAY[]::oid[]",
     };
 
+    let split = select_ready();
+
     format!(
         "WITH RECURSIVE pub AS (SELECT p.oid AS id, p.puballtables AS has_all, {via_root} AS via_root, \
          {has_generated} AS has_generated, {schemas} AS namespaces \
          FROM pg_catalog.pg_publication p WHERE p.pubname = $1), \
          implied(id) AS (SELECT c.oid FROM pg_catalog.pg_class c, pub \
          WHERE {IS_PUBLISHABLE} AND (pub.has_all OR c.relnamespace = ANY(pub.namespaces))), \
-         tree(id, is_below) AS (SELECT m.id, false FROM (SELECT id FROM implied \
-         UNION ALL SELECT r.prrelid FROM pg_catalog.pg_publication_rel r JOIN pub ON pub.id = r.prpubid) m \
-         UNION SELECT c.oid, true FROM tree t JOIN pg_catalog.pg_inherits i ON i.inhparent = t.id \
-         JOIN pg_catalog.pg_class c ON c.oid = i.inhrelid AND c.relispartition AND c.relpersistence = 'p'), \
+         split AS ({split}), \
+         tree(id, is_below, is_sent) AS (SELECT m.id, false, m.is_sent FROM (SELECT id, true AS is_sent FROM implied \
+         UNION ALL SELECT r.prrelid, true FROM pg_catalog.pg_publication_rel r JOIN pub ON pub.id = r.prpubid \
+         UNION ALL SELECT r.prrelid, false FROM pg_catalog.pg_publication_rel r \
+         WHERE r.prpubid = (SELECT roots FROM split)) m \
+         UNION SELECT c.oid, true, t.is_sent FROM tree t JOIN pg_catalog.pg_inherits i ON i.inhparent = t.id \
+         JOIN pg_catalog.pg_class c ON c.oid = i.inhrelid AND c.relispartition AND c.relpersistence = 'p' \
+         AND c.relkind <> 'f'), \
+         withheld(id) AS (SELECT t.id FROM tree t GROUP BY t.id HAVING NOT bool_or(t.is_sent) \
+         EXCEPT SELECT r.prrelid FROM pg_catalog.pg_publication_rel r WHERE r.prpubid = (SELECT parts FROM split)), \
          published(id) AS (SELECT t.id FROM tree t GROUP BY t.id \
          HAVING CASE WHEN (SELECT via_root FROM pub) THEN NOT bool_or(t.is_below) \
          ELSE (SELECT c.relkind = 'r' FROM pg_catalog.pg_class c WHERE c.oid = t.id) END)"
     )
+}
+
+/// Returns the [split](super::split) tables, and their partitions that are not published.
+pub(super) async fn withheld_tables(session: &SqlSession, publication: &str) -> Result<HashSet<u32>> {
+    let query = format!("{} SELECT id FROM withheld", with_published(session.version()));
+
+    session.query(&query, &[(&publication, Type::TEXT)]).await?.iter().map(|row| get(row, 0)).collect()
+}
+
+/// Returns whether the main publication or that of split tables has the table, by name or through its schema.
+pub(super) async fn is_member(session: &SqlSession, publication: &str, oid: u32) -> Result<bool> {
+    let mut query = format!(
+        "SELECT FROM pg_catalog.pg_publication p WHERE p.pubname::text IN ($1, $2) AND (p.puballtables \
+         OR EXISTS (SELECT FROM pg_catalog.pg_publication_rel r WHERE r.prpubid = p.oid AND r.prrelid = {oid}::oid)"
+    );
+    if session.version() >= 15 {
+        query += &format!(
+            " OR EXISTS (SELECT FROM pg_catalog.pg_publication_namespace s JOIN pg_catalog.pg_class c \
+             ON c.relnamespace = s.pnnspid WHERE s.pnpubid = p.oid AND c.oid = {oid}::oid)"
+        );
+    }
+    query += ")";
+
+    let rows = session.query(&query, &[(&publication, Type::TEXT), (&roots_name(publication), Type::TEXT)]).await?;
+    Ok(!rows.is_empty())
 }

@@ -311,7 +311,7 @@ impl ChangeProcessor {
         self.pending.extend(self.announcement(records, now)?);
 
         let mut start = self.pending.len();
-        let events = records.append(&mut self.pending, change, &context)?;
+        let events = self.ledger.append(records, &mut self.pending, change, &context)?;
         let emitted_events = events - self.events.skipped.remove_from(&mut self.pending);
         if emitted_events > 0 && self.ledger.states_shapes() {
             start = self.state_change(records, start, now)?;

@@ -15,16 +15,19 @@ use super::membership::with_published;
 use super::operations::Operations;
 use super::partitions::{PartitionHierarchy, TableSelection};
 use super::session::{SqlSession, get};
+use super::split::publications::SplitPublications;
 use super::watch::{SelectedTable, list_tables};
 use super::write_safety::{GENERATED_MIN_VERSION, PUBLISH_GENERATED, WriteHazard};
 use crate::stream::identifier;
 
-/// Selects the options and the comment of publication `$1`. `pubtruncate` is read through JSON because version 10 lacks
-/// it.
+/// Selects the options and the comment of publication `$1`. The options that older versions lack are read
+/// through JSON.
 const PUBLICATION: &str = "\
     SELECT p.puballtables, p.pubinsert, p.pubupdate, p.pubdelete, \
     coalesce((pg_catalog.to_jsonb(p) ->> 'pubtruncate')::bool, true), \
-    pg_catalog.obj_description(p.oid, 'pg_publication') FROM pg_catalog.pg_publication p WHERE p.pubname = $1";
+    pg_catalog.obj_description(p.oid, 'pg_publication'), \
+    coalesce((pg_catalog.to_jsonb(p) ->> 'pubviaroot')::bool, false), \
+    coalesce(pg_catalog.to_jsonb(p) ->> 'pubgencols' = 's', false) FROM pg_catalog.pg_publication p WHERE p.pubname = $1";
 
 /// The comment that marks a publication which a connector created with only some operations. The connector later adds
 /// operations only to publications with this comment.
@@ -36,7 +39,7 @@ const PRIVATE_COMMENT: &str = "created by a Kafka Connect connector for the repl
 /// Sets the lock timeout for changing a publication. Such a change waits for maintenance on the tables, such as a
 /// vacuum, but does not block readers or writers. The timeout is long because autovacuum yields only to sessions that
 /// wait longer than `deadlock_timeout` (one second).
-const SET_LOCK_TIMEOUT: &str = "SET LOCAL lock_timeout = '10s'";
+pub(super) const SET_LOCK_TIMEOUT: &str = "SET LOCAL lock_timeout = '10s'";
 
 /// The tables listed in a publication, without their partitions.
 const MEMBERS: &str = "\
@@ -119,15 +122,26 @@ pub(super) struct ExistingPublication {
     schemas: Vec<String>,
     /// The tables that it names.
     pub tables: BTreeSet<TableName>,
+    pub is_via_root: bool,
+    pub has_generated_columns: bool,
+    pub split: SplitPublications,
 }
 
 /// Schema and name of a table.
 pub(super) type TableName = (String, String);
 
 impl ExistingPublication {
-    /// Returns whether the table is a member, directly or through its schema.
+    /// Returns whether the table is a member, directly, through its schema or as a split table.
     pub fn contains(&self, table: &TableName) -> bool {
-        self.has_all_tables || self.schemas.contains(&table.0) || self.tables.contains(table)
+        self.has_all_tables || self.schemas.contains(&table.0) || self.names(table)
+    }
+
+    pub fn names(&self, table: &TableName) -> bool {
+        self.tables.contains(table) || self.split.roots.contains(table)
+    }
+
+    pub fn has_schemas(&self) -> bool {
+        self.has_all_tables || !self.schemas.is_empty()
     }
 
     #[cfg(test)]
@@ -139,6 +153,9 @@ impl ExistingPublication {
             is_private: false,
             schemas: vec![],
             tables: BTreeSet::new(),
+            is_via_root: false,
+            has_generated_columns: false,
+            split: SplitPublications::default(),
         }
     }
 }
@@ -177,7 +194,6 @@ impl Publication {
         let name: &str = &self.name;
         let rows = session.query(PUBLICATION, &[(&name, Type::TEXT)]).await?;
         let Some(row) = rows.first() else { return Ok(None) };
-        let members = session.query(MEMBERS, &[(&name, Type::TEXT)]).await?;
         let has_schemas = session.version() >= SCHEMAS_MIN_VERSION;
         let schemas = if has_schemas { session.query(SCHEMAS, &[(&name, Type::TEXT)]).await? } else { vec![] };
         Ok(Some(ExistingPublication {
@@ -186,7 +202,10 @@ impl Publication {
             is_limited: get::<Option<&str>>(row, 5)? == Some(LIMITED_COMMENT),
             is_private: get::<Option<&str>>(row, 5)? == Some(PRIVATE_COMMENT),
             schemas: schemas.iter().map(|row| get(row, 0)).collect::<connect_jdbc::Result<_>>()?,
-            tables: table_names(&members)?.into_iter().collect(),
+            tables: members(session, name).await?,
+            is_via_root: get(row, 6)?,
+            has_generated_columns: get(row, 7)?,
+            split: SplitPublications::find(session, name).await?,
         }))
     }
 
@@ -196,6 +215,12 @@ impl Publication {
             && self.is_named_after_slot
             && self.skips_keyless_tables
             && self.autocreate_mode == AutocreateMode::Filtered
+    }
+
+    /// Returns whether the table is ready to be published, and may then be [split](super::split). Its partitions must
+    /// not be published before it.
+    pub fn may_split(&self, table: &SelectedTable) -> bool {
+        self.is_dedicated() && self.via_partition_root && table.is_partitioned && table.is_owned && table.is_safe()
     }
 
     /// Returns whether to suggest `--managed` for a table without a key.
@@ -237,7 +262,9 @@ impl Publication {
             // The tables follow one at a time, because locking all of them could deadlock with a migration.
             self.autocreate_mode = AutocreateMode::NoTables;
         } else if self.skips_keyless_tables && self.operations.needs_replica_identity() && !tables.is_empty() {
-            tables.retain(SelectedTable::is_safe);
+            // A table that may be split follows, with its partitions.
+            let deferred: HashSet<u32> = tables.iter().filter(|it| self.may_split(it)).map(|it| it.oid).collect();
+            tables.retain(|table| table.is_safe() && !table.with_ancestors().any(|oid| deferred.contains(&oid)));
             if tables.is_empty() {
                 self.autocreate_mode = AutocreateMode::NoTables;
             }
@@ -502,6 +529,11 @@ fn with_excluded_partitions(partitions: &[(TableName, TableName)], filter: &Tabl
     };
     let tables: BTreeSet<&TableName> = partitions.iter().filter(is_uncaptured).map(|(table, _)| table).collect();
     tables.into_iter().cloned().collect()
+}
+
+/// Returns the tables that a publication names.
+pub(super) async fn members(session: &SqlSession, publication: &str) -> connect_jdbc::Result<BTreeSet<TableName>> {
+    Ok(table_names(&session.query(MEMBERS, &[(&publication, Type::TEXT)]).await?)?.into_iter().collect())
 }
 
 pub(super) fn table_names(rows: &[Row]) -> connect_jdbc::Result<Vec<TableName>> {

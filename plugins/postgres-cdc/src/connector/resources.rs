@@ -13,6 +13,7 @@ use super::identity;
 use super::plan::SnapshotMode;
 use super::session::SqlSession;
 use super::settings::ConnectorSettings;
+use super::split;
 use super::streaming::StreamReader;
 use crate::stream::identifier;
 
@@ -63,6 +64,10 @@ pub(super) async fn drop_all(props: &Props) -> Result<()> {
     drop_slot(&session, &settings).await?;
 
     let publication = &settings.publication;
+    if publication.is_named_after_slot {
+        split::publications::drop_all(&session, &publication.name).await?;
+    }
+
     let is_own = publication.is_named_after_slot && publication.find(&session).await?.is_some_and(|it| it.is_private);
     if is_own && !publication.may_have_other_readers(&session).await? {
         session.execute(&format!("DROP PUBLICATION {}", identifier(&publication.name))).await?;

@@ -3,5 +3,5 @@
 mod plan;
 mod readers;
 
-pub(super) use plan::{Range, TableScan, relation};
+pub(super) use plan::{PartFilter, Range, TableScan, relation};
 pub(super) use readers::{Isolation, RangeRows, Readers, View};

@@ -32,6 +32,7 @@ use super::processor::EventSettings;
 use super::publication::{AutocreateMode, Publication};
 use super::reselect::Reselection;
 use super::server::server;
+use super::size_limit::SizeLimit;
 use super::unsupported::REMEDY;
 use crate::records::RecordSettings;
 use crate::stream::StreamOptions;
@@ -81,6 +82,8 @@ pub(super) struct ConnectorSettings {
     pub reselection: Reselection,
     /// See [`NULL_REMEDY`].
     pub null_remedy: Option<String>,
+    /// Set only for a copy. Other connectors leave large events to the worker's error handling.
+    pub size_limit: Option<SizeLimit>,
     /// Streaming options, except for the start LSN.
     pub stream_options: StreamOptions,
     /// Whether to confirm durable LSNs to the server.
@@ -225,6 +228,7 @@ impl ConnectorSettings {
             is_filtered: may_drop_records(props),
             reselection: Reselection::new(config, props)?,
             null_remedy: props.get(NULL_REMEDY).cloned(),
+            size_limit: SizeLimit::new(props).filter(|_| config.bool(PROVIDE_TABLE_DEFINITIONS)),
             has_copy_markers,
             sends_all_updates: !skips_updates,
             stream_options,

@@ -22,7 +22,7 @@ use super::ledger::TableLedger;
 use super::offset::{BackfillState, Cursor, Lineage, Offset, PagePosition, SnapshotState};
 use super::processor::warn_about_omitted_columns;
 use super::progress::SnapshotProgress;
-use super::scan::{Range, RangeRows, Readers, TableScan, relation};
+use super::scan::{PartFilter, Range, RangeRows, Readers, TableScan, relation};
 use super::structure::Structure;
 use crate::Tuple;
 use crate::records::{RecordContext, RecordFactory, RowChange, SnapshotMarker, SourcePosition, TableRecordBuilder};
@@ -370,7 +370,7 @@ impl SnapshotReader {
     fn emit(&mut self, held_row: &HeldRow, followed_by: FollowedBy, out: &mut Vec<SourceRecord>) -> Result<()> {
         let position = self.position(held_row.snapshot_marker(followed_by));
         let context = RecordContext { position: &position, transaction: None, now: now_nanos() };
-        held_row.records.append(&mut self.record_buffer, RowChange::Read(&held_row.row), &context)?;
+        self.ledger.append(&held_row.records, &mut self.record_buffer, RowChange::Read(&held_row.row), &context)?;
         self.ledger.on_change(&held_row.records, RowChange::Read(&held_row.row));
         let offset = match followed_by {
             FollowedBy::Nothing => self.offsets.last_row.clone(),
@@ -449,7 +449,9 @@ async fn plan_scan(
     }
 
     let relation = relation(table, &catalog_columns);
-    TableScan::plan(session, records, table, &relation, custom_query.as_deref()).await.map(Some)
+    let filter = sessions.publication.as_deref().map_or(PartFilter::All, PartFilter::Published);
+
+    TableScan::plan(session, records, table, &relation, custom_query.as_deref(), filter).await.map(Some)
 }
 
 /// Makes resource exhaustion fatal, because a retry would fail at the same table.

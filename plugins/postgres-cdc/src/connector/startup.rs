@@ -32,6 +32,7 @@ use super::session::{BackendProcess, SqlSession, get};
 use super::settings::ConnectorSettings;
 use super::snapshot::{PendingTable, SnapshotOffsets, SnapshotPoint, SnapshotReader, SnapshotSessions};
 use super::snapshot_tables::{self, Candidates};
+use super::split;
 use super::streaming::StreamReader;
 use super::watch::{self, SelectedTable};
 use crate::records::RecordFactory;
@@ -357,10 +358,13 @@ impl SourceOpener {
         let confirmed = slot.confirmed.unwrap_or_default();
         let replay = ReplayVerifier::new(&offset, confirmed, &current_lineage);
         let from = if replay.is_some() { confirmed } else { offset.resume_lsn() };
-        let changes = with_response_timeout(
-            replication_session.stream(&StreamOptions { from, ..self.settings.stream_options.clone() }),
-        )
-        .await?;
+
+        let mut publications = split::publications::streamed_names(&session, &self.settings.publication).await?;
+        let reads_split_tables = !publications.is_empty();
+        publications.push(self.settings.publication.name.clone());
+
+        let options = StreamOptions { from, publications, ..self.settings.stream_options.clone() };
+        let changes = with_response_timeout(replication_session.stream(&options)).await?;
         // The server silently starts later than requested if the slot has moved since it was checked.
         let name = &self.settings.rules.slot;
         let current_slot = catalog::slot(&session, name).await?.unwrap_or_default();
@@ -379,15 +383,10 @@ impl SourceOpener {
             processor.adopt_lineage(current_lineage.clone());
         }
         let replay = replay.map(|replay| (replay, current_lineage));
-        Ok(ActiveSource::Streaming(Box::new(StreamReader::new(
-            changes,
-            wal_sender,
-            session,
-            processor,
-            chunk_reader,
-            backfill,
-            replay,
-        ))))
+
+        let mut reader = StreamReader::new(changes, wal_sender, session, processor, chunk_reader, backfill, replay);
+        reader.reads_split_tables = reads_split_tables;
+        Ok(ActiveSource::Streaming(Box::new(reader)))
     }
 
     /// Creates the chunk reader for incremental snapshots.

@@ -27,6 +27,7 @@ use super::reader_mark;
 use super::replay::{ReplayVerdict, ReplayVerifier};
 use super::session::{BackendProcess, SqlSession};
 use super::settings::{ConnectorSettings, Heartbeat};
+use super::split::NewPartitions;
 use crate::stream::{ChangeStream, Event, Lsn, Message};
 
 /// How long each poll waits for a change.
@@ -66,6 +67,8 @@ pub(super) struct StreamReader {
     outdated_tables: HashSet<u32>,
     /// Whether the last survey has left no comparison and no definition for the next one.
     pub(super) is_survey_complete: bool,
+    /// Whether the stream names the publications of [split](super::split) tables.
+    pub(super) reads_split_tables: bool,
     definitions_resume_at: Option<std::time::Instant>,
     /// How many rows to reselect at once, given the size of the last ones.
     reselect_rows_max: usize,
@@ -140,6 +143,7 @@ impl StreamReader {
             uncommitted_tables: HashSet::new(),
             outdated_tables: HashSet::new(),
             is_survey_complete: false,
+            reads_split_tables: false,
             definitions_resume_at: None,
             reselect_rows_max: 1,
             survey: None,
@@ -171,6 +175,19 @@ impl StreamReader {
 
     pub fn set_added_tables(&mut self, tables: Vec<String>) {
         self.processor.set_added_tables(tables);
+    }
+
+    pub fn set_new_partitions(&mut self, partitions: NewPartitions) {
+        self.backfill.set_new_partitions(partitions);
+    }
+
+    /// Returns whether partitions that the last survey has seen are yet to be published or read.
+    pub fn awaits_partitions(&self) -> bool {
+        self.backfill.awaits_partitions()
+    }
+
+    pub fn partition_problem(&self, table: u32) -> Option<String> {
+        self.backfill.partition_problem(table)
     }
 
     /// Returns whether a copy request or a resumed run is waiting for a survey to be taken.
@@ -321,7 +338,8 @@ impl StreamReader {
         self.apply_survey(self.offset().resume_lsn(), settings, out).await?;
 
         if self.replay.is_none() {
-            self.backfill.advance(&self.catalog_session, settings, &mut self.processor, out).await?;
+            let has_survey = self.has_survey();
+            self.backfill.advance(&self.catalog_session, settings, has_survey, &mut self.processor, out).await?;
         }
         Ok(())
     }

@@ -41,10 +41,8 @@ pub(super) async fn statuses(
     }
 
     for table in captured {
-        let awaited = state.awaiting_identity.get(&table.oid).filter(|status| status.problem.is_some());
-        let mut status = awaited.unwrap_or(&streaming).clone();
+        let status = state.incomplete.get(&table.oid).unwrap_or(&streaming).clone();
 
-        status.state = TableState::Streaming;
         statuses.push(((table.schema.clone(), table.name.clone()), status));
     }
 

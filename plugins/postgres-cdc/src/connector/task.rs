@@ -29,6 +29,7 @@ use super::session::SqlSession;
 use super::settings::ConnectorSettings;
 use super::snapshot::SnapshotReader;
 use super::snapshot_tables::{self, Candidates};
+use super::split::publications::Availability;
 use super::startup::{ActiveSource, SourceOpener};
 use super::streaming::StreamReader;
 use super::table_status::statuses;
@@ -79,6 +80,8 @@ struct RunningTask {
     flushed_at: Instant,
     /// See [`IDLE_FLUSH_DELAY`].
     idle_flush_at: Option<Instant>,
+    /// Whether the watcher waits for the slot to advance.
+    is_flush_needed: bool,
 }
 
 enum TaskState {
@@ -160,6 +163,7 @@ impl SourceTask for PostgresConnectorTask {
             snapshot_offset: None,
             flushed_at: Instant::now(),
             idle_flush_at: None,
+            is_flush_needed: false,
         });
         Ok(())
     }
@@ -192,7 +196,9 @@ impl SourceTask for PostgresConnectorTask {
             && match &running.state {
                 TaskState::Reading(ActiveSource::Snapshot(_)) => true,
                 TaskState::Reading(ActiveSource::Streaming(streaming)) => {
-                    running.idle_flush_at.take_if(|due| *due <= Instant::now()).is_some() || streaming.awaits_commit()
+                    std::mem::take(&mut running.is_flush_needed)
+                        || running.idle_flush_at.take_if(|due| *due <= Instant::now()).is_some()
+                        || streaming.awaits_commit()
                 }
                 _ => false,
             };
@@ -311,7 +317,14 @@ impl RunningTask {
                     }
 
                     let started_at = SystemTime::now();
-                    Box::pin(check_publication(&mut self.watch, &self.opener, streaming)).await?;
+                    let splitting = Box::pin(check_publication(&mut self.watch, &self.opener, streaming)).await?;
+
+                    self.is_flush_needed |= matches!(splitting, Some(Availability::Waiting(_)));
+                    if splitting == Some(Availability::AfterReconnect) {
+                        self.offset = Some(streaming.offset().clone());
+                        self.open(Duration::ZERO);
+                        return Ok(vec![]);
+                    }
 
                     if streaming.has_survey() {
                         let interval = started_at.elapsed().unwrap_or_default() + self.watch.time_to_next_check();
@@ -326,7 +339,8 @@ impl RunningTask {
                     self.idle_flush_at = Some(Instant::now() + IDLE_FLUSH_DELAY);
                 }
 
-                if let Some(survey) = self.survey.take_if(|_| !streaming.has_survey()) {
+                if let Some(survey) = self.survey.take_if(|_| !streaming.has_survey() && !streaming.awaits_partitions())
+                {
                     survey.confirm(&self.opener, streaming);
                 }
 
@@ -413,22 +427,27 @@ fn with_progress(error: &ConnectError, snapshot: &SnapshotReader) -> ConnectErro
         .with_remedy_of(error)
 }
 
-/// Publishes new tables, and checks the others.
+/// Publishes new tables, and checks the others. Returns whether tables can be split, unless the check is postponed.
 async fn check_publication(
     watch: &mut PublicationWatcher,
     opener: &SourceOpener,
     streaming: &mut StreamReader,
-) -> Result<()> {
+) -> Result<Option<Availability>> {
     let stored_offset = if streaming.offset().backfill.is_empty() { None } else { opener.stored_offset().await? };
     let committed_backfill = stored_offset.map(|offset| offset.backfill).unwrap_or_default();
-    let Some(session) = streaming.catalog() else { return Ok(()) };
-    let Some(state) = watch.check(session, opener, &committed_backfill).await? else {
-        return Ok(());
+    let Some(session) = streaming.catalog() else { return Ok(None) };
+    let Some(state) = watch.check(session, opener, &committed_backfill, streaming.reads_split_tables).await? else {
+        return Ok(None);
     };
+    if state.splitting == Availability::AfterReconnect {
+        watch.check_at_once();
+        return Ok(Some(state.splitting));
+    }
 
     let started_at = Instant::now();
     let added = added_tables(session, &opener.settings, &streaming.offset().backfill, &state).await?;
     streaming.set_added_tables(added);
+    streaming.set_new_partitions(state.new_partitions.clone());
 
     match check_tables(opener, streaming, &state).await {
         Err(error) if error.reason() == ErrorReason::Unreachable => return Err(error.into()),
@@ -436,7 +455,7 @@ async fn check_publication(
         Ok(()) => {}
     }
     watch.schedule_next_check(started_at);
-    Ok(())
+    Ok(Some(state.splitting))
 }
 
 /// Returns the new tables that are yet to be published, or whose rows are yet to be read.
@@ -481,6 +500,9 @@ async fn check_tables(
     for table in &captured {
         let name = format!("{}.{}", table.schema, table.name);
 
+        if let Some(problem) = streaming.partition_problem(table.oid) {
+            statuses.entry(name.clone()).and_modify(|status| status.problem = Some(problem));
+        }
         if offset.awaits_rows(table.oid, &name) || offset.copies.finished.contains(&table.oid) {
             statuses.entry(name.clone()).and_modify(|status| status.state = TableState::Pending);
             copied.insert(name);

@@ -27,6 +27,8 @@ use super::operations::Operations;
 use super::publication::{AutocreateMode, ExistingPublication, Publication, TableName, table_list};
 use super::session::{SqlSession, get};
 use super::settings::ConnectorSettings;
+use super::split::publications::{self, Availability, roots_name};
+use super::split::{self, NewPartitions, Splitter, Writers, can_split};
 use super::startup::SourceOpener;
 use super::write_safety::{IdentityFacts, MANAGED_REMEDY, WriteHazard};
 use crate::stream::identifier;
@@ -58,9 +60,19 @@ pub(super) struct SelectedTable {
     has_published_partition: bool,
     /// The partitioned tables above it.
     ancestors: Vec<u32>,
+    /// The tables below it, at any depth.
+    pub partitions: Vec<u32>,
+    /// Whether the user cannot publish one of its partitions.
+    pub has_unowned_partition: bool,
+    /// Whether it is a [split](super::split) table, or a partition of one whose changes the server does not send.
+    pub is_withheld: bool,
+    /// Whether the publication of the partitions of split tables names it.
+    pub is_in_parts: bool,
+    /// Whether its present replica identity lets a copy follow its changes.
+    pub has_usable_key: bool,
     /// Whether the publication has a column list or a row filter for it.
     pub is_restricted: bool,
-    /// The table itself or one of its partitions, if that is not safe to publish.
+    /// The table itself or one of its partitions, if that is not safe to publish. A split table is judged by itself.
     pub hazard: Option<(TableName, WriteHazard)>,
 }
 
@@ -75,7 +87,11 @@ impl SelectedTable {
     }
 
     pub fn stores_published_rows(&self) -> bool {
-        !self.is_partitioned && (self.is_published || self.has_published_ancestor)
+        !self.is_partitioned && !self.is_withheld && (self.is_published || self.has_published_ancestor)
+    }
+
+    pub fn is_split(&self) -> bool {
+        self.is_partitioned && self.is_withheld
     }
 
     /// Returns its OID, and the OIDs of the partitioned tables above it.
@@ -83,7 +99,7 @@ impl SelectedTable {
         self.ancestors.iter().copied().chain([self.oid])
     }
 
-    fn is_missing_from(&self, publication: &ExistingPublication) -> bool {
+    pub fn is_missing_from(&self, publication: &ExistingPublication) -> bool {
         !self.is_published && !self.has_published_ancestor && !publication.contains(&self.name)
     }
 
@@ -126,6 +142,26 @@ impl SelectedTable {
 
         self.identity_problem(publication, existing).or_else(foreign)
     }
+
+    /// Returns why the connector cannot publish this partition of a split table.
+    fn partition_obstacle(&self, publication: &Publication, existing: &ExistingPublication) -> Option<TableStatus> {
+        let problem = "it is not captured: only its owner can publish it. Give it the owner of its table";
+        let foreign = || (!self.is_owned).then(|| TableStatus::new(TableState::NotCaptured).with_problem(problem));
+
+        self.identity_problem(publication, existing).or_else(foreign)
+    }
+
+    /// `root` is the highest table above it, whose key its events have.
+    fn is_identity_usable(&self, root: Option<&SelectedTable>) -> bool {
+        let has_primary_key = |table: &SelectedTable| table.key_identity == Some(Identity::Default);
+
+        self.identity.hazard().is_none()
+            && match (&self.current_identity, root) {
+                (Identity::Full, _) => true,
+                (Identity::Default, root) => root.is_none_or(has_primary_key),
+                (_, root) => root.is_none() && !has_primary_key(self),
+            }
+    }
 }
 
 /// The result of a check.
@@ -133,10 +169,29 @@ pub(super) struct PublicationState {
     pub operations: Operations,
     /// The selected tables whose changes the server does not send.
     pub unpublished: Vec<(TableName, TableStatus)>,
-    /// Why tables do not have their automatic replica identity yet, by OID.
-    pub awaiting_identity: HashMap<u32, TableStatus>,
+    /// The status of each published table that lacks its automatic replica identity or a partition, by OID.
+    pub incomplete: HashMap<u32, TableStatus>,
+    pub new_partitions: NewPartitions,
+    pub splitting: Availability,
     /// The new tables whose existing rows are still to be read, as `schema.table`.
     pub backfill: Vec<String>,
+}
+
+/// The tables that wait for their automatic replica identity or for a partition's, by OID.
+#[derive(Default)]
+struct AwaitedIdentities {
+    /// The status of those that cannot be published without it.
+    required: HashMap<u32, TableStatus>,
+    /// The status of those for which the wait is a problem, even if they are published.
+    problems: HashMap<u32, TableStatus>,
+}
+
+/// What a check has loaded, for the tables that it publishes.
+struct Findings<'a> {
+    existing: &'a ExistingPublication,
+    selected: &'a [SelectedTable],
+    required_identities: &'a HashMap<u32, TableStatus>,
+    committed_backfill: &'a [String],
 }
 
 /// Detects changes to the publication. Keeps the result of the last check across reconnects.
@@ -156,6 +211,7 @@ pub(super) struct PublicationWatcher {
     /// The tables that an administrator has removed. Only a managed copy publishes them again before a restart.
     removed: HashSet<u32>,
     identities: IdentitySetter,
+    splitter: Splitter,
 }
 
 impl PublicationWatcher {
@@ -177,45 +233,61 @@ impl PublicationWatcher {
         self.next_check_at.map_or(Duration::ZERO, |due| due.saturating_duration_since(Instant::now()))
     }
 
+    pub fn check_at_once(&mut self) {
+        self.next_check_at = None;
+    }
+
     /// Schedules the check after the one that began at `start`.
     pub fn schedule_next_check(&mut self, start: Instant) {
         self.next_check_at = Some(Instant::now() + self.interval.max(start.elapsed() * INTERVAL_PER_CHECK_DURATION));
     }
 
-    /// Checks the publication. `committed_backfill` holds the backfill tables of the committed offset. Returns `None`
-    /// if the check is postponed.
+    /// Checks the publication. `committed_backfill` holds the backfill tables of the committed offset.
+    /// `reads_split_tables` says whether the stream names their publications. Returns `None` if the check is postponed.
     pub async fn check(
         &mut self,
         session: &SqlSession,
         opener: &SourceOpener,
         committed_backfill: &[String],
+        reads_split_tables: bool,
     ) -> Result<Option<PublicationState>> {
         let ConnectorSettings { publication, tables: filter, .. } = &opener.settings;
 
         let start = Instant::now();
         let loaded = load(session, publication).await;
         self.schedule_next_check(start);
-        let (existing, mut all_tables) = match loaded {
-            Ok(Some(loaded)) => loaded,
-            Ok(None) => return Err(publication_changed_error(publication, "it was dropped")),
-            Err(error) if error.reason() == ErrorReason::Unreachable => {
-                self.next_check_at = None;
-                return Err(error.into());
-            }
-            Err(error) => {
-                tracing::warn!(%error, publication = publication.name, "cannot check the publication; will retry");
-                return Ok(None);
-            }
-        };
+        let Some(loaded) = self.or_postpone(loaded, publication)? else { return Ok(None) };
+        let (existing, mut all_tables) =
+            loaded.ok_or_else(|| publication_changed_error(publication, "it was dropped"))?;
 
-        let identities = set_identities(&mut self.identities, session, opener, Some(&existing), &all_tables).await?;
-        let Some(awaiting_identity) = identities else {
-            self.next_check_at = None;
-            return Ok(None);
-        };
+        // The check continues after a change, because an application may create tables faster than it can be repeated.
+        let has_altered = set_identities(&mut self.identities, session, opener, Some(&existing), &all_tables).await?;
+        if has_altered {
+            let Some(tables) = self.or_postpone(list_tables(session, publication).await, publication)? else {
+                return Ok(None);
+            };
+            all_tables = tables;
+        }
+        let awaited = awaited_identities(&self.identities, opener, &existing, &all_tables);
 
         if existing.has_all_tables {
             all_tables.clear();
+        }
+
+        let splitting =
+            self.splitter.update(session, &opener.settings, &existing, &all_tables, reads_split_tables).await;
+        let Some(splitting) = self.or_postpone(splitting, publication)? else { return Ok(None) };
+
+        let (new_partitions, mut incomplete) = split::new_partitions(&all_tables, |partition| {
+            let awaited = awaited.required.get(&partition.oid).cloned();
+            awaited.or_else(|| partition.partition_obstacle(publication, &existing))
+        });
+        for (oid, status) in awaited.problems {
+            incomplete.entry(oid).or_insert(status);
+        }
+        if !publication.is_named_after_slot {
+            let split_tables = all_tables.iter().filter(|table| table.is_split());
+            incomplete.extend(split_tables.map(|table| (table.oid, split_for_another_slot())));
         }
 
         for table in all_tables.iter().filter(|table| table.is_published) {
@@ -246,16 +318,49 @@ impl PublicationWatcher {
             !is_excluded
         });
 
-        if self.unpublish(session, publication, &existing, &tables, &unselected).await {
+        // An unsafe table that has appeared since the identities were set gets its own at the next check.
+        let is_unattempted = |table: &SelectedTable| {
+            has_altered && awaited.required.get(&table.oid).is_some_and(|status| status.problem.is_none())
+        };
+        let settled: Vec<&SelectedTable> = tables.iter().filter(|table| !is_unattempted(table)).collect();
+
+        if self.unpublish(session, publication, &existing, &settled, &unselected).await {
             self.next_check_at = None;
             return Ok(None);
         }
 
-        let operations = existing.operations;
-        let mut state = PublicationState { operations, unpublished: vec![], awaiting_identity, backfill: vec![] };
+        let mut state = PublicationState {
+            operations: existing.operations,
+            unpublished: vec![],
+            incomplete,
+            new_partitions,
+            splitting,
+            backfill: vec![],
+        };
+        let findings = Findings {
+            existing: &existing,
+            selected: &tables,
+            required_identities: &awaited.required,
+            committed_backfill,
+        };
 
-        self.publish_missing(session, opener, &existing, &tables, committed_backfill, &mut state).await;
+        self.publish_missing(session, opener, findings, &mut state).await;
         Ok(Some(state))
+    }
+
+    /// Returns `None` after an error that the next check may not have.
+    fn or_postpone<T>(&mut self, result: connect_jdbc::Result<T>, publication: &Publication) -> Result<Option<T>> {
+        match result {
+            Ok(value) => Ok(Some(value)),
+            Err(error) if error.reason() == ErrorReason::Unreachable => {
+                self.next_check_at = None;
+                Err(error.into())
+            }
+            Err(error) => {
+                tracing::warn!(%error, publication = publication.name, "cannot check the publication; will retry");
+                Ok(None)
+            }
+        }
     }
 
     /// Publishes the missing tables that are ready, and adds the others to `state`.
@@ -263,15 +368,14 @@ impl PublicationWatcher {
         &mut self,
         session: &SqlSession,
         opener: &SourceOpener,
-        existing: &ExistingPublication,
-        tables: &[SelectedTable],
-        committed_backfill: &[String],
+        findings: Findings<'_>,
         state: &mut PublicationState,
     ) {
+        let Findings { existing, selected, required_identities, committed_backfill } = findings;
         let publication = &opener.settings.publication;
         let committed_backfill: HashSet<&String> = committed_backfill.iter().collect();
 
-        for table in wanted_members(&opener.settings, tables) {
+        for table in wanted_members(&opener.settings, selected) {
             let is_missing = table.is_missing_from(existing);
 
             if publication.autocreate_mode != AutocreateMode::Filtered {
@@ -289,7 +393,7 @@ impl PublicationWatcher {
             }
 
             let name = table.qualified_name();
-            let awaited = state.awaiting_identity.get(&table.oid).cloned();
+            let awaited = required_identities.get(&table.oid).cloned();
             let status = match awaited.or_else(|| table.obstacle(opener, existing)) {
                 _ if !is_missing => None,
                 None if publication.is_for_copy && self.is_restricted(table) => {
@@ -302,7 +406,9 @@ impl PublicationWatcher {
                         "it was removed from the publication. Add it again or exclude it: a restart publishes it";
                     Some(table.not_captured(publication, reason))
                 }
-                None if committed_backfill.contains(&name) => publish(session, publication, table).await,
+                None if committed_backfill.contains(&name) => {
+                    publish(session, &opener.settings, existing, table, state.splitting).await
+                }
                 None => Some(TableStatus::new(TableState::Pending)),
                 obstacle => obstacle,
             };
@@ -328,14 +434,14 @@ impl PublicationWatcher {
         session: &SqlSession,
         publication: &Publication,
         existing: &ExistingPublication,
-        selected: &[SelectedTable],
+        selected: &[&SelectedTable],
         unselected: &[SelectedTable],
     ) -> bool {
         if !(publication.skips_keyless_tables && publication.is_named_after_slot && existing.is_private) {
             return false;
         }
 
-        let is_member = |table: &&SelectedTable| existing.tables.contains(&table.name);
+        let is_member = |table: &&SelectedTable| existing.names(&table.name);
         let mut unwanted: Vec<&SelectedTable> =
             unselected.iter().filter(|table| publication.is_dedicated() && is_member(table)).collect();
 
@@ -343,7 +449,7 @@ impl PublicationWatcher {
         if !unwanted.is_empty() && publication.may_have_other_readers(session).await.unwrap_or(true) {
             unwanted.retain(|table| !table.is_safe());
         }
-        unwanted.extend(selected.iter().filter(is_member).filter(|table| !table.is_safe()));
+        unwanted.extend(selected.iter().copied().filter(is_member).filter(|table| !table.is_safe()));
 
         // The table would return without the column list or row filter that an administrator has given it.
         unwanted.retain(|table| match table.hazard {
@@ -355,11 +461,10 @@ impl PublicationWatcher {
 
         for table in unwanted {
             let cause = table.hazard.as_ref().map_or("it is not selected", |(_, hazard)| hazard.cause());
-            let statement = format!(
-                "ALTER PUBLICATION {} DROP TABLE ONLY {}",
-                identifier(&publication.name),
-                qualified(&table.name)
-            );
+            let is_in_main = existing.tables.contains(&table.name);
+            let owner = if is_in_main { publication.name.clone() } else { roots_name(&publication.name) };
+            let statement =
+                format!("ALTER PUBLICATION {} DROP TABLE ONLY {}", identifier(&owner), qualified(&table.name));
 
             if let Err(error) = session.execute(&statement).await {
                 tracing::debug!(%error, statement, cause, "cannot unpublish a table; will retry");
@@ -422,27 +527,51 @@ impl PublicationWatcher {
     }
 }
 
-/// Sets the automatic replica identities. Returns the status of each table that still waits for its own or for a
-/// partition's, or `None` if tables were altered and must be listed again.
+/// Sets the automatic replica identities. Returns whether tables were altered, and so must be listed again.
 async fn set_identities(
     setter: &mut IdentitySetter,
     session: &SqlSession,
     opener: &SourceOpener,
     existing: Option<&ExistingPublication>,
     tables: &[SelectedTable],
-) -> Result<Option<HashMap<u32, TableStatus>>> {
+) -> Result<bool> {
     let mut changes = needed_changes(&opener.settings, existing, tables);
     changes.retain(|change| opener.excluded_as(change.table).is_none());
 
-    if setter.apply(session, &opener.ledger.reporter(), &changes).await? {
-        return Ok(None);
-    }
+    setter.apply(session, &opener.ledger.reporter(), &changes).await
+}
 
-    let mut statuses = HashMap::new();
-    for change in &changes {
-        statuses.extend(change.table.with_ancestors().map(|oid| (oid, setter.status(change))));
+fn awaited_identities(
+    setter: &IdentitySetter,
+    opener: &SourceOpener,
+    existing: &ExistingPublication,
+    tables: &[SelectedTable],
+) -> AwaitedIdentities {
+    let changes = needed_changes(&opener.settings, Some(existing), tables);
+    let mut awaited = AwaitedIdentities::default();
+
+    for change in changes.iter().filter(|change| opener.excluded_as(change.table).is_none()) {
+        let status = setter.status(change);
+
+        for oid in change.table.with_ancestors() {
+            if status.problem.is_some() {
+                let mut published = status.clone();
+                published.state = TableState::Streaming;
+                awaited.problems.insert(oid, published);
+            }
+            if !change.can_wait() && (status.problem.is_some() || !awaited.required.contains_key(&oid)) {
+                awaited.required.insert(oid, status.clone());
+            }
+        }
     }
-    Ok(Some(statuses))
+    awaited
+}
+
+fn split_for_another_slot() -> TableStatus {
+    let problem = "its changes are not captured, because the publication belongs to a copy with another slot. Give \
+                   this connector its own publication.name";
+
+    TableStatus::new(TableState::NotCaptured).with_problem(problem).with_setting("publication.name")
 }
 
 /// Makes one attempt at the automatic replica identities when a task starts. The watcher retries the rest.
@@ -462,10 +591,12 @@ pub(super) fn wanted_members<'a>(settings: &ConnectorSettings, tables: &'a [Sele
     let mut wanted: Vec<&SelectedTable> = tables.iter().filter(|table| is_wanted(&table.name)).collect();
 
     // While a root waits for a locked partition, its other partitions must not be sent under their own names.
-    if publication.sets_identities && publication.via_partition_root {
-        let oids: HashSet<u32> = wanted.iter().map(|table| table.oid).collect();
-        wanted.retain(|table| !table.ancestors.iter().any(|oid| oids.contains(oid)));
-    }
+    let is_awaited = |table: &&&SelectedTable| {
+        (publication.sets_identities && publication.via_partition_root) || publication.may_split(table)
+    };
+    let roots: HashSet<u32> = wanted.iter().filter(is_awaited).map(|table| table.oid).collect();
+
+    wanted.retain(|table| !table.ancestors.iter().any(|oid| roots.contains(oid)));
     wanted
 }
 
@@ -482,18 +613,21 @@ pub(super) async fn publish_without_backfill(
     }
     let Some((existing, tables)) = load(session, publication).await? else { return Ok(()) };
 
-    let changes = needed_changes(&opener.settings, Some(&existing), &tables);
-    let awaiting_identity: HashSet<u32> = changes.iter().flat_map(|change| change.table.with_ancestors()).collect();
+    let awaiting_identity = awaited_identities(&IdentitySetter::default(), opener, &existing, &tables).required;
+    let mut splitting = None;
 
     for table in wanted_members(&opener.settings, &tables) {
         let needs_backfill = wants_backfill && filter.should_snapshot(&table.name.0, &table.name.1);
 
         if table.is_missing_from(&existing)
             && !needs_backfill
-            && !awaiting_identity.contains(&table.oid)
+            && !awaiting_identity.contains_key(&table.oid)
             && table.obstacle(opener, &existing).is_none()
         {
-            publish(session, publication, table).await;
+            if splitting.is_none() && can_split(&opener.settings, &existing, table) {
+                splitting = Some(publications::prepare_at_start(session, publication, &existing).await?);
+            }
+            publish(session, &opener.settings, &existing, table, splitting.unwrap_or(Availability::Unavailable)).await;
         }
     }
     Ok(())
@@ -528,7 +662,8 @@ fn tables_query(version: u32, publication: &Publication) -> String {
          (SELECT i.inhparent FROM pg_catalog.pg_inherits i WHERE i.inhrelid = c.oid AND c.relispartition), {}, \
          {is_restricted}, {}, c.xmin::text::int8, c.oid IN (SELECT d.objid FROM pg_catalog.pg_depend d \
          WHERE d.refclassid = 'pg_catalog.pg_extension'::regclass AND d.classid = 'pg_catalog.pg_class'::regclass \
-         AND d.deptype = 'e') \
+         AND d.deptype = 'e'), c.oid IN (SELECT id FROM withheld), \
+         c.oid IN (SELECT r.prrelid FROM pg_catalog.pg_publication_rel r WHERE r.prpubid = (SELECT parts FROM split)) \
          FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
          LEFT JOIN published p ON p.id = c.oid WHERE c.relkind IN ({kinds}) AND c.relpersistence = 'p' ORDER BY 2, 3",
         with_published(version),
@@ -568,6 +703,8 @@ pub(super) async fn list_tables(
             key_identity: get::<Option<&str>>(row, 17)?.map(Identity::from_code),
             version: get(row, 18)?,
             is_in_extension: get(row, 19)?,
+            is_withheld: get(row, 20)?,
+            is_in_parts: get(row, 21)?,
             ..SelectedTable::default()
         };
         table.hazard = table.identity.hazard().map(|hazard| (table.name.clone(), hazard));
@@ -585,6 +722,7 @@ pub(super) fn assume_safe(tables: &mut [SelectedTable], oids: &HashSet<u32>) {
     for table in tables.iter_mut() {
         let hazard = table.identity.hazard().filter(|_| !oids.contains(&table.oid));
         table.hazard = hazard.map(|hazard| (table.name.clone(), hazard));
+        table.partitions.clear();
     }
 
     let parents = tables.iter().filter_map(|table| Some((table.oid, *table.ancestors.first()?))).collect();
@@ -599,19 +737,46 @@ fn link_partitions(tables: &mut [SelectedTable], parents: &HashMap<u32, u32>) {
         let ancestors = successors(parents.get(&tables[index].oid), |oid| parents.get(*oid));
         tables[index].ancestors = ancestors.clone().copied().collect();
 
+        let root = ancestors.clone().last().and_then(|oid| indexes.get(oid)).map(|root| &tables[*root]);
+        tables[index].has_usable_key = tables[index].is_identity_usable(root);
+
+        let oid = tables[index].oid;
+        let is_unowned_leaf = !tables[index].is_partitioned && !tables[index].is_owned;
+
         for &ancestor in ancestors.filter_map(|oid| indexes.get(oid)) {
             tables[index].has_published_ancestor |= tables[ancestor].is_published;
             tables[ancestor].has_published_partition |= tables[index].is_published;
+            tables[ancestor].has_unowned_partition |= is_unowned_leaf;
+            tables[ancestor].partitions.push(oid);
 
-            if tables[ancestor].is_safe() {
+            if tables[ancestor].is_safe() && !tables[ancestor].is_split() {
                 tables[ancestor].hazard = tables[index].hazard.clone();
             }
         }
     }
 }
 
-/// Adds a table to the publication. Returns its status if that fails.
-async fn publish(session: &SqlSession, publication: &Publication, table: &SelectedTable) -> Option<TableStatus> {
+/// Adds a table to the publication. Returns its status if that fails, or has to wait.
+async fn publish(
+    session: &SqlSession,
+    settings: &ConnectorSettings,
+    existing: &ExistingPublication,
+    table: &SelectedTable,
+    splitting: Availability,
+) -> Option<TableStatus> {
+    let publication = &settings.publication;
+
+    if splitting != Availability::Unavailable && can_split(settings, existing, table) {
+        if let Some(status) = splitting.status() {
+            return Some(status);
+        }
+
+        tracing::info!(table = table.qualified_name(), "publishing a new table by partition");
+        let writers = if splitting == Availability::BeforeSlot { Writers::Unaffected } else { Writers::Blocked };
+        let error = session.execute(&split::add_table(publication, table, writers)).await.err()?;
+        return Some(table.not_captured(publication, &error.to_string()));
+    }
+
     let statement = table.add_statement(publication);
     tracing::info!(statement, "publishing a new table");
 

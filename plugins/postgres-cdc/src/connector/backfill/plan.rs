@@ -5,11 +5,13 @@ use std::collections::HashMap;
 use connect_jdbc::{ErrorReason, Result, SqlError};
 use tokio_postgres::types::Type;
 
+use super::streamed::StreamedTransactions;
 use crate::Relation;
 use crate::connector::catalog::{self, CatalogColumn};
 use crate::connector::incremental::{literal, qualified};
 use crate::connector::ledger::initial_values;
-use crate::connector::scan::{TableScan, relation};
+use crate::connector::processor::ChangeProcessor;
+use crate::connector::scan::{Isolation, PartFilter, TableScan, relation};
 use crate::connector::session::{SqlSession, get};
 use crate::connector::settings::ConnectorSettings;
 use crate::connector::structure::Structure;
@@ -67,15 +69,31 @@ impl CopyPlan {
     pub async fn load(
         session: &SqlSession,
         settings: &ConnectorSettings,
-        factory: &RecordFactory,
+        processor: &mut ChangeProcessor,
         oid: u32,
         name: &str,
+        filter: PartFilter<'_>,
     ) -> Result<CopyPlan> {
         session.execute(BEGIN_TRANSACTION).await?;
-        let plan = CopyPlan::read(session, settings, factory, oid, name).await;
+        let plan = CopyPlan::read(session, settings, processor.record_factory(), oid, name, filter).await;
 
         session.execute("ROLLBACK").await?;
-        plan
+        let plan = plan?;
+
+        if settings.provides_shapes && !processor.ledger().has_stated(&plan.scan.records) {
+            return Err(SqlError::new(ErrorReason::Contention, "the stream has not reached its last schema change"));
+        }
+        Ok(plan)
+    }
+
+    /// Returns the requirements for a range whose rows are in the planned files while `is_in_place` holds.
+    pub fn isolation(&self, is_in_place: &str, streamed: &StreamedTransactions) -> Isolation {
+        Isolation {
+            is_unchanged: format!("{} AND {is_in_place}", self.has_same_definition),
+            streamed: streamed.of_table(self.scan.table.oid),
+            can_wait: !self.key.is_empty(),
+            allows_row_security: self.has_custom_query,
+        }
     }
 
     async fn read(
@@ -84,6 +102,7 @@ impl CopyPlan {
         factory: &RecordFactory,
         oid: u32,
         name: &str,
+        filter: PartFilter<'_>,
     ) -> Result<CopyPlan> {
         // This is read first, so that the ranges notice a change during the following queries.
         let version_query = format!(
@@ -103,7 +122,8 @@ impl CopyPlan {
         key.iter().for_each(|position| relation.columns[*position].is_key = true);
 
         let custom_query = settings.snapshot.queries.get(name).map(String::as_str);
-        let mut scan = TableScan::plan(session, factory, &table, &relation, custom_query).await?;
+        let custom_query = custom_query.filter(|_| !matches!(filter, PartFilter::Only(_)));
+        let mut scan = TableScan::plan(session, factory, &table, &relation, custom_query, filter).await?;
 
         let sent = SentChanges::load(session, settings).await?;
 

@@ -224,7 +224,7 @@ impl CopyQueue {
     pub fn awaits_commit(&self, offset: &Offset) -> bool {
         let is_committed = self.committed.as_ref().is_some_and(|it| it.0 == offset.copies && it.1 == offset.backfill);
 
-        !is_committed || !offset.copies.finished.is_empty()
+        !is_committed || !offset.copies.finished.is_empty() || !offset.copies.read_parts.is_empty()
     }
 
     /// Removes the marks and the requests whose work is durable.
@@ -234,6 +234,11 @@ impl CopyQueue {
         let finished: Vec<&Shape> = finished.filter_map(|oid| self.tables.get(oid)).collect();
         let requests = &copies.requests & &committed.copies.requests;
 
+        let read_parts = &copies.read_parts & &committed.copies.read_parts;
+
+        if !read_parts.is_empty() {
+            processor.ledger().on_parts_read(&read_parts);
+        }
         for shape in &finished {
             processor.ledger().end_backfill(&shape.table_name(), copies.is_queued(shape.oid));
         }
@@ -243,6 +248,7 @@ impl CopyQueue {
 
         processor.update_copies(|state| {
             state.finished.retain(|oid| finished.iter().all(|shape| shape.oid != *oid));
+            state.read_parts.retain(|oid| !read_parts.contains(oid));
             state.requests.retain(|id| !requests.contains(id));
         });
         self.committed = Some((committed.copies.clone(), committed.backfill.clone()));

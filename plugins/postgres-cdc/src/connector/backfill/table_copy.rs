@@ -3,7 +3,7 @@
 //! The rows of a table without a key cannot be matched with changes. Its single range is instead emitted between the
 //! changes that it sees and those that it does not. Of the latter, only inserts may pass it.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::future::pending;
 use std::num::NonZeroU32;
 
@@ -23,7 +23,7 @@ use crate::connector::incremental::MvccSnapshot;
 use crate::connector::ledger::BackfillStart;
 use crate::connector::offset::{Cursor, PagePosition};
 use crate::connector::processor::ChangeProcessor;
-use crate::connector::scan::{Isolation, RangeRows, Readers, View};
+use crate::connector::scan::{RangeRows, Readers, View};
 use crate::connector::session::SqlSession;
 use crate::connector::settings::ConnectorSettings;
 use crate::records::{RowChange, SnapshotMarker};
@@ -50,15 +50,26 @@ impl OpenRange {
     }
 }
 
-/// The copy of a table, or the repair of some of its rows.
+/// Why rows are read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Table,
+    /// Some rows are read for the request with this ID.
+    Repair(String),
+    /// See [`partitions`](super::partitions).
+    Partitions(BTreeSet<u32>),
+}
+
+/// The copy of a table, or of some of its rows.
 pub(super) struct TableCopy {
     pub plan: CopyPlan,
-    /// The ID of the request, if this is a repair.
-    pub repair: Option<String>,
+    pub purpose: Purpose,
     pub cursor: Cursor,
     pub started_at: Instant,
     provides_definitions: bool,
     has_begun: bool,
+    /// Whether a range has been finished since it was opened.
+    has_advanced: bool,
     ranges: VecDeque<OpenRange>,
 }
 
@@ -66,7 +77,7 @@ impl TableCopy {
     /// Starts or resumes a copy.
     pub fn open(
         plan: CopyPlan,
-        repair: Option<String>,
+        purpose: Purpose,
         settings: &ConnectorSettings,
         processor: &mut ChangeProcessor,
         out: &mut Vec<SourceRecord>,
@@ -80,15 +91,16 @@ impl TableCopy {
         let version = processor.ledger().layout_version(&plan.scan.records).and_then(NonZeroU32::new);
         let mut copy = TableCopy {
             cursor: Cursor { version, ..plan.scan.start() },
-            has_begun: repair.is_some(),
+            has_begun: purpose != Purpose::Table,
+            has_advanced: false,
             plan,
-            repair,
+            purpose,
             started_at: Instant::now(),
             provides_definitions: settings.provides_definitions,
             ranges: VecDeque::new(),
         };
 
-        if copy.repair.is_none()
+        if copy.purpose == Purpose::Table
             && let Some(cursor) = processor.offset().copies.cursors.get(&copy.oid())
             && (cursor.id.is_none() || copy.plan.allows_markers)
             && cursor.version == version
@@ -119,6 +131,15 @@ impl TableCopy {
         processor.ledger().layout_version(&self.plan.scan.records).map(NonZeroU32::new) != Some(self.cursor.version)
     }
 
+    pub fn reads_partitions(&self) -> bool {
+        matches!(self.purpose, Purpose::Partitions(_))
+    }
+
+    /// Returns whether it would keep some progress if it were interrupted.
+    pub fn can_resume_later(&self) -> bool {
+        self.purpose == Purpose::Table && self.plan.scan.is_paged() && self.has_advanced
+    }
+
     fn is_keyless(&self) -> bool {
         self.plan.key.is_empty()
     }
@@ -135,7 +156,10 @@ impl TableCopy {
     fn begin(&mut self, processor: &mut ChangeProcessor, out: &mut Vec<SourceRecord>) -> Result<()> {
         let copies = &processor.offset().copies;
         let is_restart = copies.cursors.contains_key(&self.oid());
+        // A release that does not read split tables takes one for a new table, and misses its deletes.
+        let may_have_been_split = self.plan.scan.is_split() && processor.ledger().has_rows(self.name());
         let may_have_stale_rows = is_restart
+            || (may_have_been_split && copies.added.contains(&self.oid()))
             || self.is_keyless()
             || copies.repeated.contains(&self.oid())
             || processor.ledger().needs_copy(self.name());
@@ -170,13 +194,17 @@ impl TableCopy {
 
     /// Records in the offset that the work is done. The last record carries that offset.
     fn end(&self, processor: &mut ChangeProcessor, out: &mut Vec<SourceRecord>) -> Result<()> {
-        if let Some(request) = &self.repair {
-            processor.update_copies(|state| {
+        match &self.purpose {
+            Purpose::Table => return self.end_table(processor, out),
+            Purpose::Repair(request) => processor.update_copies(|state| {
                 state.requests.insert(request.clone());
-            });
-            return Ok(());
+            }),
+            Purpose::Partitions(parts) => processor.update_copies(|state| state.read_parts.extend(parts)),
         }
+        Ok(())
+    }
 
+    fn end_table(&self, processor: &mut ChangeProcessor, out: &mut Vec<SourceRecord>) -> Result<()> {
         tracing::info!(table = self.name(), rows = self.cursor.rows, "finished reading the existing rows of a table");
         processor.forget_added_table(self.name());
         processor.update_copies(|state| {
@@ -194,19 +222,22 @@ impl TableCopy {
         while self.ranges.len() < readers.open_ranges_max()
             && let Some(range) = self.plan.scan.next_range()
         {
-            let isolation = Isolation {
-                is_unchanged: format!("{} AND {}", self.plan.has_same_definition, range.is_in_place),
-                streamed: streamed.of_table(self.oid()),
-                can_wait: !self.is_keyless(),
-                allows_row_security: self.plan.has_custom_query,
-            };
-            let changes = match self.repair {
-                Some(_) => NewerChanges::identified_by(&self.plan.key),
-                None => NewerChanges::default(),
+            let isolation = self.plan.isolation(&range.is_in_place, streamed);
+            let changes = match self.purpose {
+                Purpose::Repair(_) => NewerChanges::identified_by(&self.plan.key),
+                Purpose::Table | Purpose::Partitions(_) => NewerChanges::default(),
             };
 
             let rows = readers.start(range.query, Some(isolation));
             self.ranges.push_back(OpenRange { rows, end: range.end, changes, is_due: false });
+        }
+    }
+
+    /// Starts the only range in the open transaction of the only reader, which has this view.
+    pub fn start_in_snapshot(&mut self, readers: &mut Readers, view: View) {
+        if let Some(range) = self.plan.scan.next_range() {
+            let rows = readers.start_in_snapshot(range.query, view);
+            self.ranges.push_back(OpenRange { rows, end: range.end, changes: NewerChanges::default(), is_due: false });
         }
     }
 
@@ -231,6 +262,11 @@ impl TableCopy {
     /// Handles a change to this table that has been emitted.
     pub fn on_change(&mut self, transaction: u32, change: &Change) {
         let is_keyless = self.is_keyless();
+
+        // The streamed changes that the snapshot of new partitions sees belong to other partitions.
+        if is_keyless && self.reads_partitions() {
+            return;
+        }
 
         for range in &mut self.ranges {
             let view = range.rows.view.as_ref();
@@ -312,10 +348,11 @@ impl TableCopy {
         if let Some(range) = self.ranges.front().filter(|range| range.rows.is_finished()) {
             self.cursor.next = range.end;
             self.ranges.pop_front();
+            self.has_advanced = true;
 
             if self.is_finished() {
                 self.end(processor, out)?;
-            } else {
+            } else if self.purpose == Purpose::Table {
                 self.save_cursor(processor);
             }
         }
@@ -328,7 +365,7 @@ impl TableCopy {
         let [first, middle, last] = self.snapshot_markers(processor);
         let scan = &self.plan.scan;
         let is_last_range = self.ranges.len() == 1 && scan.is_exhausted();
-        let is_repair = self.repair.is_some();
+        let is_repair = matches!(self.purpose, Purpose::Repair(_));
         let Some(range) = self.ranges.front_mut() else { return Ok(()) };
 
         let now = now_nanos();
@@ -366,9 +403,11 @@ impl TableCopy {
         let copies = &processor.offset().copies;
         let last = |tables_left: usize| if tables_left == 1 { Last } else { LastOfTable };
 
-        match self.repair {
-            None if copies.initial.contains(&self.oid()) => [FirstOfTable, Middle, last(copies.initial.len())],
-            None if copies.added.contains(&self.oid()) => [First, Middle, last(copies.added.len())],
+        match self.purpose {
+            Purpose::Table if copies.initial.contains(&self.oid()) => {
+                [FirstOfTable, Middle, last(copies.initial.len())]
+            }
+            Purpose::Table if copies.added.contains(&self.oid()) => [First, Middle, last(copies.added.len())],
             _ => [Incremental; 3],
         }
     }

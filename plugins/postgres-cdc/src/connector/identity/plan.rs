@@ -20,6 +20,11 @@ impl IdentityChange<'_> {
     pub fn statement(&self) -> String {
         self.identity.statement(&self.table.name)
     }
+
+    /// Returns whether the table can be copied before the change.
+    pub fn can_wait(&self) -> bool {
+        self.table.has_usable_key
+    }
 }
 
 /// Returns the changes for the selected tables that are or will be published, and for their partitions.

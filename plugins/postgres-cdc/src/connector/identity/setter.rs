@@ -63,16 +63,19 @@ impl IdentitySetter {
 
         let mut failures = 0;
         for change in &due {
-            let result = alter(session, change, failures).await;
+            // A table that is copied anyway is worth only one wait.
+            let is_retry = self.attempts.contains_key(&change.table.oid);
+            let result = alter(session, change, if change.can_wait() && is_retry { WAITS_MAX } else { failures }).await;
 
             failures += usize::from(result.is_err());
-            self.record(change.table.oid, result);
+            self.record(change, result);
         }
         Ok(failures < due.len())
     }
 
     /// A success also backs off, in case an event trigger or another connector reverts it.
-    fn record(&mut self, oid: u32, result: connect_jdbc::Result<()>) {
+    fn record(&mut self, change: &IdentityChange<'_>, result: connect_jdbc::Result<()>) {
+        let oid = change.table.oid;
         let earlier = self.attempts.get(&oid).map_or(0, |attempt| attempt.number);
         let number = earlier.saturating_add(1);
         let retry_at = Instant::now() + connect_backoff::exponential(RETRY_DELAY_MIN, earlier, RETRY_DELAY_MAX);
@@ -80,13 +83,14 @@ impl IdentitySetter {
         let problem = match result {
             Err(error) if error.reason() != ErrorReason::Contention => Some(error.to_string()),
             _ if number < REPORTED_ATTEMPT => None,
+            Err(_) if change.can_wait() => None,
             Err(_) => Some("another session holds a lock on it, and the connector keeps trying".to_owned()),
             Ok(()) => Some("another client keeps changing it".to_owned()),
         };
         self.attempts.insert(oid, Attempt { number, retry_at, problem });
     }
 
-    /// Returns the status of an unpublished table that waits for this change.
+    /// Returns the status of a table that waits for this change.
     pub fn status(&self, change: &IdentityChange<'_>) -> TableStatus {
         let cause = if change.table.is_owned {
             self.attempts.get(&change.table.oid).and_then(|attempt| attempt.problem.as_deref())
@@ -108,7 +112,7 @@ pub(super) async fn alter(
     change: &IdentityChange<'_>,
     failures: usize,
 ) -> connect_jdbc::Result<()> {
-    let timeout_ms = if failures < WAITS_MAX { LOCK_TIMEOUT_MS } else { 1 };
+    let wait = if failures < WAITS_MAX { "" } else { " NOWAIT" };
     let dialect = Dialect::new(Product::Postgres);
     let name = qualified(&change.table.name);
     let statement = change.statement();
@@ -123,7 +127,8 @@ pub(super) async fn alter(
     );
     let guard = dialect.text_literal(&guard);
 
-    let request = format!("SET LOCAL lock_timeout = {timeout_ms}; LOCK TABLE ONLY {name}; DO {guard}; {statement}");
+    let request =
+        format!("SET LOCAL lock_timeout = {LOCK_TIMEOUT_MS}; LOCK TABLE ONLY {name}{wait}; DO {guard}; {statement}");
     session.execute(&request).await?;
 
     tracing::info!(statement, "changed the table's replica identity");

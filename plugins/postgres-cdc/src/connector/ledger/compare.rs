@@ -59,6 +59,7 @@ pub(super) fn compare(memo: &mut Memo, samples: &Samples, new: &Shape, scope: &S
     let Comparison { memo, findings, .. } = comparison;
     (memo.first_row, memo.covered_commits) = (None, None);
     memo.filled_parts.retain(|oid| new.parts.contains_key(oid));
+    memo.unread_parts.retain(|oid| new.parts.get(oid).is_some_and(|part| !part.is_unpublished));
     if old.as_ref() != Some(new) {
         (memo.was_truncated, memo.snapshot_lsn) = (false, None);
         memo.former_columns.extend(memo.sent_columns.iter().filter(|name| !new.has_column(name)).cloned());
@@ -104,7 +105,9 @@ impl Comparison<'_> {
     fn check_known_table(&mut self, old: &Shape, scope: &Scope<'_>) {
         let new = self.new;
 
-        if old.membership.is_some() && new.membership.is_some() && old.membership != new.membership {
+        // Splitting a table, or undoing that, moves it to another publication without a gap.
+        let has_entries = old.membership.is_some() && new.membership.is_some() && old.is_split == new.is_split;
+        if has_entries && old.membership != new.membership {
             self.add(MissingRows, "it left the publication for a while, or its entry there was changed", None);
         }
 
@@ -149,7 +152,11 @@ impl Comparison<'_> {
         for (oid, part) in &new.parts {
             let before = old.parts.get(oid).filter(|before| before.attached_by() == part.attached_by());
 
-            if let (None, Some((transaction, command))) = (before, part.attached) {
+            if old.is_split || new.is_split {
+                if !part.is_unpublished && before.is_none_or(|before| before.is_unpublished) {
+                    self.on_published_part(*oid, before.is_some());
+                }
+            } else if let (None, Some((transaction, command))) = (before, part.attached) {
                 let is_old = format!(
                     "age(xmin) NOT BETWEEN 0 AND age('{transaction}'::xid) \
                      OR xmin = '{transaction}'::xid AND cmin::text::int8 < {command}"
@@ -175,6 +182,16 @@ impl Comparison<'_> {
                 let cause = format!("{} was truncated, and its rows got no delete events", part.name);
                 self.add(ExtraRows, cause, Some(format!("NOT {has_survivor}")));
             }
+        }
+    }
+
+    /// Handles a partition of a split table that something other than the backfill has published.
+    fn on_published_part(&mut self, oid: u32, was_unpublished: bool) {
+        self.memo.unread_parts.insert(oid);
+
+        // The rows may have been streamed only since then, but the catalog does not show that.
+        if was_unpublished && self.memo.filled_parts.contains(&oid) {
+            self.add(ExtraRows, "a partition was not published for a while, so it may have lost rows", None);
         }
     }
 

@@ -9,6 +9,7 @@ use connect_api::tables::{MEMO_BYTES_MAX, TableReporter, TableState, TableStatus
 
 use super::layout::{Layout, StreamPosition};
 use super::memo::{FirstRow, Memo};
+use super::partitions::PartialIdentities;
 use super::samples::Samples;
 use super::shape::Shape;
 use super::{BackfillStart, DIFFERENCES};
@@ -62,6 +63,7 @@ pub(super) struct TableEntry {
     pub rename_stated_at: Option<StreamPosition>,
     /// Whether a captured table has left this name.
     pub was_vacated: bool,
+    pub partial_identities: PartialIdentities,
     /// The definition with which the last row was sent.
     relation: Option<Arc<Relation>>,
     /// When each fault of single rows was last reported, since the task started or the table was repaired.
@@ -77,12 +79,21 @@ pub(super) enum RowFault {
     NullKey,
     DeferredKey,
     Duplicate,
+    PartialRow,
+    LargeRow,
 }
 
 impl RowFault {
     /// Returns whether the fault returns during or after a copy, unless a user removes its cause.
     fn is_lasting(self) -> bool {
-        matches!(self, RowFault::ReplacedNull | RowFault::LostValue | RowFault::PartialKey | RowFault::NullKey)
+        matches!(
+            self,
+            RowFault::ReplacedNull
+                | RowFault::LostValue
+                | RowFault::PartialKey
+                | RowFault::NullKey
+                | RowFault::LargeRow
+        )
     }
 }
 
@@ -103,6 +114,7 @@ impl TableEntry {
             structure_hash: None,
             rename_stated_at: None,
             was_vacated: false,
+            partial_identities: PartialIdentities::default(),
             relation: None,
             row_faults: HashMap::new(),
         }
@@ -140,7 +152,8 @@ impl TableEntry {
         let json = encode(&self.memo).or_else(|| {
             let lost_shape = self.memo.shape.as_ref().map(Shape::fingerprint).or(self.memo.lost_shape);
             let Memo { repairs, needs_copy, has_begun_copy, rules, layout, departures, .. } = self.memo.clone();
-            let rest = Memo { is_lost: true, has_rows: true, ..Memo::default() };
+            let unread_parts = self.memo.unread_parts.clone();
+            let rest = Memo { is_lost: true, has_rows: true, unread_parts, ..Memo::default() };
             let summary = Memo { lost_shape, repairs, needs_copy, has_begun_copy, rules, layout, departures, ..rest };
 
             encode(&summary).or_else(|| {
@@ -232,7 +245,13 @@ impl TableEntry {
         self.save();
     }
 
-    /// These marks have the names of the columns, because copying or verifying the table must not remove them.
+    /// Lets the next occurrence of the fault renew its mark at once.
+    pub fn forget_fault(&mut self, fault: RowFault) {
+        self.row_faults.remove(&fault);
+    }
+
+    /// These marks have the names of the columns, because copying the table must not remove them. A verification does
+    /// once the copy has no values in the column.
     pub fn mark_excluded_columns(&self, records: &RecordFactory) {
         let Some(shape) = &self.memo.shape else { return };
         let sink_drops_columns = self.memo.layout.as_ref().is_some_and(|layout| layout.is_stated);
@@ -246,7 +265,8 @@ impl TableEntry {
             } else if !is_included && !sink_drops_columns && self.memo.has_rows && shape.has_column(column) {
                 let message = format!(
                     "the column {column} is now excluded, but the copy and the topic keep its earlier values, also \
-                     after a snapshot. Drop or clear the column in the copy, and dismiss this mark"
+                     after a snapshot. Drop or clear the column in the copy, and then verify the table or dismiss \
+                     this mark"
                 );
                 tracing::warn!(table = self.name, "{message}");
                 self.reporter.mark(&name, WrongValues, message);
@@ -261,6 +281,7 @@ impl TableEntry {
         self.memo.has_wrong_values = false;
         self.memo.needs_copy = false;
         self.memo.awaited_columns.clear();
+        self.memo.skipped_rows.clear();
         self.row_faults.clear();
     }
 
@@ -287,7 +308,7 @@ impl TableEntry {
         memo.sent_columns.extend(shape.columns.iter().map(|column| column.name.clone()));
 
         let is_filled = |oid: &u32| shape.is_partitioned() && filled_parts.contains(oid);
-        memo.filled_parts = shape.parts.keys().copied().filter(is_filled).collect();
+        memo.filled_parts = shape.published_parts().filter(is_filled).collect();
         memo.shape = Some(shape.clone());
         self.save();
     }
@@ -298,6 +319,7 @@ impl TableEntry {
 
         self.memo.repairs = repairs.map(|difference| difference.name().to_owned()).collect();
         self.memo.has_begun_copy = false;
+        self.memo.skipped_rows.retain(|_| !is_complete);
         self.samples = Samples::default();
         self.row_faults.clear();
     }
@@ -431,9 +453,25 @@ impl TableEntry {
         }
     }
 
-    /// A sink cannot find the row that an update or a delete replaces by a key with a NULL.
-    pub fn check_old_key(&mut self, records: &TableRecordBuilder, row: &[Datum]) {
-        if self.options.is_for_copy && records.has_full_old_keys() && records.has_null_in_key(row) {
+    /// A sink cannot find the row that an update or a delete replaces by a key with a NULL. Without a key, it needs the
+    /// whole old row. `row` is the new row of an update.
+    pub fn check_old_key(&mut self, records: &TableRecordBuilder, old: Option<&[Datum]>, row: &[Datum]) {
+        if !self.options.is_for_copy {
+            return;
+        }
+
+        if records.key_positions().is_empty() && self.partial_identities.may_explain(records.relation(), old) {
+            // Each such change has to make the table due for a copy, even if one is running.
+            if !self.memo.needs_copy || self.memo.has_begun_copy {
+                self.forget_fault(RowFault::PartialRow);
+            }
+
+            let cause = "it has no key, and a change to one of its partitions lacked the old row. Set REPLICA IDENTITY \
+                         FULL on its partitions";
+            self.mark_fault(RowFault::PartialRow, ExtraRows, || cause.to_owned());
+        }
+
+        if records.has_full_old_keys() && records.has_null_in_key(old.unwrap_or(row)) {
             let cause = "a row with NULL in its key has changed. Give the table a primary key, or create the copy \
                          again. If its key has no NULL, set REPLICA IDENTITY FULL on its partitions";
             self.mark_fault(RowFault::NullKey, ExtraRows, || cause.to_owned());

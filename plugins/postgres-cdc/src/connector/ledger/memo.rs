@@ -28,6 +28,12 @@ pub(super) struct Memo {
     pub first_row: Option<FirstRow>,
     /// The partitions of which a copy may have rows.
     pub filled_parts: BTreeSet<u32>,
+    /// The published partitions whose earlier rows have not been sent, or are not durable yet.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub unread_parts: BTreeSet<u32>,
+    /// Hashes of the keys of some rows that were too large to be sent.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub skipped_rows: BTreeSet<u64>,
     /// Whether a truncation was streamed that `shape` does not reflect yet.
     pub was_truncated: bool,
     /// The columns that a copy has.

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use tokio_postgres::types::Type;
 
 use crate::connector::catalog::{CatalogTable, from_key_index};
+use crate::connector::membership::with_published;
 use crate::connector::session::{SqlSession, get};
 use crate::records::RecordFactory;
 use crate::{Column, Relation, ReplicaIdentity};
@@ -21,6 +22,9 @@ pub(in crate::connector) struct Shape {
     pub name: String,
     /// The OID of the table's entry in the publication, if it has one of its own.
     pub membership: Option<u32>,
+    /// Whether it is [split](crate::connector::split).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_split: bool,
     /// The captured columns.
     pub columns: Vec<ColumnShape>,
     /// The generated columns that the column filters keep, but that the server does not publish.
@@ -65,6 +69,9 @@ pub(in crate::connector) struct Part {
     pub file: u32,
     /// The transaction and the command that attached the partition.
     pub attached: Option<(u32, u32)>,
+    /// Whether it is a partition of a split table whose changes the server does not send.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_unpublished: bool,
 }
 
 impl Part {
@@ -98,15 +105,17 @@ impl Shape {
         self.key.iter().all(|number| self.column(*number).is_some())
     }
 
-    /// Returns the FNV-1a hash of the stored form.
+    /// Returns a hash of the stored form.
     pub fn fingerprint(&self) -> u64 {
         // The fingerprints of 0.4.0 only say whether a primary key is deferrable.
         let is_key_deferrable = self.is_key_deferrable && !self.key.is_empty();
         let shape = Shape { is_key_deferrable, is_named_key_deferrable: false, ..self.clone() };
-        let json = serde_json::to_vec(&shape).unwrap_or_default();
 
-        json.iter()
-            .fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3))
+        stable_hash(&serde_json::to_vec(&shape).unwrap_or_default())
+    }
+
+    pub fn published_parts(&self) -> impl Iterator<Item = u32> {
+        self.parts.iter().filter(|(_, part)| !part.is_unpublished).map(|(oid, _)| *oid)
     }
 
     pub fn is_partitioned(&self) -> bool {
@@ -122,7 +131,12 @@ impl Shape {
     }
 }
 
-/// Builds the query for the shapes of the tables `$1` in the publication `$2`, each with the columns of its deferrable
+/// Returns the FNV-1a hash, which is the same in every release.
+pub(super) fn stable_hash(bytes: &[u8]) -> u64 {
+    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3))
+}
+
+/// Builds the query for the shapes of the tables `$2` in the publication `$1`, each with the columns of its deferrable
 /// unique indexes. It locks no table.
 fn query(version: u32, skips_nullable_indexes: bool) -> String {
     let from_key_index = from_key_index(version, "c.oid", skips_nullable_indexes);
@@ -130,21 +144,25 @@ fn query(version: u32, skips_nullable_indexes: bool) -> String {
     let key_width = if version >= 11 { "i.indnkeyatts" } else { "i.indnatts" };
     let is_generated = if version >= 12 { "a.attgenerated <> ''" } else { "false" };
     let is_sent = if (12..18).contains(&version) { "a.attgenerated = ''" } else { "true" };
+    let with_published = with_published(version);
 
     format!(
-        "WITH RECURSIVE tree(root, id, tx, command) AS (\
-         SELECT r, r, NULL::xid, NULL::cid FROM pg_catalog.unnest($1) r UNION ALL \
+        "{with_published}, descendants(root, id, tx, command) AS (\
+         SELECT r, r, NULL::xid, NULL::cid FROM pg_catalog.unnest($2) r UNION ALL \
          SELECT t.root, i.inhrelid, CASE WHEN age(t.tx) < age(i.xmin) THEN t.tx ELSE i.xmin END, \
          CASE WHEN age(t.tx) < age(i.xmin) THEN t.command ELSE i.cmin END \
-         FROM tree t JOIN pg_catalog.pg_inherits i ON i.inhparent = t.id \
+         FROM descendants t JOIN pg_catalog.pg_inherits i ON i.inhparent = t.id \
          JOIN pg_catalog.pg_class c ON c.oid = i.inhrelid AND c.relispartition), \
          parts AS (SELECT t.root, array_agg(c.oid) AS ids, json_object_agg(c.oid, json_build_object(\
          'name', format('%s.%I', c.relnamespace::regnamespace, c.relname), 'file', c.relfilenode::int8, 'attached', \
-         CASE WHEN t.id <> t.root THEN ARRAY[t.tx::text::int8, t.command::text::int8] END)) AS parts \
-         FROM tree t JOIN pg_catalog.pg_class c ON c.oid = t.id AND c.relkind = 'r' GROUP BY 1) \
+         CASE WHEN t.id <> t.root THEN ARRAY[t.tx::text::int8, t.command::text::int8] END, \
+         'is_unpublished', c.oid IN (SELECT id FROM withheld))) AS parts \
+         FROM descendants t JOIN pg_catalog.pg_class c ON c.oid = t.id AND c.relkind = 'r' GROUP BY 1) \
          SELECT json_strip_nulls(json_build_object('oid', c.oid::int8, 'last_column', c.relnatts, 'parts', p.parts, \
-         'membership', (SELECT r.oid::int8 FROM pg_catalog.pg_publication_rel r \
-         JOIN pg_catalog.pg_publication b ON b.oid = r.prpubid WHERE r.prrelid = c.oid AND b.pubname = $2), \
+         'is_split', c.oid IN (SELECT id FROM withheld), \
+         'membership', (SELECT r.oid::int8 FROM pg_catalog.pg_publication_rel r WHERE r.prrelid = c.oid \
+         AND r.prpubid IN ((SELECT id FROM pub), (SELECT roots FROM split)) \
+         ORDER BY r.prpubid = (SELECT id FROM pub) DESC LIMIT 1), \
          'key', (SELECT (i.indkey::int2[])[0:{key_width} - 1] FROM pg_catalog.pg_index i \
          WHERE i.indrelid = c.oid AND i.indisprimary), \
          'is_key_deferrable', (SELECT NOT i.indimmediate {from_key_index}), \
@@ -164,7 +182,7 @@ fn query(version: u32, skips_nullable_indexes: bool) -> String {
          to_json(ARRAY(SELECT json_agg(a.attname) FROM pg_catalog.pg_index i JOIN pg_catalog.pg_attribute a \
          ON a.attrelid = i.indrelid AND a.attnum = ANY((i.indkey::int2[])[0:{key_width} - 1]) \
          WHERE i.indrelid = c.oid AND i.indisunique AND NOT i.indimmediate GROUP BY i.indexrelid))::text \
-         FROM pg_catalog.pg_class c LEFT JOIN parts p ON p.root = c.oid WHERE c.oid = ANY($1)"
+         FROM pg_catalog.pg_class c LEFT JOIN parts p ON p.root = c.oid WHERE c.oid = ANY($2)"
     )
 }
 
@@ -179,7 +197,7 @@ pub(in crate::connector) async fn load_shapes(
     let oids: Vec<u32> = tables.keys().copied().collect();
 
     let query = query(session.version(), records.skips_nullable_indexes());
-    let rows = session.query(&query, &[(&oids, Type::OID_ARRAY), (&publication, Type::TEXT)]).await?;
+    let rows = session.query(&query, &[(&publication, Type::TEXT), (&oids, Type::OID_ARRAY)]).await?;
 
     let mut shapes = Vec::with_capacity(rows.len());
     for row in &rows {

@@ -26,6 +26,9 @@ pub(in crate::connector) struct BackfillState {
     /// The copied tables whose marks are removed once this offset is committed.
     #[serde(with = "deltas", skip_serializing_if = "BTreeSet::is_empty")]
     pub finished: BTreeSet<u32>,
+    /// The new partitions whose rows have been read, which the ledger learns once this offset is committed.
+    #[serde(with = "deltas", skip_serializing_if = "BTreeSet::is_empty")]
+    pub read_parts: BTreeSet<u32>,
     /// The copy requests that are removed once this offset is committed.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub requests: BTreeSet<String>,

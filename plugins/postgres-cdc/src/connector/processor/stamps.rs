@@ -43,7 +43,7 @@ impl ChangeProcessor {
         context: &RecordContext<'_>,
     ) -> Result<()> {
         let start = self.pending.len();
-        records.append(&mut self.pending, change, context)?;
+        self.ledger.append(records, &mut self.pending, change, context)?;
 
         if let Some(runs) = &self.runs {
             runs.stamp(&mut self.pending[start..], records.name(), None);

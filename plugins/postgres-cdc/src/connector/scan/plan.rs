@@ -1,6 +1,6 @@
 //! Divides a table into ranges of pages, and builds their queries.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use connect_api::{Bytes, ConnectError};
@@ -11,6 +11,7 @@ use tokio_postgres::types::Type;
 use crate::connector::catalog::{CatalogColumn, CatalogTable, describe};
 use crate::connector::copy::parse_row;
 use crate::connector::incremental::literal;
+use crate::connector::membership::withheld_tables;
 use crate::connector::offset::{Cursor, PagePosition};
 use crate::connector::session::{SqlSession, get};
 use crate::records::{RecordFactory, TableRecordBuilder};
@@ -22,8 +23,9 @@ const RANGE_PAGES: i64 = 128;
 /// The first PostgreSQL version that can scan a range of `ctid` values.
 const TID_RANGE_MIN_VERSION: u32 = 14;
 
-/// Lists the tables that store the rows of `$1`: OID, name, file node, pages, TOAST pages, whether the user can read it
-/// by `ctid`, and the planner's page count. The functions return the current state, even in an older transaction.
+/// Lists the tables that store the rows of `$1`, or those of them in `$2`: OID, name, file node, pages, TOAST pages,
+/// whether the user can read it by `ctid`, and the planner's page count. The functions return the current state, even in
+/// an older transaction.
 const PARTS: &str = "\
     WITH RECURSIVE tree(id) AS (SELECT $1::oid UNION ALL SELECT c.oid FROM tree t \
     JOIN pg_catalog.pg_inherits i ON i.inhparent = t.id \
@@ -34,7 +36,17 @@ const PARTS: &str = "\
     c.relkind = 'r' AND c.relam IN (0, 2) AND pg_catalog.has_table_privilege(c.oid, 'SELECT') \
     AND pg_catalog.has_schema_privilege(c.relnamespace, 'USAGE') AND NOT pg_catalog.row_security_active(c.oid), \
     c.relpages::int8 \
-    FROM pg_catalog.pg_class c WHERE c.oid = ANY(ARRAY(SELECT id FROM tree)) AND c.relkind <> 'p' ORDER BY 1";
+    FROM pg_catalog.pg_class c WHERE c.oid = ANY(ARRAY(SELECT id FROM tree)) AND c.relkind <> 'p' \
+    AND ($2 IS NULL OR c.oid = ANY($2)) ORDER BY 1";
+
+/// Selects the partitions of a table to read.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::connector) enum PartFilter<'a> {
+    All,
+    /// Omits those that this publication does not have yet, because their rows could change without events.
+    Published(&'a str),
+    Only(&'a BTreeSet<u32>),
+}
 
 /// The unread pages of a table or partition.
 #[derive(Debug, Clone)]
@@ -63,6 +75,7 @@ pub(in crate::connector) struct TableScan {
     pub query: String,
     parts: VecDeque<Part>,
     is_paged: bool,
+    is_split: bool,
     is_exhausted: bool,
     has_tid_ranges: bool,
 }
@@ -75,18 +88,42 @@ impl TableScan {
         table: &CatalogTable,
         relation: &Relation,
         custom_query: Option<&str>,
+        filter: PartFilter<'_>,
     ) -> Result<TableScan> {
         let names = column_names(relation);
-        let query = match custom_query {
+        let mut query = match custom_query {
             Some(custom_query) => {
                 let custom_query = custom_query.trim_end_matches([';', ' ', '\n', '\r']);
                 wrap_custom_query(custom_query, &names, &session.columns(custom_query).await?)
             }
             None => table_query(table, &names),
         };
-        session.execute(&format!("{query} LIMIT 0")).await?;
 
-        let parts = load_parts(session, table.oid).await?;
+        let mut parts;
+        let mut is_split = false;
+
+        if let PartFilter::Only(oids) = filter {
+            parts = load_parts(session, table.oid, Some(oids)).await?;
+            query = direct_query(table, &names, &parts).unwrap_or_else(|| filtered_query(table, &names, &parts));
+            session.execute(&format!("{query} LIMIT 0")).await?;
+        } else {
+            session.execute(&format!("{query} LIMIT 0")).await?;
+            parts = load_parts(session, table.oid, None).await?;
+        }
+
+        if let PartFilter::Published(publication) = filter
+            && table.has_partitions
+            && custom_query.is_none()
+        {
+            let withheld = withheld_tables(session, publication).await?;
+            is_split = withheld.contains(&table.oid);
+
+            if is_split {
+                parts.retain(|part| !withheld.contains(&part.next.part));
+                query = filtered_query(table, &names, &parts);
+            }
+        }
+
         let (relation, types) = describe(session, relation, factory).await?;
         let records = factory.table(&relation, &types);
         let records = records.map_err(|error| SqlError::new(ErrorReason::Settings, error.message()))?;
@@ -97,6 +134,7 @@ impl TableScan {
             query,
             is_paged: custom_query.is_none() && !parts.is_empty() && parts.iter().all(|part| part.is_pageable),
             parts,
+            is_split,
             is_exhausted: false,
             has_tid_ranges: session.version() >= TID_RANGE_MIN_VERSION && !is_set("backfill.tid_list"),
         })
@@ -104,6 +142,31 @@ impl TableScan {
 
     pub fn is_paged(&self) -> bool {
         self.is_paged
+    }
+
+    /// Returns whether the table is [split](crate::connector::split).
+    pub fn is_split(&self) -> bool {
+        self.is_split
+    }
+
+    /// Returns the quoted names of the parts.
+    pub fn part_names(&self) -> Vec<&str> {
+        self.parts.iter().map(|part| part.name.as_str()).collect()
+    }
+
+    /// Returns a SQL condition that holds while all parts have their planned files.
+    pub fn is_in_place(&self) -> String {
+        let conditions: Vec<String> = self.parts.iter().map(Part::has_same_file).chain(["true".into()]).collect();
+
+        conditions.join(" AND ")
+    }
+
+    /// Updates the sizes of the parts, before any is read.
+    pub async fn reload_parts(&mut self, session: &SqlSession) -> Result<()> {
+        let oids = self.parts.iter().map(|part| part.next.part).collect();
+
+        self.parts = load_parts(session, self.table.oid, Some(&oids)).await?;
+        Ok(())
     }
 
     pub fn is_exhausted(&self) -> bool {
@@ -151,8 +214,7 @@ impl TableScan {
         if !self.is_paged {
             self.is_exhausted = true;
 
-            let conditions: Vec<String> = self.parts.iter().map(Part::has_same_file).chain(["true".into()]).collect();
-            let is_in_place = conditions.join(" AND ");
+            let is_in_place = self.is_in_place();
             return Some(Range { query: self.query.clone(), is_in_place, end: PagePosition::default() });
         }
 
@@ -207,12 +269,13 @@ impl Part {
     }
 }
 
-async fn load_parts(session: &SqlSession, table: u32) -> Result<VecDeque<Part>> {
+async fn load_parts(session: &SqlSession, table: u32, only: Option<&BTreeSet<u32>>) -> Result<VecDeque<Part>> {
+    let only: Option<Vec<u32>> = only.map(|oids| oids.iter().copied().collect());
     let range_pages = if is_set("backfill.small_ranges") { 1 } else { RANGE_PAGES };
     let pages_column = if is_set("backfill.relation_size") { 6 } else { 3 };
     let mut parts = VecDeque::new();
 
-    for row in session.query(PARTS, &[(&table, Type::OID)]).await? {
+    for row in session.query(PARTS, &[(&table, Type::OID), (&only, Type::OID_ARRAY)]).await? {
         // A partition that has been dropped since the transaction began has no size.
         let Some(pages) = get::<Option<i64>>(&row, pages_column)? else { continue };
         let toast_pages: i64 = get(&row, 4)?;
@@ -276,6 +339,26 @@ fn table_query(table: &CatalogTable, columns: &[&str]) -> String {
     let condition = table.row_filter.as_ref().map_or_else(String::new, |rows| format!(" WHERE {rows}"));
     let (schema, name) = (identifier(&table.schema), identifier(&table.name));
     format!("SELECT {} FROM {only}{schema}.{name}{condition}", select_list(columns))
+}
+
+/// Builds the query for these partitions through their table. It omits any that is attached later.
+fn filtered_query(table: &CatalogTable, columns: &[&str], parts: &VecDeque<Part>) -> String {
+    let oids: Vec<String> = parts.iter().map(|part| part.next.part.to_string()).collect();
+    let rows = table.row_filter.as_ref().map(|rows| format!(" AND ({rows})")).unwrap_or_default();
+    let row_filter = Some(format!("tableoid = ANY('{{{}}}'::oid[]){rows}", oids.join(",")));
+
+    table_query(&CatalogTable { row_filter, ..table.clone() }, columns)
+}
+
+/// Builds a query that reads and locks only these partitions, if the user can read them directly.
+fn direct_query(table: &CatalogTable, columns: &[&str], parts: &VecDeque<Part>) -> Option<String> {
+    let condition = table.row_filter.as_ref().map(|rows| format!(" WHERE {rows}")).unwrap_or_default();
+    let query = |part: &Part| {
+        part.is_pageable.then(|| format!("SELECT {} FROM ONLY {}{condition}", select_list(columns), part.name))
+    };
+
+    let queries: Vec<String> = parts.iter().map(query).collect::<Option<_>>()?;
+    (!queries.is_empty()).then(|| queries.join(" UNION ALL "))
 }
 
 /// Wraps a custom query so that it returns `columns` in order. Columns that it does not select are null.

@@ -73,6 +73,8 @@ enum Output {
 struct Job {
     query: String,
     isolation: Option<Isolation>,
+    /// Whether the transaction ends with the range.
+    commits: bool,
     output: mpsc::Sender<Output>,
 }
 
@@ -166,11 +168,24 @@ impl Readers {
 
     /// Starts a range. Without `isolation`, it is read in the session's open transaction.
     pub fn start(&mut self, query: String, isolation: Option<Isolation>) -> RangeRows {
+        let commits = isolation.is_some();
+
+        self.start_job(query, isolation, commits)
+    }
+
+    /// Starts a range in the transaction that [`Isolation::begin`] has begun in the only reader's session.
+    pub fn start_in_snapshot(&mut self, query: String, view: View) -> RangeRows {
+        let commits = true;
+
+        RangeRows { view: Some(view), ..self.start_job(query, None, commits) }
+    }
+
+    fn start_job(&mut self, query: String, isolation: Option<Isolation>, commits: bool) -> RangeRows {
         let (sender, output) = mpsc::channel(RANGE_BYTES_MAX / BATCH_BYTES);
 
         if let Some(reader) = self.started.checked_rem(self.count()) {
             // If the reader has failed, the range reports the closed channel.
-            let _ = self.jobs[reader].send(Job { query, isolation, output: sender });
+            let _ = self.jobs[reader].send(Job { query, isolation, commits, output: sender });
         }
         self.started += 1;
 
@@ -201,7 +216,7 @@ impl Reader {
         }
         let lines = self.copy(&session, job).await?;
 
-        if job.isolation.is_some() {
+        if job.commits {
             session.execute("COMMIT").await?;
         }
         job.send(Output::Rows { lines, is_last: true }).await;
@@ -283,7 +298,7 @@ impl Job {
 
 impl Isolation {
     /// Begins a transaction that has locked the table, and that sees all changes that were streamed earlier.
-    async fn begin(&self, session: &SqlSession, query: &str) -> Result<View> {
+    pub async fn begin(&self, session: &SqlSession, query: &str) -> Result<View> {
         let row_security = if self.allows_row_security { "on" } else { "off" };
         let begin = format!("{BEGIN_TRANSACTION}; SET LOCAL row_security = {row_security}; {query} LIMIT 0");
 

@@ -6,6 +6,7 @@ use connect_jdbc::Result;
 
 use crate::connector::altered::{BEFORE_TABLE, CurrentCatalog, RELEASE_LOCKS};
 use crate::connector::incremental::literal;
+use crate::connector::plan::SnapshotMode;
 use crate::connector::scan::{Readers, TableScan};
 use crate::connector::session::{DISABLE_TIMEOUTS, SqlSession, get};
 use crate::connector::settings::ConnectorSettings;
@@ -18,6 +19,8 @@ const HELPER_LOCK_TIMEOUT_MS: u128 = 100;
 pub(in crate::connector) struct SnapshotSessions {
     pub main: Arc<SqlSession>,
     pub source: CurrentCatalog,
+    /// `None` if no changes follow the snapshot.
+    pub publication: Option<String>,
     /// These are opened for the first table that is large enough.
     helpers: Vec<Arc<SqlSession>>,
     helpers_max: usize,
@@ -41,7 +44,10 @@ impl SnapshotSessions {
             exported = get(row, 0)?;
         }
 
-        Ok(SnapshotSessions { main, source, helpers: vec![], helpers_max, busy_helpers: 0, exported })
+        let is_streamed = settings.rules.mode != SnapshotMode::InitialOnly;
+        let publication = is_streamed.then(|| settings.publication.name.clone());
+
+        Ok(SnapshotSessions { main, source, publication, helpers: vec![], helpers_max, busy_helpers: 0, exported })
     }
 
     /// Returns readers for a table that the main session has locked.

@@ -12,6 +12,7 @@ use crate::connector::backfill::changed_tables;
 use crate::connector::catalog::{CatalogColumn, describe, keyed_columns};
 use crate::connector::commit_wait::CommitWait;
 use crate::connector::ledger::{Shape, Survey, initial_values};
+use crate::connector::membership::is_member;
 use crate::connector::reselect::{self, BATCH_ROWS_MAX, POST_PROCESSORS, changes_key, omitted_positions};
 use crate::connector::settings::ConnectorSettings;
 use crate::connector::structure::Structure;
@@ -36,11 +37,12 @@ impl StreamReader {
                 self.commit_wait = CommitWait::new(*transaction);
                 self.outdated_tables.extend(self.uncommitted_tables.drain());
             }
-            Event::Relation(relation) if settings.tables.includes(&relation.schema, &relation.name) => {
-                let is_visible = self.commit_wait.is_definition_visible(&self.catalog_session, relation.id).await?;
-                return self.load_table(relation, is_visible).await;
-            }
             Event::Relation(relation) => {
+                if self.is_captured(relation, settings).await? {
+                    let is_visible = self.commit_wait.is_definition_visible(&self.catalog_session, relation.id).await?;
+                    return self.load_table(relation, is_visible).await;
+                }
+
                 self.outdated_tables.remove(&relation.id);
                 self.processor.skip_table(relation);
             }
@@ -61,6 +63,22 @@ impl StreamReader {
             return self.load_table(relation, is_visible).await;
         }
         Ok(true)
+    }
+
+    /// The server sends a detached partition of a split table under its own name. It is a new table then, whose events
+    /// begin once it has been published as one. The server describes it again at that point.
+    async fn is_captured(&mut self, relation: &Relation, settings: &ConnectorSettings) -> Result<bool> {
+        let Relation { id, schema, name, .. } = relation;
+        if !settings.tables.includes(schema, name) {
+            return Ok(false);
+        }
+        if !self.reads_split_tables || self.processor.ledger().has_table(&format!("{schema}.{name}"), *id) {
+            return Ok(true);
+        }
+
+        // The current transaction may have published it.
+        Ok(!self.commit_wait.is_visible(&self.catalog_session).await?
+            || is_member(&self.catalog_session, &settings.publication.name, *id).await?)
     }
 
     /// Looks up what the shapes before a change need. Returns `false` if that has to wait for a lock.

@@ -1,0 +1,278 @@
+//! Publishes the new partitions of [split](crate::connector::split) tables, and reads the rows that they have by then.
+//!
+//! Consumers have no rows of an unpublished partition, because no other read includes it. It therefore needs no markers,
+//! and the cost does not depend on the rest of its table.
+//!
+//! A change does not say which partition it belongs to. For a table without a key, the rows must therefore be read in a
+//! snapshot that is taken while the partition is locked for its publication. If that read is interrupted, the table is
+//! marked and copied again.
+//!
+//! With a key, a partition can be read at any later time, and as often as needed. Its writers are then not blocked. The
+//! read waits for those that were open at the publication instead, because their earlier changes are not streamed.
+
+use std::collections::{BTreeSet, HashMap};
+
+use connect_api::{Result, SourceRecord};
+use connect_capture::Failures;
+use connect_jdbc::{ErrorReason, SqlError};
+use tokio_postgres::types::Type;
+
+use super::Backfill;
+use super::plan::CopyPlan;
+use super::queue::CopyQueue;
+use super::table_copy::{Purpose, TableCopy};
+use crate::connector::altered::CurrentCatalog;
+use crate::connector::liveness::RESPONSE_TIMEOUT;
+use crate::connector::processor::ChangeProcessor;
+use crate::connector::scan::{PartFilter, View};
+use crate::connector::session::{DISABLE_TIMEOUTS, SqlSession, get};
+use crate::connector::settings::ConnectorSettings;
+use crate::connector::split::{NewPartitions, Writers, add_partitions};
+
+/// Bounds the locks, and the size of the query, of one read.
+const PARTITIONS_PER_READ_MAX: usize = 100;
+
+/// The server ends the transaction of a worker that freezes while it blocks the partitions' writers.
+const BEGIN_PUBLICATION: &str = "BEGIN; SET LOCAL idle_in_transaction_session_timeout = '2s'";
+
+/// Returns a row if the server notices a publication while it decodes a transaction that spans it. Earlier minor versions
+/// can go on to drop the changes of later transactions too.
+const TOLERATES_OPEN_WRITERS: &str = "\
+    SELECT FROM (SELECT current_setting('server_version_num')::int4) s(v) \
+    WHERE v >= 170005 OR v BETWEEN 160009 AND 169999 OR v BETWEEN 150013 AND 159999 OR v BETWEEN 140018 AND 149999";
+
+/// Lists the open transactions that may have written to the tables `$1`.
+const WRITERS: &str = "\
+    WITH locks AS (SELECT * FROM pg_catalog.pg_locks) \
+    SELECT DISTINCT x.transactionid::text::oid FROM locks r JOIN locks x USING (virtualtransaction) \
+    WHERE r.relation = ANY($1) AND r.mode = 'RowExclusiveLock' AND r.granted \
+    AND r.database = (SELECT d.oid FROM pg_catalog.pg_database d WHERE d.datname = current_database()) \
+    AND x.locktype = 'transactionid' AND x.mode = 'ExclusiveLock' AND x.granted";
+
+/// Some partitions of one table.
+pub(super) struct PartitionWork {
+    oid: u32,
+    name: String,
+    parts: BTreeSet<u32>,
+    is_published: bool,
+}
+
+#[derive(Default)]
+pub(super) struct PartitionQueue {
+    /// The result of the last check of the publication.
+    new: NewPartitions,
+    /// The tables that may have partitions to publish or to read.
+    due: BTreeSet<u32>,
+    failures: HashMap<u32, Failures>,
+    /// For each unread partition, the transactions that its read waits for.
+    earlier_writers: HashMap<u32, BTreeSet<u32>>,
+}
+
+impl PartitionQueue {
+    pub fn set_new(&mut self, new: NewPartitions) {
+        self.new = new;
+    }
+
+    pub fn on_survey(&mut self, tables: &CopyQueue, processor: &ChangeProcessor) {
+        let unread = processor.ledger().tables_with_unread_parts();
+
+        self.due = self.new.keys().copied().chain(unread).filter(|oid| tables.shape(*oid).is_some()).collect();
+        self.failures.retain(|oid, _| self.due.contains(oid));
+
+        if self.due.is_empty() {
+            self.earlier_writers.clear();
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.due.is_empty()
+    }
+
+    /// Returns why the partitions of a table keep failing.
+    pub fn problem(&self, oid: u32) -> Option<String> {
+        Some(format!("a new partition is missing, because {}", self.failures.get(&oid)?.problem()?))
+    }
+
+    pub fn on_failure(&mut self, oid: u32, error: SqlError) {
+        tracing::info!(%error, "cannot publish or read a new partition now; will retry");
+        self.failures.entry(oid).or_default().record(error);
+    }
+
+    pub fn on_success(&mut self, oid: u32) {
+        self.failures.remove(&oid);
+    }
+
+    /// `can_publish` must be false while a survey is pending, because it would undo what the ledger learns here.
+    pub fn next(
+        &mut self,
+        tables: &CopyQueue,
+        processor: &ChangeProcessor,
+        can_publish: bool,
+    ) -> Option<PartitionWork> {
+        for oid in self.due.clone() {
+            let Some(mut work) = self.work_of(oid, tables, processor) else {
+                self.due.remove(&oid);
+                continue;
+            };
+
+            let failures = self.failures.get(&oid);
+            if !failures.is_none_or(Failures::is_ready) || !(work.is_published || can_publish) {
+                continue;
+            }
+
+            // One locked partition must not hold up the others.
+            if failures.is_some() && fastrand::bool() {
+                work.parts = fastrand::choice(work.parts).into_iter().collect();
+            }
+            return Some(work);
+        }
+        None
+    }
+
+    /// Fails until the transactions that were writing to the partitions at the first call have ended.
+    async fn check_writers(&mut self, session: &SqlSession, parts: &BTreeSet<u32>) -> connect_jdbc::Result<()> {
+        let oids: Vec<u32> = parts.iter().copied().collect();
+        let rows = session.query(WRITERS, &[(&oids, Type::OID_ARRAY)]).await?;
+        let writers: BTreeSet<u32> = rows.iter().map(|row| get(row, 0)).collect::<connect_jdbc::Result<_>>()?;
+
+        let mut is_open = false;
+        for oid in parts {
+            is_open |= !self.earlier_writers.entry(*oid).or_insert_with(|| writers.clone()).is_disjoint(&writers);
+        }
+
+        if is_open {
+            return Err(SqlError::new(ErrorReason::Contention, "a transaction that has written to it is still open"));
+        }
+        self.earlier_writers.retain(|oid, _| !parts.contains(oid));
+        Ok(())
+    }
+
+    fn work_of(&self, oid: u32, tables: &CopyQueue, processor: &ChangeProcessor) -> Option<PartitionWork> {
+        let name = tables.shape(oid)?.table_name();
+        let ledger = processor.ledger();
+
+        let mut parts = &ledger.unread_parts(&name) - &processor.offset().copies.read_parts;
+        let is_published = !parts.is_empty();
+        if !is_published {
+            parts = self.new.get(&oid)? & &ledger.unpublished_parts(&name);
+        }
+
+        let parts: BTreeSet<u32> = parts.into_iter().take(PARTITIONS_PER_READ_MAX).collect();
+        (!parts.is_empty()).then_some(PartitionWork { oid, name, parts, is_published })
+    }
+}
+
+impl Backfill {
+    pub(super) async fn open_partitions(
+        &mut self,
+        work: PartitionWork,
+        session: &SqlSession,
+        settings: &ConnectorSettings,
+        processor: &mut ChangeProcessor,
+        out: &mut Vec<SourceRecord>,
+    ) -> Result<()> {
+        self.interrupt();
+
+        let (plan, snapshot) = match self.prepare_partitions(&work, session, settings, processor).await {
+            Ok(Some(prepared)) => prepared,
+            Ok(None) => return Ok(()),
+            Err(error) => {
+                self.partitions.on_failure(work.oid, error);
+                return Ok(());
+            }
+        };
+
+        let mut copy = TableCopy::open(plan, Purpose::Partitions(work.parts), settings, processor, out)?;
+        match snapshot {
+            Some((reader, view)) => {
+                self.readers.add(CurrentCatalog::new(settings), Some(reader.into()));
+                copy.start_in_snapshot(&mut self.readers, view);
+            }
+            None => self.add_readers(settings, &copy, settings.snapshot.sessions),
+        }
+
+        self.active = Some(copy);
+        Ok(())
+    }
+
+    /// Returns the plan, and the session whose transaction must be used for it, if any. Returns `None` if there is
+    /// nothing to read now.
+    async fn prepare_partitions(
+        &mut self,
+        work: &PartitionWork,
+        session: &SqlSession,
+        settings: &ConnectorSettings,
+        processor: &mut ChangeProcessor,
+    ) -> connect_jdbc::Result<Option<(CopyPlan, Option<(SqlSession, View)>)>> {
+        // The plan has to include the pages that those transactions write.
+        if work.is_published {
+            self.partitions.check_writers(session, &work.parts).await?;
+        }
+
+        let filter = PartFilter::Only(&work.parts);
+        let mut plan = CopyPlan::load(session, settings, processor, work.oid, &work.name, filter).await?;
+        let is_keyless = plan.key.is_empty();
+
+        if work.is_published {
+            if !is_keyless {
+                return Ok(Some((plan, None)));
+            }
+            processor.ledger().abandon_parts(&work.name, &work.parts, !plan.scan.filled_parts().is_empty());
+            return Ok(None);
+        }
+
+        let names = plan.scan.part_names();
+        if names.len() < work.parts.len() {
+            return Err(SqlError::new(ErrorReason::Contention, "a partition was just dropped or detached"));
+        }
+        let needs_lock = is_keyless || session.query(TOLERATES_OPEN_WRITERS, &[]).await?.is_empty();
+        let writers = if needs_lock { Writers::Blocked } else { Writers::Unaffected };
+        let statements = add_partitions(&settings.publication, &names, writers);
+
+        let snapshot = if is_keyless {
+            Some(self.publish_with_snapshot(&statements, &mut plan, session, settings).await?)
+        } else {
+            session.execute(&statements).await?;
+            None
+        };
+
+        tracing::info!(table = work.name, partitions = work.parts.len(), "published new partitions");
+        self.partitions.earlier_writers.retain(|oid, _| !work.parts.contains(oid));
+        processor.ledger().on_parts_published(&work.name, &work.parts);
+        processor.update_copies(|state| state.read_parts.retain(|oid| !work.parts.contains(oid)));
+
+        // With a key, the next plan reads them. This one lacks the pages that were written before the publication.
+        Ok(snapshot.map(|snapshot| (plan, Some(snapshot))))
+    }
+
+    /// Returns a session whose transaction sees exactly the changes to the partitions that the stream lacks.
+    async fn publish_with_snapshot(
+        &self,
+        statements: &str,
+        plan: &mut CopyPlan,
+        session: &SqlSession,
+        settings: &ConnectorSettings,
+    ) -> connect_jdbc::Result<(SqlSession, View)> {
+        let reader = CurrentCatalog::new(settings).connect().await?.with_timeout(RESPONSE_TIMEOUT);
+        reader.execute(DISABLE_TIMEOUTS).await?;
+
+        let isolation = plan.isolation(&plan.scan.is_in_place(), &self.streamed);
+
+        let publication = async {
+            session.execute(&format!("{BEGIN_PUBLICATION}; {statements}")).await?;
+            let view = isolation.begin(&reader, &plan.scan.query).await?;
+            plan.scan.reload_parts(&reader).await?;
+
+            session.execute("COMMIT").await?;
+            Ok::<_, SqlError>(view)
+        };
+
+        match publication.await {
+            Ok(view) => Ok((reader, view)),
+            Err(error) => {
+                session.execute("ROLLBACK").await?;
+                Err(error)
+            }
+        }
+    }
+}

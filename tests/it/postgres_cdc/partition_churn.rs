@@ -1,0 +1,72 @@
+//! Copies the tables of an application that creates a partition every second, and changes its rows at once.
+//!
+//! `CONNECT_NODE_TESTS=full:10` runs it for ten minutes.
+
+use std::time::Duration;
+
+use connect_test_size::rounds;
+use tokio::time::interval;
+
+use super::CdcDatabase;
+use super::followed_schemas::ManagedCopy;
+
+/// The name of each table, its key, and the key of each partition.
+const TABLES: [(&str, &str, &str); 3] =
+    [("root_key", ", PRIMARY KEY (day, id)", ""), ("partition_key", "", "(PRIMARY KEY (id))"), ("no_key", "", "")];
+
+const ROWS: &str = "\
+    SELECT * FROM root_key ORDER BY 1, 2, 3; SELECT * FROM partition_key ORDER BY 1, 2, 3; \
+    SELECT * FROM no_key ORDER BY 1, 2, 3";
+
+fn create_partition(table: &str, key: &str, day: usize) -> String {
+    format!("CREATE TABLE {table}_{day} PARTITION OF {table} {key} FOR VALUES FROM ({day}) TO ({})", day + 1)
+}
+
+/// Returns the transactions of one second. They also change the partitions that are being published just then.
+fn transactions(table: &str, key: &str, day: usize) -> [String; 3] {
+    let first_id = day * 10;
+    let recent = day.saturating_sub(8);
+
+    [
+        format!(
+            "{}; INSERT INTO {table} SELECT {day}, {first_id} + g, 0 FROM generate_series(0, 9) g; \
+             UPDATE {table} SET n = 1 WHERE id = {first_id}; DELETE FROM {table} WHERE day = {day} AND id % 10 = 1",
+            create_partition(table, key, day)
+        ),
+        format!("UPDATE {table} SET n = n + 1 WHERE day >= {recent} AND id % 2 = 0"),
+        format!(
+            "DELETE FROM {table} WHERE day = {recent} AND id % 10 = 3; \
+             UPDATE {table} SET day = {day} WHERE day = {recent} AND id % 10 = 5 AND id >= {recent} * 10; \
+             UPDATE {table} SET day = {recent} WHERE day = {day} AND id % 10 = 7"
+        ),
+    ]
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: runs in .ci/full"]
+async fn partition_every_second_fails_no_statement_and_is_copied_from_postgres_13() {
+    let create = |(table, root_key, key): (&str, &str, &str)| {
+        let columns = format!("day int NOT NULL, id int NOT NULL, n int{root_key}");
+        format!("CREATE TABLE {table} ({columns}) PARTITION BY RANGE (day); {};", create_partition(table, key, 0))
+    };
+
+    let copy = ManagedCopy::new(&TABLES.map(create).concat()).await;
+    copy.replicate(&copy.url("target")).await;
+    copy.await_equal(ROWS).await;
+
+    let application = CdcDatabase::connect(copy.postgres.port, "source".to_owned());
+    let mut seconds = interval(Duration::from_secs(1));
+
+    for day in 1..=rounds((15, 60)) {
+        seconds.tick().await;
+
+        for transaction in TABLES.iter().flat_map(|(table, _, key)| transactions(table, key, day)) {
+            application.run(&[&transaction]).await;
+        }
+    }
+    copy.await_equal(ROWS).await;
+
+    // No table was copied again in full.
+    let log = copy.worker.log();
+    assert!(log.contains("published new partitions") && !log.contains("reading the existing rows of a table"), "{log}");
+}
