@@ -100,8 +100,8 @@ impl Backfill {
         !self.partitions.is_empty() || self.active.as_ref().is_some_and(TableCopy::reads_partitions)
     }
 
-    pub fn partition_problem(&self, table: u32) -> Option<String> {
-        self.partitions.problem(table)
+    pub fn describe_partitions(&self, table: u32, status: &mut TableStatus) {
+        self.partitions.describe(table, self.active_table(), status);
     }
 
     pub fn needs_survey(&self) -> bool {
@@ -346,7 +346,14 @@ impl Backfill {
         match purpose {
             Purpose::Repair(request) if is_hopeless => self.queue.copy_again(&[table], request, processor),
             Purpose::Table | Purpose::Repair(_) => self.queue.on_failure(table, error),
-            Purpose::Partitions(_) => self.partitions.on_failure(table, error),
+            Purpose::Partitions(parts) => {
+                if self.partitions.on_interruption(table, error)
+                    && let Some(shape) = self.queue.shape(table)
+                {
+                    let may_have_rows = true;
+                    processor.ledger().abandon_parts(&shape.table_name(), parts, may_have_rows);
+                }
+            }
         }
         self.report(processor);
     }

@@ -9,6 +9,7 @@ const COMPRESSION: &str = "producer.override.compression.type";
 /// The space for the headers and the envelope's schema, and for each column in the schema.
 const ENVELOPE_BYTES: usize = 8192;
 const COLUMN_SCHEMA_BYTES: usize = 1024;
+const COMPRESSED_COLUMN_SCHEMA_BYTES: usize = 128;
 
 /// The length of `\u0000`.
 const ESCAPE_BYTES_MAX: usize = 6;
@@ -24,6 +25,8 @@ pub(super) struct SizeLimit {
     pub bytes_max: usize,
     /// The setting behind `bytes_max`.
     pub setting: &'static str,
+    /// The space for each column in the schema.
+    pub column_bytes: usize,
 }
 
 impl SizeLimit {
@@ -37,18 +40,21 @@ impl SizeLimit {
         let request_bytes: usize = text(REQUEST_SIZE).parse().ok()?;
         let safe_bytes = text(TOPIC_SIZE).parse().map_or(request_bytes, |bytes| request_bytes.min(bytes));
 
+        let compresses_schemas = text("value.converter.schemas.compress").eq_ignore_ascii_case("true");
+        let column_bytes = if compresses_schemas { COMPRESSED_COLUMN_SCHEMA_BYTES } else { COLUMN_SCHEMA_BYTES };
+
         Some(if safe_bytes < request_bytes && text(COMPRESSION).eq_ignore_ascii_case("none") {
-            SizeLimit { safe_bytes, bytes_max: safe_bytes, setting: TOPIC_SIZE }
+            SizeLimit { safe_bytes, bytes_max: safe_bytes, setting: TOPIC_SIZE, column_bytes }
         } else {
-            SizeLimit { safe_bytes, bytes_max: request_bytes, setting: REQUEST_SIZE }
+            SizeLimit { safe_bytes, bytes_max: request_bytes, setting: REQUEST_SIZE, column_bytes }
         })
     }
 }
 
-/// Returns whether any of these records, of a table with this many columns, may be larger than `limit`.
-pub(super) fn exceeds(records: &[Record], columns: usize, limit: usize) -> bool {
+/// Returns whether any of these records, whose columns take `schema_bytes` in the schema, may be larger than `limit`.
+pub(super) fn exceeds(records: &[Record], schema_bytes: usize, limit: usize) -> bool {
     // With a low limit, the generous allowance must not reject small rows.
-    let limit = limit - (ENVELOPE_BYTES + columns * COLUMN_SCHEMA_BYTES).min(limit / 4);
+    let limit = limit - (ENVELOPE_BYTES + schema_bytes).min(limit / 4);
 
     records.iter().any(|record| {
         let exceeds_if = |is_exact| size(&record.key.value, is_exact) + size(&record.value.value, is_exact) > limit;

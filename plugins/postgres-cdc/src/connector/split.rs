@@ -19,7 +19,8 @@ mod statements;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use connect_api::tables::{TableState, TableStatus};
-use connect_capture::Failures;
+use connect_api::{Condition, HealthReporter};
+use connect_capture::{Failures, first_names};
 use connect_jdbc::Result;
 
 pub(super) use self::plan::can_split;
@@ -120,6 +121,27 @@ impl Splitter {
             }
         }
     }
+}
+
+/// Notes the captured tables that a new partition without a replica identity would make unsafe.
+pub(super) fn report_whole_tables(health: &HealthReporter, settings: &ConnectorSettings, tables: &[SelectedTable]) {
+    const KEY: &str = "whole partitioned tables";
+
+    let is_exposed = |table: &&SelectedTable| {
+        table.is_partitioned && table.is_published && !table.is_split() && table.identity.is_full
+    };
+    let selected = tables.iter().filter(is_exposed).filter(|it| settings.tables.includes(&it.name.0, &it.name.1));
+    let names = first_names(selected.map(SelectedTable::qualified_name));
+
+    if names.is_empty() || !settings.publication.is_dedicated() {
+        return health.clear(KEY);
+    }
+
+    let message = format!(
+        "new partitions of {names} are published at once. Give each REPLICA IDENTITY FULL in the transaction that \
+         creates it, or the server may reject updates and deletes"
+    );
+    health.set(KEY, Condition::info(message));
 }
 
 /// Sorts the unpublished partitions of split tables. Returns those that are ready, and a status for each table that has

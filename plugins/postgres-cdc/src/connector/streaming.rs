@@ -7,6 +7,7 @@ use std::collections::{HashSet, VecDeque};
 use std::future::pending;
 use std::time::Duration;
 
+use connect_api::tables::TableStatus;
 use connect_api::{ConnectError, Result, SourceOffset, SourcePartition, SourceRecord};
 use connect_capture::{TaskHealth, now_nanos};
 use connect_jdbc::ErrorReason;
@@ -186,8 +187,9 @@ impl StreamReader {
         self.backfill.awaits_partitions()
     }
 
-    pub fn partition_problem(&self, table: u32) -> Option<String> {
-        self.backfill.partition_problem(table)
+    /// Shows in a table's status that its new partitions are late.
+    pub fn describe_partitions(&self, table: u32, status: &mut TableStatus) {
+        self.backfill.describe_partitions(table, status);
     }
 
     /// Returns whether a copy request or a resumed run is waiting for a survey to be taken.

@@ -500,8 +500,8 @@ async fn check_tables(
     for table in &captured {
         let name = format!("{}.{}", table.schema, table.name);
 
-        if let Some(problem) = streaming.partition_problem(table.oid) {
-            statuses.entry(name.clone()).and_modify(|status| status.problem = Some(problem));
+        if let Some(status) = statuses.get_mut(&name) {
+            streaming.describe_partitions(table.oid, status);
         }
         if offset.awaits_rows(table.oid, &name) || offset.copies.finished.contains(&table.oid) {
             statuses.entry(name.clone()).and_modify(|status| status.state = TableState::Pending);

@@ -278,6 +278,8 @@ impl PublicationWatcher {
             self.splitter.update(session, &opener.settings, &existing, &all_tables, reads_split_tables).await;
         let Some(splitting) = self.or_postpone(splitting, publication)? else { return Ok(None) };
 
+        split::report_whole_tables(opener.ledger.health(), &opener.settings, &all_tables);
+
         let (new_partitions, mut incomplete) = split::new_partitions(&all_tables, |partition| {
             let awaited = awaited.required.get(&partition.oid).cloned();
             awaited.or_else(|| partition.partition_obstacle(publication, &existing))

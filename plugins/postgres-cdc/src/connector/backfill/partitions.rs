@@ -11,10 +11,13 @@
 //! read waits for those that were open at the publication instead, because their earlier changes are not streamed.
 
 use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
 
+use connect_api::tables::{TableState, TableStatus};
 use connect_api::{Result, SourceRecord};
 use connect_capture::Failures;
 use connect_jdbc::{ErrorReason, SqlError};
+use tokio::time::Instant;
 use tokio_postgres::types::Type;
 
 use super::Backfill;
@@ -31,6 +34,13 @@ use crate::connector::split::{NewPartitions, Writers, add_partitions};
 
 /// Bounds the locks, and the size of the query, of one read.
 const PARTITIONS_PER_READ_MAX: usize = 100;
+
+/// A read keeps no progress. After this many interruptions, the partitions are left to a copy of their table, which does.
+const INTERRUPTIONS_MAX: u32 = 3;
+
+/// How long the rows of new partitions may take before their table is pending, and wait before that is a problem.
+const PENDING_AFTER: Duration = Duration::from_secs(10);
+const PROBLEM_AFTER: Duration = Duration::from_secs(60);
 
 /// The server ends the transaction of a worker that freezes while it blocks the partitions' writers.
 const BEGIN_PUBLICATION: &str = "BEGIN; SET LOCAL idle_in_transaction_session_timeout = '2s'";
@@ -63,7 +73,10 @@ pub(super) struct PartitionQueue {
     new: NewPartitions,
     /// The tables that may have partitions to publish or to read.
     due: BTreeSet<u32>,
+    /// When each of those became due, or last finished some partitions.
+    due_since: HashMap<u32, Instant>,
     failures: HashMap<u32, Failures>,
+    interruptions: HashMap<u32, u32>,
     /// For each unread partition, the transactions that its read waits for.
     earlier_writers: HashMap<u32, BTreeSet<u32>>,
 }
@@ -78,6 +91,10 @@ impl PartitionQueue {
 
         self.due = self.new.keys().copied().chain(unread).filter(|oid| tables.shape(*oid).is_some()).collect();
         self.failures.retain(|oid, _| self.due.contains(oid));
+        self.interruptions.retain(|oid, _| self.due.contains(oid));
+
+        let since = |oid: &u32| (*oid, self.due_since.get(oid).copied().unwrap_or_else(Instant::now));
+        self.due_since = self.due.iter().map(since).collect();
 
         if self.due.is_empty() {
             self.earlier_writers.clear();
@@ -88,9 +105,27 @@ impl PartitionQueue {
         self.due.is_empty()
     }
 
-    /// Returns why the partitions of a table keep failing.
-    pub fn problem(&self, oid: u32) -> Option<String> {
-        Some(format!("a new partition is missing, because {}", self.failures.get(&oid)?.problem()?))
+    /// Shows in a table's status that its new partitions are late. `active` is the table that is being read.
+    pub fn describe(&self, oid: u32, active: Option<u32>, status: &mut TableStatus) {
+        let waited = self.due_since.get(&oid).map_or(Duration::ZERO, Instant::elapsed);
+        if waited >= PENDING_AFTER {
+            status.state = TableState::Pending;
+        }
+
+        if let Some(problem) = self.failures.get(&oid).and_then(Failures::problem) {
+            status.problem = Some(format!("a new partition is missing, because {problem}"));
+        } else if waited >= PROBLEM_AFTER && active.is_some_and(|table| table != oid) {
+            status.problem = Some("a new partition is missing until another table has been read".to_owned());
+        }
+    }
+
+    /// Handles a read that has failed after it began. Returns whether to give up on it.
+    pub fn on_interruption(&mut self, oid: u32, error: SqlError) -> bool {
+        self.on_failure(oid, error);
+
+        let count = self.interruptions.entry(oid).or_default();
+        *count += 1;
+        *count >= INTERRUPTIONS_MAX
     }
 
     pub fn on_failure(&mut self, oid: u32, error: SqlError) {
@@ -100,6 +135,8 @@ impl PartitionQueue {
 
     pub fn on_success(&mut self, oid: u32) {
         self.failures.remove(&oid);
+        self.interruptions.remove(&oid);
+        self.due_since.remove(&oid);
     }
 
     /// `can_publish` must be false while a survey is pending, because it would undo what the ledger learns here.
@@ -112,6 +149,7 @@ impl PartitionQueue {
         for oid in self.due.clone() {
             let Some(mut work) = self.work_of(oid, tables, processor) else {
                 self.due.remove(&oid);
+                self.due_since.remove(&oid);
                 continue;
             };
 

@@ -88,11 +88,19 @@ impl CopyQueue {
             }
         }
 
+        // A release that does not read split tables has listed these as new, and may have skipped their changes.
+        let is_interrupted = |shape: &&Shape| {
+            let is_listed = shape.is_split && added_names.contains(&shape.table_name());
+            is_listed && copies.is_queued(shape.oid) && !copies.added.contains(&shape.oid)
+        };
+        let restarted: Vec<u32> = self.tables.values().filter(is_interrupted).map(|shape| shape.oid).collect();
+
         let known = copies.queued().chain(copies.finished.iter().copied());
         let gone: Vec<u32> = known.filter(|oid| !self.tables.contains_key(oid)).collect();
 
         processor.update_copies(|state| {
-            state.added.extend(added);
+            state.cursors.retain(|oid, _| !restarted.contains(oid));
+            state.added.extend(added.into_iter().chain(restarted));
             state.repeated.extend(marked);
             gone.into_iter().for_each(|oid| state.remove(oid));
         });

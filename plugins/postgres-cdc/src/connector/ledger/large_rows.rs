@@ -25,10 +25,10 @@ impl TableLedger {
         let Some(limit) = self.size_limit else { return records.append(out, change, context) };
 
         let start = out.len();
-        let columns = records.relation().columns.len();
+        let schema_bytes = records.relation().columns.len() * limit.column_bytes;
         let mut events = records.append(out, change, context)?;
 
-        if !exceeds(&out[start..], columns, limit.safe_bytes) {
+        if !exceeds(&out[start..], schema_bytes, limit.safe_bytes) {
             return Ok(events);
         }
 
@@ -45,7 +45,7 @@ impl TableLedger {
             };
         }
 
-        if !exceeds(&out[start..], columns, limit.bytes_max) {
+        if !exceeds(&out[start..], schema_bytes, limit.bytes_max) {
             return Ok(events);
         }
         out.truncate(start);
@@ -54,7 +54,7 @@ impl TableLedger {
         if let Some(row) = &large_row {
             let mut read = vec![];
             records.append(&mut read, RowChange::Read(row), context)?;
-            large_row = large_row.filter(|_| exceeds(&read, columns, limit.bytes_max));
+            large_row = large_row.filter(|_| exceeds(&read, schema_bytes, limit.bytes_max));
         }
 
         self.with_table(records.name(), |table| table.on_skipped_event(records, large_row.as_deref(), limit));

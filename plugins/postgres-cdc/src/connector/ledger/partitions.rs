@@ -61,8 +61,7 @@ impl TableLedger {
     pub fn abandon_parts(&self, name: &str, parts: &BTreeSet<u32>, may_have_rows: bool) {
         self.with_table(name, |table| {
             if may_have_rows {
-                table
-                    .mark(MissingRows, "it has no key, and the earlier rows of a new partition may not have been sent");
+                table.mark(MissingRows, "the earlier rows of a new partition may not have been sent");
             }
 
             table.memo.unread_parts.retain(|oid| !parts.contains(oid));
