@@ -4,10 +4,11 @@ use std::time::Instant;
 
 use connect_api::tables::{Difference, TableState};
 use connect_api::testing::MemoryOffsets;
-use connect_api::{Connector, SourceRecord};
+use connect_api::{Connector, Severity, SourceRecord};
 use connect_node::postgres_cdc::connector::{PostgresConnector, PostgresConnectorTask};
 
 use super::copies::{is_streaming, poll_until, tables};
+use super::rules::severity_of;
 use super::{CdcDatabase, ORDERS, Runner, format_events};
 use crate::support::node::WAIT_TIMEOUT;
 
@@ -112,6 +113,27 @@ async fn partition_with_a_key_is_published_beside_a_writer_and_read_after_it_fro
 
     db.run(&["UPDATE day2 SET n = 1"]).await;
     assert_eq!(row_events(&mut source, 1).await, ["u Struct{day=2,n=1}"]);
+    db.tear_down(source).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: runs in .ci/full"]
+async fn table_is_pending_while_its_new_partition_is_late_from_postgres_13() {
+    let db = CdcDatabase::new(&[KEYED, FIRST_DAY]).await;
+    let mut source = start(&db, &[VIA_ROOT], &MemoryOffsets::default()).await;
+
+    db.run(&[SECOND_DAY]).await;
+    let maintenance = db.new_session();
+    maintenance.run(&["BEGIN", "LOCK TABLE day2 IN SHARE UPDATE EXCLUSIVE MODE"]).await;
+
+    let is_late = |source: &Runner| {
+        let status = tables(source).status("public.events");
+        status.is_some_and(|status| status.state == TableState::Pending && status.problem.is_some())
+    };
+    poll_until(&mut source, is_late).await;
+
+    maintenance.run(&["COMMIT"]).await;
+    assert_eq!(row_events(&mut source, 1).await, ["r Struct{day=2,n=0}"]);
     db.tear_down(source).await;
 }
 
@@ -240,5 +262,6 @@ async fn publication_of_a_user_keeps_its_table_and_a_partial_old_row_marks_it_fr
     }
 
     assert_eq!(db.query_string(MEMBERS).await, ":events :orders");
+    assert_eq!(severity_of(&source, "new partitions of public.events"), Some(Severity::Info));
     db.tear_down(source).await;
 }
