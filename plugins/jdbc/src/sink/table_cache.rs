@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use connect_api::Value;
 use connect_api::tables::Difference;
@@ -482,11 +482,16 @@ impl TableCache {
 
         if adoption::reformats_values(&binding) && database.has_rows(&target.table).await.unwrap_or(true) {
             let message = format!(
-                "the column {} has become text, and its older values have the format of {}. Copy it again",
+                "the column {} has become text, and its older values have the format of {}. It has to be copied again",
                 column.name, column.type_name
             );
-
             reports.mark(&target.table, Difference::WrongValues, message);
+
+            let tables = database.settings().health.tables();
+            if let Some(topic) = tables.status(&target.table.to_string()).and_then(|status| status.topic) {
+                let id = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos() as u64;
+                tables.want_copy(&topic, None, id);
+            }
         }
     }
 

@@ -69,11 +69,12 @@ async fn column_is_widened_for_a_value_that_it_does_not_hold() {
     let pipeline = start().await;
     let Pipeline { shop, copy, .. } = &pipeline;
 
+    shop.run("UPDATE t SET token = upper(token)");
     pipeline.replicate(&[]).await;
     pipeline.await_target("SELECT active FROM t", "t").await;
 
     shop.run("INSERT INTO t (id, active, token, seen, address) VALUES (2, 2, 'none', '2024-01-01', 'unknown')");
-    let rows = "1|6ccd780c-baba-1026-9564-5b8c656024db|10.0.0.1\n2|none|unknown";
+    let rows = "1|6CCD780C-BABA-1026-9564-5B8C656024DB|10.0.0.1\n2|none|unknown";
     pipeline.await_target("SELECT active, token, address FROM t ORDER BY id", rows).await;
     pipeline.await_healthy().await;
 

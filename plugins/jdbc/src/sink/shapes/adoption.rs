@@ -19,8 +19,6 @@ use crate::sink::cells::Binding;
 use crate::table::TableDetails;
 
 const UUID_BYTES: u32 = 16;
-/// The length of a UUID with its hyphens.
-const UUID_CHARS: u32 = 36;
 
 /// Which values of a field a column holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -150,13 +148,11 @@ pub(in crate::sink) fn parses(binding: &Binding<'_>, value: &Value) -> Option<bo
     }
 }
 
-/// Returns whether the column is expected to print its values differently than the source's text column has them.
+/// Returns whether the column may print its values differently than the source's text column has them.
 pub(in crate::sink) fn reformats_values(binding: &Binding<'_>) -> bool {
-    let source_length = SourceColumn::of(&binding.field.schema).length;
-
     match (binding.capacity, &binding.field.field_type) {
         (Capacity::Json, FieldType::Text) => binding.column.type_word() == "jsonb",
-        (Capacity::Uuid, FieldType::Text) => source_length.is_some_and(|length| length < UUID_CHARS),
+        (Capacity::Uuid, FieldType::Text) => true,
         _ => false,
     }
 }
