@@ -87,3 +87,26 @@ async fn columns_get_their_collations_unless_the_target_prevents_it() {
     run(&node.url, &["describe", "shop-sink"]).await.expect(0, &conditions);
     delete_connectors(&node.url).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn key_that_stops_ignoring_case_keeps_its_rows_apart_from_postgres_12() {
+    let source = Database::create(
+        postgres(),
+        "CREATE COLLATION loose (provider = icu, locale = 'und-u-ks-level2', deterministic = false); \
+         CREATE TABLE words (word text COLLATE loose PRIMARY KEY); INSERT INTO words VALUES ('a')",
+    );
+    let target = Database::create(postgres(), "SELECT");
+
+    let node = Setup::memory().start().await;
+    source.replicate(&node.url, &target.url(), &["--managed"]).await;
+    node.wait_until_running("shop-sink", 1).await;
+    verify(&node.url, &[]).await.expect(0, &[]);
+    assert_eq!(target.run(COLLATIONS), "word loose");
+
+    source.run(r#"ALTER TABLE words ALTER word TYPE text COLLATE "default"; INSERT INTO words VALUES ('A')"#);
+    node.until("both rows have arrived", async || target.run("SELECT count(*) FROM words") == "2").await;
+
+    assert_eq!(target.run(COLLATIONS), "word default");
+    delete_connectors(&node.url).await;
+}

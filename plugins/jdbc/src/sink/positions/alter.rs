@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::slice;
 
 use connect_api::Condition;
+use connect_api::tables::Difference;
 use connect_change_events::shape::{CustomType, QualifiedName};
 use connect_change_events::{SourceTable, is_own_table};
 use connect_positions::{Alteration, Failure, FailureKind, Reshape, Work};
@@ -200,10 +201,11 @@ impl SqlStore {
     }
 
     /// Commits a shape that gives existing columns other collations. Returns false if there are none, or if the table
-    /// has to do without them. The rows are right either way, so a view must not stop it.
+    /// has to do without them. A view must not stop a table for the sake of its sort order.
     async fn reshape_with_collations(&mut self, work: &Work<'_>, planner: &mut Planner<'_>) -> Result<bool> {
         let table = &planner.change.evolution.target.table;
-        if planner.change.shape.collations.is_empty() {
+        let merging_column = planner.merging_column();
+        if planner.change.shape.collations.is_empty() && merging_column.is_none() {
             return Ok(false);
         }
 
@@ -232,7 +234,13 @@ impl SqlStore {
                     error.message_with_statement().trim_end_matches(';')
                 );
 
-                health.set(&subject, Condition::info(message));
+                match merging_column {
+                    Some(column) => {
+                        let message = format!("rows that differ only in {column} may be merged, because {message}");
+                        self.writer.reports.mark(table, Difference::MissingRows, message);
+                    }
+                    None => health.set(&subject, Condition::info(message)),
+                }
                 Ok(false)
             }
             result => result.map(|()| true),

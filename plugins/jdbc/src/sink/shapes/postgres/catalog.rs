@@ -36,6 +36,8 @@ pub(super) struct ExistingColumn {
     pub name: String,
     pub type_name: String,
     pub collation: Option<QualifiedName>,
+    /// Whether it has a collation of its own under which different strings are equal.
+    pub is_nondeterministic: bool,
     pub is_nullable: bool,
     pub is_identity: bool,
     pub is_generated: bool,

@@ -14,7 +14,11 @@ WITH RECURSIVE own AS (
         (
             SELECT json_build_object('schema', nspname, 'name', collname)
             FROM pg_collation l JOIN pg_namespace n ON n.oid = collnamespace WHERE l.oid = attcollation
-        ) AS collation
+        ) AS collation,
+        EXISTS (
+            SELECT FROM pg_collation l JOIN pg_type t ON t.oid = atttypid AND t.typcollation <> l.oid
+            WHERE l.oid = attcollation AND to_jsonb(l) ->> 'collisdeterministic' = 'false'
+        ) AS is_nondeterministic
     FROM pg_attribute a LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum,
         coalesce(to_jsonb(a) ->> 'attgenerated', '') storage
     WHERE attrelid = $1::text::oid AND attnum > 0 AND NOT attisdropped

@@ -33,9 +33,25 @@ impl<'a> Planner<'a> {
         self.collation(column).map(|name| format!(" COLLATE {}", quote(name))).unwrap_or_default()
     }
 
-    /// A column without a stated collation may have any, because an older source states none.
+    /// A column without a stated collation may have another, because an older source states none. However, a
+    /// nondeterministic one would merge rows that the source tells apart.
     pub(super) fn lacks_collation(&self, column: &PlannedColumn<'_>, existing: &ExistingColumn) -> bool {
-        self.collation(column).is_some_and(|name| existing.collation.as_ref() != Some(name))
+        match self.collation(column) {
+            Some(name) => existing.collation.as_ref() != Some(name),
+            None => existing.is_nondeterministic && self.shares_dialect(),
+        }
+    }
+
+    /// Returns a column that compares strings as equal although its source may not.
+    pub fn merging_column(&self) -> Option<&'a str> {
+        let columns = self.change.columns();
+        let merges = |existing: &&ExistingColumn| {
+            let planned = columns.iter().find(|column| column.name == existing.name);
+
+            existing.is_nondeterministic && planned.is_some_and(|column| self.lacks_collation(column, existing))
+        };
+
+        self.catalog.table.as_ref()?.columns.iter().find(merges).map(|column| column.name.as_str())
     }
 }
 
