@@ -121,11 +121,15 @@ impl Target for SinkCatalog {
             columns.push(ComparedColumn { name, position, rule, is_mismatched });
         }
 
+        let stored_fields = stored.iter().flat_map(|schema| schema.as_struct().fields());
+        let other_fields = stored_fields.filter(|field| expected.as_struct().field_by_name(&field.name).is_none());
+        let other_columns = other_fields.map(|field| field.name.clone()).collect();
+
         let encoder = stored.and_then(|schema| Encoder::new(&schema, &source).ok());
         let is_complete = encoder.is_some();
         let encoder = encoder.map_or_else(|| Encoder::new(&expected, &source), Ok)?;
 
-        Ok(Box::new(SinkTable { catalog: self.catalog.clone(), name, columns, encoder, is_complete }))
+        Ok(Box::new(SinkTable { catalog: self.catalog.clone(), name, columns, other_columns, encoder, is_complete }))
     }
 }
 
@@ -149,6 +153,7 @@ struct SinkTable {
     catalog: Arc<dyn Catalog>,
     name: TargetName,
     columns: Vec<ComparedColumn>,
+    other_columns: Vec<String>,
     encoder: Encoder,
     is_complete: bool,
 }
@@ -170,6 +175,22 @@ impl TargetTable for SinkTable {
     /// Iceberg has no generated columns, so no repair could add them. The table list names them instead.
     fn mismatched_columns(&self, _fields: &[ComparedField], _generated: &[SourceColumn]) -> Vec<String> {
         self.columns.iter().filter(|column| column.is_mismatched).map(|column| column.name.clone()).collect()
+    }
+
+    fn other_columns(&self) -> Option<Vec<String>> {
+        Some(self.other_columns.clone())
+    }
+
+    async fn has_values(&self, column: &str) -> Result<bool> {
+        let table = self.catalog.load(&self.name).await?;
+        let mut scan = Scan::start(table, vec![column.to_owned()]).await?;
+
+        while let Some(batch) = scan.next().await? {
+            if batch.rows().any(|row| row.cell(0).is_some()) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     fn rule(&self, column: usize) -> &ColumnRule {
