@@ -27,6 +27,8 @@ pub(super) struct Draft {
     pub incomplete: KeyMap<()>,
     /// The key that the last change has removed, while its row can still be found.
     pub last_removed: Option<Key>,
+    /// Whether it may remove rows that the source has yet to send.
+    pub may_miss_rows: bool,
 }
 
 #[derive(Clone)]
@@ -112,8 +114,9 @@ impl Draft {
         Ok(())
     }
 
-    /// Turns the table's published files into those that it has with this spilled draft.
-    pub async fn apply_to(&self, published: &mut Vec<LiveFile>, files: &Files) -> Result<()> {
+    /// Turns the table's published files into those that it has with this spilled draft. Returns whether a table
+    /// without a key lacks a row that it should have had.
+    pub async fn apply_to(&self, published: &mut Vec<LiveFile>, files: &Files) -> Result<bool> {
         let mut matcher = self.removals.matcher();
 
         if self.replaces_rows {
@@ -128,7 +131,7 @@ impl Draft {
             self.remove_rows(&mut file, last_row, &range, files, &mut matcher).await?;
             published.push(file);
         }
-        Ok(())
+        Ok(!self.may_miss_rows && matcher.has_missed_rows())
     }
 
     /// Frees the memory of a spilled draft that replaces all rows, and so has no published files to scan.

@@ -226,6 +226,11 @@ pub(super) struct Matcher<'a> {
 }
 
 impl Matcher<'_> {
+    /// Returns whether a removal for a table without a key has found no row so far.
+    pub fn has_missed_rows(&self) -> bool {
+        self.removals.keyless.keys().any(|key| self.remaining.0.get(key).is_none_or(|unused| !unused.is_empty()))
+    }
+
     pub fn removes(&mut self, key: Key, row: u64) -> bool {
         if let Some(after_row) = self.removals.keyed.get(&key) {
             return row <= *after_row;

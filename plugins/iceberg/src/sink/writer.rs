@@ -323,6 +323,11 @@ impl Writer {
             self.shared.reports.mark(name, Difference::MissingRows, KEY_COLLISION);
         }
 
+        // The check may begin among these events, after the table's last read event.
+        let has_reads = events.iter().any(|event| event.change.operation == Operation::Read);
+        let removes_rows = changes.list.iter().any(|change| change.removed.is_some());
+        self.draft.may_miss_rows |= removes_rows && (work.checked.is_empty() || has_reads);
+
         if changes.has_omitted_values() {
             return Ok(Some(Job::Fill(changes, work.row.clone())));
         }
@@ -330,7 +335,7 @@ impl Writer {
         self.draft.add(changes);
         self.advance(&work.row);
 
-        self.schedule.is_urgent |= events.iter().any(|event| event.change.operation == Operation::Read);
+        self.schedule.is_urgent |= has_reads;
         Ok(None)
     }
 

@@ -24,6 +24,7 @@ use crate::upkeep::{self, default_properties};
 const UPKEEP_RETRY: Duration = Duration::from_secs(30);
 
 const INCOMPLETE: &str = "a row lacks a large value that an update did not change";
+const MISSING_ROW: &str = "it has no key, and lacks a row that the source has updated or deleted";
 const HANDED_OVER: &str = "it was handed over with rows from elsewhere";
 
 /// A job with a [`Row`] moves the writer to that position.
@@ -295,8 +296,12 @@ impl Writer {
         edit.schema = Some(files.schema().clone()).filter(|schema| schema != table.metadata.current_schema());
 
         let started = Instant::now();
-        self.draft.apply_to(&mut edit.files, &files).await?;
+        let lacks_rows = self.draft.apply_to(&mut edit.files, &files).await?;
         self.schedule.scan_time = started.elapsed();
+
+        if lacks_rows {
+            self.shared.reports.doubt(&table.name, &self.partition.topic, MISSING_ROW);
+        }
 
         if !std::mem::take(&mut self.draft.incomplete).is_empty() {
             self.shared.reports.doubt(&table.name, &self.partition.topic, INCOMPLETE);
