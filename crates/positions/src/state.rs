@@ -30,9 +30,6 @@ pub(crate) struct State {
     pub leftovers: Vec<TargetName>,
     /// The tables whose marks are to be removed, each with the differences that remain.
     pub repaired: BTreeMap<String, BTreeSet<String>>,
-    /// The embedded store that has the topic, if its topic IDs identify it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub embedded_store: Option<u32>,
     /// The highest timestamp among the change events whose stamps are missing or unordered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_timestamp: Option<i64>,
@@ -48,7 +45,6 @@ impl State {
             tables: Vec::new(),
             leftovers: Vec::new(),
             repaired: BTreeMap::new(),
-            embedded_store: None,
             max_timestamp: None,
         }
     }

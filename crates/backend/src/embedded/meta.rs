@@ -198,7 +198,7 @@ impl PartitionRef {
 }
 
 impl Meta {
-    /// Returns the ID that clients see. Sinks store it, and identify the store by the bits above the lowest 64.
+    /// Returns the ID that clients see. Sinks store it, and recognize an embedded store by its 32 leading zeros.
     pub(super) fn public_id(&self, topic: &Topic) -> u128 {
         u128::from(self.topic_id_prefix) << u64::BITS | u128::from(topic.id)
     }

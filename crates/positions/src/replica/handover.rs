@@ -327,16 +327,12 @@ impl<S: Store> Replica<S> {
 
     /// Returns the tables in all stored rows that have this connector's name, and mention a name or an ID.
     pub(super) async fn stored_tables(&mut self, mention: &str) -> Result<Vec<Table>, Failure> {
-        Ok(self.stored_states(mention).await?.into_iter().flat_map(|state| state.tables).collect())
-    }
-
-    pub(super) async fn stored_states(&mut self, mention: &str) -> Result<Vec<State>, Failure> {
         let mention = serde_json::Value::from(mention).to_string();
 
         let mut rows = self.store.read().await?;
         rows.retain(|row| row.connector == self.settings.connector && row.state.contains(&mention));
 
-        Ok(rows.iter().filter_map(|row| State::decode(&row.state)).collect())
+        Ok(rows.iter().filter_map(|row| State::decode(&row.state)).flat_map(|state| state.tables).collect())
     }
 
     /// Commits the progress without a record.

@@ -31,8 +31,8 @@ pub(super) struct Partition {
     pub id: String,
     /// Where it continues without a stored position: at first the consumer group's offset, and then the last commit's.
     pub fallback_offset: i64,
-    /// See [`embedded_store`].
-    pub embedded_store: Option<u32>,
+    /// Whether the topic is in an embedded store.
+    is_embedded: bool,
     /// The offset before which the topic is known to have the very records that were written.
     ///
     /// An embedded store that is restored from a backup assigns the later offsets again. Its consumer group's offset
@@ -76,10 +76,9 @@ pub(super) fn row_id(context: &SinkTaskContext, settings: &Settings, name: &Topi
     format!("{owner:016x}{log:016x}")
 }
 
-/// Returns the number of the embedded store that has a topic, which is 0 for any store from before version 0.6. Its IDs
-/// have that number above 64 bits of their own, whereas those of Kafka fill all 128 bits.
-fn embedded_store(topic_id: u128) -> Option<u32> {
-    u32::try_from(topic_id >> u64::BITS).ok()
+/// The topic IDs of an embedded store have at most 96 bits, whereas those of Kafka fill all 128.
+fn is_embedded(topic_id: u128) -> bool {
+    topic_id >> 96 == 0
 }
 
 impl Partition {
@@ -91,7 +90,7 @@ impl Partition {
             name: name.clone(),
             id: row_id(context, settings, name),
             fallback_offset: group_offset,
-            embedded_store: context.topic_id(&name.topic).and_then(embedded_store),
+            is_embedded: context.topic_id(&name.topic).is_some_and(is_embedded),
             checked_until: group_offset,
             shapes: ShapeMemo::default(),
             progress: None,
@@ -203,9 +202,7 @@ impl Partition {
 
         self.has_earlier_rows = progress.had_earlier_rows;
 
-        progress.state.embedded_store = self.embedded_store.filter(|number| *number != 0);
-
-        if !(self.embedded_store.is_some() && progress.recognizes_records()) {
+        if !(self.is_embedded && progress.recognizes_records()) {
             self.checked_until = progress.row.next_offset;
         }
 

@@ -87,31 +87,20 @@ impl ShapeMemo {
 impl<S: Store> Replica<S> {
     /// Returns what an ended copy of the same name knew about a table with rows, if this copy takes them over.
     ///
-    /// A user may end an unmanaged copy and reuse its name, to merge another database into the target. Such a copy
-    /// therefore only takes over from one that was lost together with its embedded store.
+    /// Only a managed copy does. Events do not identify their server, so the rows may be those of another database
+    /// with the same name, which a user merges into the target.
     pub(super) async fn find_predecessor(
         &mut self,
         name: &TopicPartition,
         source: SourceTable<'_>,
         facts: &Facts,
     ) -> Result<Option<Table>, Failure> {
-        let is_managed = self.settings.follows_shapes;
-        let state = &self.progress(name).state;
-        let own_store = state.embedded_store;
-
-        if state.history != History::New || !(is_managed || own_store.is_some()) {
+        if !self.settings.follows_shapes || self.progress(name).state.history != History::New {
             return Ok(None);
         }
 
-        let is_owned = |table: &Table| !table.is_foreign && !table.is_shared;
         let mut earlier = self.earlier_tables(source, facts).await?.into_iter();
-
-        if is_managed {
-            return Ok(earlier.map(|(table, _)| table).rfind(is_owned));
-        }
-
-        let latest = earlier.next_back().filter(|(table, store)| *store != own_store && is_owned(table));
-        Ok(latest.map(|(table, _)| table))
+        Ok(earlier.rfind(|table| !table.is_foreign && !table.is_shared))
     }
 
     /// Returns the last shape of a table that the sink has written before, but that its state lacks.
@@ -131,27 +120,17 @@ impl<S: Store> Replica<S> {
 
         // Version 0.5 has written no memo, but the row of a deleted topic remains.
         if known.is_none() && history == History::Incomplete && self.settings.follows_shapes {
-            known = self.earlier_tables(source, facts).await?.iter().rev().find_map(|(table, _)| KnownShape::of(table));
+            known = self.earlier_tables(source, facts).await?.iter().rev().find_map(KnownShape::of);
         }
         Ok(known)
     }
 
-    /// Returns what this connector's rows say about a table, oldest first, each with the embedded store of its topic.
-    async fn earlier_tables(
-        &mut self,
-        source: SourceTable<'_>,
-        facts: &Facts,
-    ) -> Result<Vec<(Table, Option<u32>)>, Failure> {
-        let mut tables = Vec::new();
+    /// Returns what this connector's rows say about a table, oldest first.
+    async fn earlier_tables(&mut self, source: SourceTable<'_>, facts: &Facts) -> Result<Vec<Table>, Failure> {
+        let mut tables = self.stored_tables(source.name).await?;
 
-        for state in self.stored_states(source.name).await? {
-            let matching = state.tables.into_iter().filter(|table| table.source.as_table() == source);
-            let matching = matching.filter(|table| table.facts.as_ref() == Some(facts));
-
-            tables.extend(matching.map(|table| (table, state.embedded_store)));
-        }
-
-        tables.sort_by_key(|(table, _)| table.stream.next());
+        tables.retain(|table| table.source.as_table() == source && table.facts.as_ref() == Some(facts));
+        tables.sort_by_key(|table| table.stream.next());
         Ok(tables)
     }
 }

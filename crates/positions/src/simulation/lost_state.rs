@@ -100,9 +100,12 @@ async fn reused_offset_is_found_by_the_time_of_a_record_without_a_stamp() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn copy_ends_equal_after_its_store_is_lost() {
+async fn managed_copy_ends_equal_after_its_store_is_lost() {
     for seed in 0..seeds() / 4 {
         let mut world = World::copied(seed).await;
+
+        world.settings.follows_shapes = true;
+        world.target.lock().unique_column = None;
 
         for store in [2, 3] {
             world.write(20);
@@ -114,17 +117,17 @@ async fn copy_ends_equal_after_its_store_is_lost() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn unmanaged_copy_keeps_the_rows_of_one_that_a_user_has_ended() {
-    let mut world = World::copied(0).await;
-    let rows = world.rows(KEYED);
-    assert!(!rows.is_empty());
-
-    for row in &rows {
-        world.database.delete(KEYED, *row);
-    }
-
-    // The store is then lost with the second copy, which has never owned these rows.
+async fn unmanaged_copy_keeps_the_rows_of_an_earlier_one() {
+    // The new copy may read another server, from the same store or from another one.
     for id in [EMBEDDED_TOPIC_ID + 1, 2 << 64 | 1] {
+        let mut world = World::copied(0).await;
+        let rows = world.rows(KEYED);
+        assert!(!rows.is_empty());
+
+        for row in &rows {
+            world.database.delete(KEYED, *row);
+        }
+
         world.start_over(id).await;
         world.exchange(50).await;
 
