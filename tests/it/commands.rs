@@ -5,6 +5,8 @@ mod copies;
 mod copy_faults;
 #[cfg(feature = "slow-tests")]
 mod java_worker;
+#[cfg(feature = "slow-tests")]
+mod lost_state;
 mod masks;
 mod placement;
 #[cfg(feature = "slow-tests")]
