@@ -27,6 +27,8 @@ impl Planner<'_> {
         let this_run = Some(Coverage::Run(stamp.run));
 
         match event.change.operation {
+            // A repair or a new partition adds rows to a table that is complete.
+            Operation::Read if table.coverage == Some(Coverage::Always) => {}
             Operation::Read if event.change.ends_snapshot() => table.coverage = Some(Coverage::Always),
             // If this snapshot is interrupted, the same run may stream before it reads the table again.
             Operation::Read if precedes_stream && event.change.is_within_snapshot() => table.coverage = None,
