@@ -171,22 +171,22 @@ async fn settings_are_copied_to_the_target_database_once_nothing_prevents_that()
     source.run(&format!(
         r#"CREATE ROLE {user}_web; ALTER ROLE {user}_web IN DATABASE {old} SET statement_timeout = '7s';
            ALTER ROLE {user} IN DATABASE {old} SET search_path = "$user", "A, b", public;
-           ALTER DATABASE {old} SET DateStyle = ISO, DMY; ALTER DATABASE {old} SET work_mem = '8MB';
-           ALTER DATABASE {old} SET app.key = 'planted-s3cret'; ALTER DATABASE {new} SET work_mem = '9MB';
+           ALTER DATABASE {old} SET DateStyle = ISO, DMY; ALTER DATABASE {old} SET timezone = 'Asia/Tokyo';
+           ALTER DATABASE {old} SET app.key = 'planted-s3cret'; ALTER DATABASE {new} SET timezone = 'UTC';
            ALTER DATABASE {old} SET default_transaction_read_only = on"#
     ));
 
     for option in ["--rehearse", "--yes"] {
         let finished = shop.promote(option).await.expect(3, &["search_path of the role", "another value"]);
         assert!(!format!("{finished:?}").contains("planted-s3cret"), "{finished:#?}");
-        assert_eq!(settings(target), "-|work_mem=9mb");
+        assert_eq!(settings(target), "-|timezone=utc");
     }
 
     let result = shop.promote("--rehearse").await.json();
     let findings = result["findings"].as_array().unwrap();
     let names: Vec<&str> = findings.iter().map(|finding| finding["name"].as_str().unwrap()).collect();
     let timeout = format!("statement_timeout of the role {user}_web");
-    assert_eq!(names, ["app.key of the database", "work_mem of the database", &timeout]);
+    assert_eq!(names, ["app.key of the database", "timezone of the database", &timeout]);
 
     for statement in findings.iter().filter_map(|finding| finding["statement"].as_str()) {
         target.run(statement);

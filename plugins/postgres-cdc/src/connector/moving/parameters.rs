@@ -117,6 +117,7 @@ fn describe(change: &Change, obstacle: &Obstacle, database: &str) -> Finding {
         }
         Obstacle::LoadsLibrary => "a missing library would prevent logins; check the server, and set it".to_owned(),
         Obstacle::Rejected(cause) => format!("the target rejects the value ({cause}); correct that on either side"),
+        Obstacle::Tuned => "not copied, because the target has a value of its own".to_owned(),
         Obstacle::UnknownParameter => "not copied, because the target's version does not have it".to_owned(),
         Obstacle::ReadOnly => "not copied, because it may only have served to stop the source's writes".to_owned(),
     };

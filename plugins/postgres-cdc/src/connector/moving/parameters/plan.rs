@@ -11,6 +11,33 @@ const REPLICATION_PARAMETERS: [&str; 3] =
 const READ_ONLY_PARAMETERS: [&str; 2] = ["default_transaction_read_only", "transaction_read_only"];
 const LIBRARY_PARAMETERS: [&str; 2] = ["local_preload_libraries", "session_preload_libraries"];
 
+/// These change what a statement means or returns, as opposed to how fast it runs or what is logged.
+const SEMANTIC_PARAMETERS: [&str; 23] = [
+    "array_nulls",
+    "backslash_quote",
+    "bytea_output",
+    "client_encoding",
+    "datestyle",
+    "default_text_search_config",
+    "default_transaction_isolation",
+    "extra_float_digits",
+    "intervalstyle",
+    "lc_monetary",
+    "lc_numeric",
+    "lc_time",
+    "lo_compat_privileges",
+    "role",
+    "row_security",
+    "search_path",
+    "session_replication_role",
+    "standard_conforming_strings",
+    "timezone",
+    "timezone_abbreviations",
+    "transform_null_equals",
+    "xmlbinary",
+    "xmloption",
+];
+
 /// Values by the lowercase name of the parameter.
 type Values = BTreeMap<String, String>;
 
@@ -71,9 +98,9 @@ impl Change {
         label(self.role.as_deref(), &self.name)
     }
 
-    /// Applications keep keys and tokens in parameters of their own, whose names have a dot.
+    /// Applications keep keys and tokens in parameters of their own.
     pub fn may_be_secret(&self) -> bool {
-        self.name.contains('.')
+        is_custom(&self.name)
     }
 }
 
@@ -86,12 +113,14 @@ pub(super) enum Obstacle {
     OtherValue,
     ReadOnly,
     Rejected(String),
+    /// The target has another value, which the application works with too.
+    Tuned,
     UnknownParameter,
 }
 
 impl Obstacle {
     pub fn prevents_promotion(&self) -> bool {
-        !matches!(self, Obstacle::ReadOnly | Obstacle::UnknownParameter)
+        !matches!(self, Obstacle::ReadOnly | Obstacle::Tuned | Obstacle::UnknownParameter)
     }
 }
 
@@ -155,7 +184,8 @@ impl Plan {
                 }
                 Some(Obstacle::ReadOnly)
             } else if stored.database.contains_key(name) {
-                Some(Obstacle::OtherValue)
+                let is_semantic = is_custom(name) || SEMANTIC_PARAMETERS.contains(&&**name);
+                Some(if is_semantic { Obstacle::OtherValue } else { Obstacle::Tuned })
             } else {
                 LIBRARY_PARAMETERS.contains(&&**name).then_some(Obstacle::LoadsLibrary)
             };
@@ -191,6 +221,10 @@ fn label(role: Option<&str>, name: &str) -> String {
         Some(role) => format!("{name} of the role {role}"),
         None => format!("{name} of the database"),
     }
+}
+
+fn is_custom(name: &str) -> bool {
+    name.contains('.')
 }
 
 fn is_off(value: &str) -> bool {
@@ -252,8 +286,11 @@ mod tests {
 
     #[test]
     fn value_for_the_target_database_is_not_replaced() {
-        assert_eq!(changes(&["all database a 1"], &["all database a 2"]), ["a of the database: OtherValue"]);
-        assert_eq!(changes(&["app server a 1"], &["app database a 2"]), ["a of the role app: OtherValue"]);
+        assert_eq!(changes(&["all database a.b 1"], &["all database a.b 2"]), ["a.b of the database: OtherValue"]);
+        assert_eq!(changes(&["app server role a"], &["app database role b"]), ["role of the role app: OtherValue"]);
+
+        assert_eq!(changes(&["all database jit on"], &["all database jit off"]), ["jit of the database: Tuned"]);
+        assert!(!Obstacle::Tuned.prevents_promotion());
     }
 
     #[test]
