@@ -294,6 +294,31 @@ async fn reused_name_keeps_its_table_until_a_copy_replaces_the_rows() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn table_that_is_dropped_and_created_again_is_kept_until_its_copy() {
+    let mut world = World::new();
+    world.target.lock().keeps_reused_names = true;
+    let mut sink = world.start_sink(true).await;
+
+    world.insert("a");
+    world.settle(&mut sink, &NAMES).await;
+    let before = world.target_table("a");
+
+    for _ in 0..2 {
+        world.drop_table("a");
+        world.insert("a");
+        world.settle(&mut sink, &NAMES).await;
+
+        assert_eq!(world.target_table("a"), before);
+    }
+
+    world.copy("a");
+    world.settle(&mut sink, &NAMES).await;
+
+    assert_eq!(world.target_table("a"), (before.0, vec![world.tables["a"].0.into()]));
+    assert_eq!(world.health.tables().marks(), []);
+}
+
+#[tokio::test(start_paused = true)]
 async fn name_that_is_not_reused_loses_its_table() {
     let mut world = World::new();
     world.target.lock().keeps_reused_names = true;

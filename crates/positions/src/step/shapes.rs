@@ -133,7 +133,9 @@ fn depart(step: &mut Step<'_>, event: Event<'_>, table_id: &str, rename_id: Opti
     let table = &mut step.progress.state.tables[index];
     let is_here = !table.is_absent && table.shape.as_ref().is_none_or(|shape| shape.id == table_id);
 
-    if is_here && rename_id.as_ref().is_none_or(|id| !table.renames.contains(id)) {
+    let is_kept = table.is_superseded && is_name_reused;
+
+    if is_here && !is_kept && rename_id.as_ref().is_none_or(|id| !table.renames.contains(id)) {
         step.handover = Some((index, Handover::Depart { rename_id, is_stale: table.is_stale(), is_name_reused }));
         return;
     }
