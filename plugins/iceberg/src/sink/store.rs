@@ -29,6 +29,8 @@ pub(super) struct IcebergStore {
     slots: BTreeMap<String, Slot>,
     /// The one table of each topic.
     topic_tables: HashMap<String, TargetName>,
+    /// The source database of each table.
+    databases: HashMap<TargetName, String>,
     /// Whether the tables that cannot be written hold so much memory that no other may take more.
     is_full: bool,
 }
@@ -49,6 +51,7 @@ impl IcebergStore {
             shared: Arc::new(shared),
             slots: BTreeMap::new(),
             topic_tables: HashMap::new(),
+            databases: HashMap::new(),
             is_full: false,
         })
     }
@@ -84,6 +87,7 @@ impl IcebergStore {
             self.topic_tables.remove(&*slot.partition.topic);
 
             if let Some(table) = slot.table() {
+                self.databases.remove(table);
                 self.shared.tables.lock().remove(table);
                 self.shared.reports.closed(table);
             }
@@ -129,6 +133,8 @@ impl Store for IcebergStore {
                  does with {HASH_SETTING}=true"
             )));
         }
+
+        self.databases.insert(name.clone(), source.database.to_owned());
         Ok(name)
     }
 
@@ -176,7 +182,12 @@ impl Store for IcebergStore {
         let tables = self.shared.tables.lock();
         let Some(Some(table)) = tables.get(name) else { return Ok(false) };
 
-        let has_own_position = table.positions.iter().any(|row| row.connector == settings.connector);
+        let has_other_database = |row: &Row| self.databases.get(name).is_some_and(|it| row.has_other_database(it));
+        let is_own = |row: &Row| {
+            self.slots.contains_key(&row.id) || (row.connector == settings.connector && !has_other_database(row))
+        };
+
+        let has_own_position = table.positions.iter().any(is_own);
         Ok(table.has_rows && (has_own_position || !settings.deletes_stale_rows))
     }
 
