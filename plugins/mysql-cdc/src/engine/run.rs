@@ -107,12 +107,14 @@ impl<'a> Run<'a> {
             && self.reopened_at.is_none_or(|time| time.elapsed() >= REOPEN_INTERVAL)
     }
 
-    /// The old connection stays open meanwhile, which keeps the server from purging its file.
     async fn reopen_stream(&mut self) -> Result<()> {
         let _waiting = self.context.health.waiting_for_response();
         let offset = self.stream.offset().clone();
 
         tracing::debug!(position = %offset.position, "replacing the log connection after a pause");
+
+        // MariaDB serves a server ID again only once its old thread has ended, which may be blocked on a full socket.
+        self.stream.close();
         self.stream = LogStream::open(&mut self.session, self.context.settings.server_id, &offset).await?;
         self.reopened_at = Some(Instant::now());
         Ok(())

@@ -61,6 +61,11 @@ impl LogStream {
         self.was_paused && !self.is_in_transaction() && is_direct(self.offset(), server)
     }
 
+    /// Closes the connection. The offset stays available.
+    pub fn close(&mut self) {
+        self.input = Input::Failed(LogError::unreachable("the connection to the binary log was closed"));
+    }
+
     /// Returns the last point between two transactions.
     pub fn offset(&self) -> &LogOffset {
         self.replay_end.as_ref().unwrap_or(self.framer.offset())
