@@ -42,8 +42,8 @@ async fn every_connector_logs_in_with_ed25519_and_a_missing_method_is_explained(
         ("mode", "incrementing"),
         ("incrementing.column.name", "id"),
         ("table.whitelist", "t"),
-        ("topic.prefix", "copy.shop.polled_"),
+        ("topic.prefix", "polled_"),
     ];
     copy.worker.put_config("polling", &settings).await;
-    assert!(copy.reaches(async || copy.topic_end("polled_t").await == 2).await);
+    assert!(copy.reaches(async || copy.get("/topics/polled_t/records?limit=1").await["ends"][0] == 2).await);
 }

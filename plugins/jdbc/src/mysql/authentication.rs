@@ -14,10 +14,14 @@ const SUPPORTED_METHODS: &str = "caching_sha2_password, mysql_native_password, e
 const SWITCH_METHOD: u8 = 0xfe;
 const NEXT_FACTOR: u8 = 0x02;
 
+const ACCESS_DENIED: u16 = 1045;
+
 /// The outer error means that the driver cannot authenticate this user. The inner one is any other failure.
 pub(super) async fn log_in(options: OptsBuilder) -> Result<mysql_async::Result<Conn>> {
     // The driver panics if parsec has no password, or is followed by another method.
-    let Ok(result) = AssertUnwindSafe(Conn::new(options)).catch_unwind().await else {
+    let attempt = || AssertUnwindSafe(Conn::new(options.clone())).catch_unwind().map(|outcome| outcome.ok());
+
+    let Some(result) = with_second_attempt(attempt).await else {
         return Err(unsupported("an exchange that the client cannot complete, such as parsec without a password"));
     };
 
@@ -25,6 +29,25 @@ pub(super) async fn log_in(options: OptsBuilder) -> Result<mysql_async::Result<C
         Some(method) => Err(unsupported(&method)),
         None => Ok(result),
     }
+}
+
+/// The driver removes a final zero byte from the server's random challenge. One in 256 logins with ed25519 is therefore
+/// denied, and one with parsec panics, which an attempt reports as `None`. A second attempt gets another challenge.
+async fn with_second_attempt<T, F>(mut attempt: impl FnMut() -> F) -> Option<mysql_async::Result<T>>
+where
+    F: Future<Output = Option<mysql_async::Result<T>>>,
+{
+    let first = attempt().await;
+    let may_be_spurious = match &first {
+        None => true,
+        Some(Err(Error::Server(error))) => error.code == ACCESS_DENIED,
+        Some(_) => false,
+    };
+    if !may_be_spurious {
+        return first;
+    }
+
+    attempt().await.filter(|second| second.is_ok()).or(first)
 }
 
 fn missing_method(error: &Error) -> Option<String> {
@@ -103,6 +126,25 @@ mod tests {
         let options = super::super::options(&server, &server.hosts[0], None).user(Some("me")).pass(password);
 
         log_in(options).await.expect_err("the client lacks the method")
+    }
+
+    #[tokio::test]
+    async fn only_a_denial_or_a_panic_gets_a_second_attempt() {
+        let failure = |code| {
+            Some(Err(Error::Server(mysql_async::ServerError { code, message: String::new(), state: String::new() })))
+        };
+
+        for (outcomes, expected) in [
+            (vec![failure(ACCESS_DENIED), Some(Ok(()))], true),
+            (vec![None, Some(Ok(()))], true),
+            (vec![failure(ACCESS_DENIED), failure(ACCESS_DENIED), Some(Ok(()))], false),
+            (vec![failure(1049), Some(Ok(()))], false),
+        ] {
+            let mut outcomes = outcomes.into_iter();
+            let result = with_second_attempt(|| std::future::ready(outcomes.next().unwrap())).await;
+
+            assert_eq!(result.unwrap().is_ok(), expected);
+        }
     }
 
     #[tokio::test]
