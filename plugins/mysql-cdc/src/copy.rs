@@ -14,7 +14,7 @@ use connect_database_url::{Client, DatabaseUrl, DriverOptions, Product};
 
 use crate::connector::PLUGIN;
 use crate::moving::open_mover;
-use crate::settings::{DATABASE_INCLUDE_LIST, LOGIN, SNAPSHOT_MODE, unsupported_settings};
+use crate::settings::{DATABASE_INCLUDE_LIST, LOGIN, MARK_INVALID_DATES, SNAPSHOT_MODE, unsupported_settings};
 use crate::verification::verification_source;
 
 const PRODUCTS: [Product; 2] = [Product::MySql, Product::MariaDb];
@@ -83,6 +83,9 @@ impl CopySource for MySqlSource {
 
     fn plan(&self, copy: &NewCopy<'_>, source: &mut PlannedConnector) {
         set(&mut source.config, &[(DATABASE_INCLUDE_LIST, &literal(&copy.source.database))]);
+
+        // The sink of every copy either stores such a date, or marks its table.
+        set(&mut source.config, &[(MARK_INVALID_DATES, "false")]);
 
         let unsupported = unsupported_settings(copy.requested).join(", ");
         if !unsupported.is_empty() {

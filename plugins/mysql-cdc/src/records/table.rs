@@ -30,6 +30,7 @@ pub(crate) struct TableRecords {
     skipped: SkippedOperations,
     skips_unchanged: bool,
     lists_invalid_dates: bool,
+    marks_invalid_dates: bool,
     /// The field of each column of the key.
     key_fields: Vec<String>,
 }
@@ -76,6 +77,7 @@ impl TableRecords {
             skipped: factory.skipped.clone(),
             skips_unchanged: settings.skips_unchanged,
             lists_invalid_dates: settings.lists_invalid_dates,
+            marks_invalid_dates: settings.marks_invalid_dates || !settings.lists_invalid_dates,
             key_fields: table.key.iter().map(|index| settings.field_names.field(&table.columns[*index].name)).collect(),
         })
     }
@@ -93,12 +95,12 @@ impl TableRecords {
         self.lists_invalid_dates
     }
 
-    /// Returns a column whose value the events of a row lose.
+    /// Returns a column whose value the consumers of a row may lose.
     pub fn lossy_column(&self, row: &Row) -> Option<usize> {
         let is_lost = |index: &usize| {
             let Some(column) = self.columns.iter().find(|column| column.index == *index) else { return false };
 
-            !self.lists_invalid_dates || column.is_changed || row.invalid_date(*index).is_none()
+            self.marks_invalid_dates || column.is_changed || row.invalid_date(*index).is_none()
         };
 
         row.lossy_columns.iter().copied().find(is_lost)

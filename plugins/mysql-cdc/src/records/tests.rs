@@ -192,13 +192,14 @@ fn only_the_events_of_a_copy_list_their_visible_invalid_dates() {
     let before = row(["0000-00-00", "2024-01-01", "1980-00-00"]);
     let after = row(["2024-02-30", "2024-00-00", "1980-00-00"]);
 
-    let listed = |has_positions: &str| {
-        let factory = factory(&[
+    let listed = |has_positions: &str, marks: &[(&str, &str)]| {
+        let settings = [
             ("column.exclude.list", "s.t.hidden"),
             ("tombstones.on.delete", "false"),
             ("provide.table.definitions", "true"),
             ("provide.positions", has_positions),
-        ]);
+        ];
+        let factory = factory(&[&settings, marks].concat());
         let table = factory.table(&definition).unwrap();
 
         let mut records = vec![];
@@ -212,6 +213,9 @@ fn only_the_events_of_a_copy_list_their_visible_invalid_dates() {
 
     let deletion = "key day 0000-00-00, before day 0000-00-00".to_owned();
     let creation = "key day 2024-02-30, after day 2024-02-30, after born 2024-00-00".to_owned();
-    assert_eq!(listed("true"), (vec![deletion, creation], None));
-    assert_eq!(listed("false"), (vec![String::new()], Some(0)));
+    let leaves_marks_to_sink = [("mark.invalid.dates", "false")];
+
+    assert_eq!(listed("true", &leaves_marks_to_sink), (vec![deletion.clone(), creation.clone()], None));
+    assert_eq!(listed("true", &[]), (vec![deletion, creation], Some(0)));
+    assert_eq!(listed("false", &leaves_marks_to_sink), (vec![String::new()], Some(0)));
 }

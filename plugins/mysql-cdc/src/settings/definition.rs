@@ -9,7 +9,7 @@ use connect_jdbc::health::HEALTH_CHECKS_ENABLED;
 use super::unsupported::unsupported_keys;
 use super::{
     BIGINT_UNSIGNED_MODE, CASCADE_COPY_MAX_ROWS, DATABASE_EXCLUDE_LIST, DATABASE_HOSTNAME, DATABASE_INCLUDE_LIST,
-    DATABASE_PORT, DATABASE_SERVER_ID, DATABASE_SSL_MODE, DATABASE_USER, MESSAGE_KEY_COLUMNS,
+    DATABASE_PORT, DATABASE_SERVER_ID, DATABASE_SSL_MODE, DATABASE_USER, MARK_INVALID_DATES, MESSAGE_KEY_COLUMNS,
     SKIP_MESSAGES_WITHOUT_CHANGE, SNAPSHOT_MODE, SnapshotMode, TINYINT_MODE,
 };
 use crate::records::{BigintMode, TinyintMode};
@@ -120,6 +120,14 @@ fn tables() -> Vec<ConfigKey> {
         shared::provide_table_definitions(),
         shared::provide_table_shapes(),
         shared::provide_positions(),
+        key(
+            MARK_INVALID_DATES,
+            Type::Boolean,
+            Low,
+            "Whether a date such as February 30 marks its table. With false and provide.positions=true, the sink \
+             decides whether it is lost, which needs the JDBC or Iceberg sink of release 0.6.0 or later.",
+        )
+        .default_value(true),
     ]
 }
 
