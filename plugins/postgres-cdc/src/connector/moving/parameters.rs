@@ -43,7 +43,7 @@ pub(super) async fn copy(source: &SqlSession, target: &SqlSession) -> Result<Com
 
         match &change.obstacle {
             None => copied.push(change.label()),
-            Some(obstacle) if change.is_required && obstacle.prevents_promotion() => {
+            Some(obstacle) if change.prevents_promotion() => {
                 result.findings.push(describe(&change, obstacle, &database));
             }
             Some(obstacle) => result.notes.push(as_note(describe(&change, obstacle, &database))),

@@ -11,6 +11,9 @@ const REPLICATION_PARAMETERS: [&str; 3] =
 const READ_ONLY_PARAMETERS: [&str; 2] = ["default_transaction_read_only", "transaction_read_only"];
 const LIBRARY_PARAMETERS: [&str; 2] = ["local_preload_libraries", "session_preload_libraries"];
 
+/// These only control the server's log and statistics, which an application does not notice.
+const MONITORING_PREFIXES: [&str; 3] = ["debug_print_", "log_", "track_"];
+
 /// These change what a statement means or returns, as opposed to how fast it runs or what is logged.
 const SEMANTIC_PARAMETERS: [&str; 23] = [
     "array_nulls",
@@ -98,6 +101,13 @@ impl Change {
         label(self.role.as_deref(), &self.name)
     }
 
+    pub fn prevents_promotion(&self) -> bool {
+        let has_prefix = MONITORING_PREFIXES.iter().any(|prefix| self.name.starts_with(prefix));
+        let is_monitoring = has_prefix && !is_custom(&self.name);
+
+        self.is_required && !is_monitoring && self.obstacle.as_ref().is_some_and(Obstacle::prevents_promotion)
+    }
+
     /// Applications keep keys and tokens in parameters of their own.
     pub fn may_be_secret(&self) -> bool {
         is_custom(&self.name)
@@ -119,7 +129,7 @@ pub(super) enum Obstacle {
 }
 
 impl Obstacle {
-    pub fn prevents_promotion(&self) -> bool {
+    fn prevents_promotion(&self) -> bool {
         !matches!(self, Obstacle::ReadOnly | Obstacle::Tuned | Obstacle::UnknownParameter)
     }
 }
@@ -309,6 +319,17 @@ mod tests {
                 "session_preload_libraries of the role app: LoadsLibrary"
             ]
         );
+    }
+
+    #[test]
+    fn denied_monitoring_parameter_does_not_prevent_the_promotion() {
+        for (name, prevents) in [("log_statement", false), ("log_app.key", true), ("search_path", true)] {
+            let source = parameters(&[&format!("all database {name} a")]);
+            let mut change = plan(&source, &parameters(&[])).changes.remove(0);
+            change.obstacle = Some(Obstacle::Denied);
+
+            assert_eq!(change.prevents_promotion(), prevents, "{name}");
+        }
     }
 
     #[test]
