@@ -82,7 +82,7 @@ async fn replace_worker(group: &mut WorkerGroup, index: usize) {
     wait_for_members(group, index + 1).await;
 }
 
-/// Moves the tasks of all sources to one worker, and those of all sinks to another.
+/// Moves all source tasks to one worker, and all sink tasks to another.
 async fn move_tasks(group: &WorkerGroup, sources_to: usize, sinks_to: usize) {
     let via = &group.workers[0];
     let reply = via.call_ok("GET", "/connectors?expand=info").await;

@@ -141,7 +141,7 @@ fn read(client: &Client, arguments: &Arguments, console: &Console) -> Result<Vec
     Ok(exported)
 }
 
-/// Returns the configurations and target states. If the worker does not tell the latter, the reported states stand in.
+/// Returns the configurations and target states, or the reported states if the worker does not serve target states.
 fn read_connectors(client: &Client) -> Result<BTreeMap<String, ExpandedConnector>> {
     let list = |part| Request::get(&["connectors"]).query("expand", part).query("secrets", "hidden");
     let mut connectors: BTreeMap<String, ExpandedConnector> =

@@ -2,7 +2,7 @@
 
 use crate::interfaces::TargetTable;
 
-/// Returns those of the source's columns that the table lacks, or in which it has only nulls.
+/// Returns the source's columns that the table lacks, or in which it has only nulls.
 pub(crate) async fn cleared_columns(table: &dyn TargetTable, excluded: Vec<String>, may_rename: bool) -> Vec<String> {
     let Some(others) = table.other_columns() else { return Vec::new() };
     let mut filled = Vec::new();

@@ -71,7 +71,7 @@ pub(crate) trait Catalog: Send + Sync {
         false
     }
 
-    /// Renames a table without moving its files. Returns `false` if the catalog refuses that.
+    /// Renames a table without moving its files. Returns `false` if the catalog rejects that.
     async fn rename_table(&self, _table: &Table, _to: &TargetName) -> Result<bool> {
         Ok(false)
     }

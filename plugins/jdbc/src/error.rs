@@ -57,7 +57,7 @@ pub struct SqlError {
     number: Option<u16>,
     is_about_tls: bool,
     is_duplicate: bool,
-    /// Whether the database rejects a change of a table, whoever makes it.
+    /// Whether the database rejects a change of a table for every user.
     is_rejected_ddl: bool,
     /// The SQL that fixes the error.
     statement: Option<Box<str>>,

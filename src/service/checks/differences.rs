@@ -27,7 +27,7 @@ pub fn warnings<'a>(differences: impl IntoIterator<Item = (&'a str, Difference)>
     connectors.into_iter().map(warning).collect()
 }
 
-/// Checks the connectors that the caller may see. This resolves no references and reads no files, so it leaves out the
+/// Checks the connectors that the caller may see. This resolves no references and reads no files, so it skips the
 /// settings that have a reference, and the overrides for TLS and logins.
 pub(super) fn check(context: &RequestContext) -> Vec<Check> {
     let registry = context.deps.registry();

@@ -23,7 +23,7 @@ pub(super) struct SizeLimit {
     pub safe_bytes: usize,
     /// A larger event is rejected.
     pub bytes_max: usize,
-    /// The setting behind `bytes_max`.
+    /// The setting that determines `bytes_max`.
     pub setting: &'static str,
     /// The space for each column in the schema.
     pub column_bytes: usize,

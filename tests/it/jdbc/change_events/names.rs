@@ -1,4 +1,4 @@
-//! Tests names that PostgreSQL cannot have, and tables that the target refuses to create.
+//! Tests names that PostgreSQL cannot have, and tables that the target rejects.
 
 use super::*;
 use crate::support::copy_worker::CopyWorker;

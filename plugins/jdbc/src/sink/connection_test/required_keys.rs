@@ -1,4 +1,4 @@
-//! Warns about tables without a key if a MySQL or MariaDB server refuses to create such tables.
+//! Warns about tables without a key if a MySQL or MariaDB server rejects such tables.
 
 use std::collections::{BTreeSet, HashMap};
 

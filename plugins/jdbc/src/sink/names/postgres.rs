@@ -1,6 +1,6 @@
 //! Maps the names that PostgreSQL cannot have to ones that it can. Tables keep these names, so they are a stored format.
 //!
-//! A long name is truncated as the server does it, so that an application can go on using the whole name. The name of a
+//! A long name is truncated as the server does it, so that an application can keep using the whole name. The name of a
 //! system column gets an underscore. If the result is taken, the name gets a hash instead.
 
 use std::collections::HashMap;

@@ -46,7 +46,7 @@ const PROBLEM_AFTER: Duration = Duration::from_secs(60);
 const BEGIN_PUBLICATION: &str = "BEGIN; SET LOCAL idle_in_transaction_session_timeout = '2s'";
 
 /// Returns a row if the server notices a publication while it decodes a transaction that spans it. Earlier minor versions
-/// can go on to drop the changes of later transactions too.
+/// can also drop the changes of later transactions.
 const TOLERATES_OPEN_WRITERS: &str = "\
     SELECT FROM (SELECT current_setting('server_version_num')::int4) s(v) \
     WHERE v >= 170005 OR v BETWEEN 160009 AND 169999 OR v BETWEEN 150013 AND 159999 OR v BETWEEN 140018 AND 149999";

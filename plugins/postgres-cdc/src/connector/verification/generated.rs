@@ -13,13 +13,13 @@ use crate::connector::session::{SqlSession, get};
 use crate::connector::structure::Structure;
 use crate::records::{RecordFactory, TableRecordBuilder};
 
-/// Selects those of the columns `$2` of the table `$1` that the user may read.
+/// Selects the columns `$2` of the table `$1` that the user may read.
 const READABLE_COLUMNS: &str = "\
     SELECT a.attname::text, a.atttypid, a.atttypmod, t.typcategory = 'A' FROM pg_catalog.pg_attribute a \
     JOIN pg_catalog.pg_type t ON t.oid = a.atttypid WHERE a.attrelid = $1 AND a.attname::text = ANY($2) \
     AND pg_catalog.has_column_privilege(a.attrelid, a.attnum, 'SELECT') ORDER BY a.attnum";
 
-/// Appends the columns to those of the shape. It skips one that is hidden, or is computed from a hidden one.
+/// Appends the columns to the shape. It skips one that is hidden, or is computed from a hidden one.
 pub(super) async fn add_columns(
     session: &SqlSession,
     factory: &RecordFactory,
