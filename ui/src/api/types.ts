@@ -229,6 +229,7 @@ export interface ExpandedConnector {
   info?: ConnectorInfo;
   status?: ConnectorStatus;
   change?: ChangeInfo;
+  target_state?: string;
 }
 
 export interface TaskInfo {
