@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 
 use connect_api::tables::TableReporter;
 use connect_api::{Record, SourceRecord};
-use connect_change_events::{ChangeEvent, Phase, Position, Stamper};
+use connect_change_events::{ChangeEvent, PartialTables, Phase, Position, Stamper};
 use parking_lot::Mutex;
 
 use crate::clock::now_nanos;
@@ -22,6 +22,7 @@ const NANOS_PER_MICRO: u64 = 1000;
 pub struct RunTracker {
     first: u64,
     is_filtered: bool,
+    partial_tables: PartialTables,
     current: Mutex<Option<Run>>,
 }
 
@@ -44,7 +45,11 @@ impl RunTracker {
         let first = clock.max(stored.unsigned_abs() + RUNS_PER_TASK);
 
         reporter.set_memo(MEMO_KEY, Some(first.to_string()));
-        RunTracker { first, is_filtered, current: Mutex::default() }
+        RunTracker { first, is_filtered, partial_tables: PartialTables::None, current: Mutex::default() }
+    }
+
+    pub fn with_partial_tables(self, partial_tables: PartialTables) -> RunTracker {
+        RunTracker { partial_tables, ..self }
     }
 
     pub fn has_begun(&self) -> bool {
@@ -54,7 +59,9 @@ impl RunTracker {
     pub fn begin(&self, phase: Phase) {
         let mut current = self.current.lock();
         let number = current.as_ref().map_or(self.first, |run| run.stamper.run() + 1);
-        let stamper = Stamper::new(number, phase, self.is_filtered);
+
+        let mut stamper = Stamper::new(number, phase, self.is_filtered);
+        stamper.partial_tables = self.partial_tables.clone();
 
         *current = Some(Run { stamper, announced_tables: HashSet::new() });
     }
@@ -158,7 +165,7 @@ mod tests {
             marker.attach(&mut record);
             record.headers.push(key_columns_header(&columns));
 
-            let stamp = Some(Stamp { run: runs.first, sequence: 0, is_filtered, phase, position });
+            let stamp = Some(Stamp { run: runs.first, sequence: 0, is_filtered, is_partial: false, phase, position });
             assert_eq!(Stamp::of(&record), stamp);
 
             for header in &mut record.headers {

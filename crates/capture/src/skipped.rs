@@ -24,6 +24,10 @@ impl SkippedOperations {
         self.has(TRUNCATE)
     }
 
+    pub fn has_row_change(&self) -> bool {
+        ["c", "u", "d"].iter().any(|code| self.has(code))
+    }
+
     pub fn has_delete(&self) -> bool {
         self.has(DELETE)
     }

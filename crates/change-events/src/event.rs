@@ -115,6 +115,11 @@ impl<'a> ChangeEvent<'a> {
         text(self.source, "snapshot") == Some("true")
     }
 
+    /// Returns whether the row was read outside the table's first copy.
+    pub fn is_incremental(&self) -> bool {
+        text(self.source, "snapshot") == Some("incremental")
+    }
+
     /// Returns whether this is known to be the last row of the table's snapshot.
     pub fn ends_snapshot(&self) -> bool {
         matches!(text(self.source, "snapshot"), Some("last" | "last_in_data_collection"))

@@ -29,5 +29,5 @@ pub use losses::{encoding_loss, has_computed_default, new_column_loss};
 pub use placeholder::Placeholder;
 pub use plain::to_json;
 pub use shape::{ShapeEvent, TableShape};
-pub use stamp::{Phase, Position, Stamp, Stamper};
+pub use stamp::{PartialTables, Phase, Position, Stamp, Stamper};
 pub use temporal::TimeUnit;

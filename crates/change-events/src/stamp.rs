@@ -1,6 +1,6 @@
 //! Writes and reads the header that places an event in its source's log. See `docs/internals/copies.md`.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fmt::{self, Write as _};
 use std::str::FromStr;
 
@@ -70,6 +70,8 @@ pub struct Stamp {
     pub sequence: u64,
     /// Whether the source may drop events on purpose, which leaves gaps in the sequence.
     pub is_filtered: bool,
+    /// Whether the table is one of the source's [`PartialTables`].
+    pub is_partial: bool,
     pub phase: Phase,
     /// `None` unless the event comes from the log.
     pub position: Option<Position>,
@@ -111,7 +113,9 @@ impl Stamp {
             position => Some(Position::parse(position)?),
         };
 
-        Some(Stamp { run, sequence, is_filtered, phase, position })
+        let is_partial = fields.next() == Some(b"p");
+
+        Some(Stamp { run, sequence, is_filtered, is_partial, phase, position })
     }
 }
 
@@ -126,7 +130,31 @@ impl fmt::Display for Stamp {
             Phase::Current => f.write_str("/")?,
         }
 
-        self.position.map_or(Ok(()), |position| position.fmt(f))
+        if let Some(position) = self.position {
+            position.fmt(f)?;
+        }
+
+        if self.is_partial { f.write_str("/p") } else { Ok(()) }
+    }
+}
+
+/// The tables whose rows or changes a source omits on purpose, because of a custom query or skipped operations. Their
+/// copies differ from them, and a repeated copy may have no markers.
+#[derive(Debug, Clone, Default)]
+pub enum PartialTables {
+    #[default]
+    None,
+    Named(HashSet<String>),
+    All,
+}
+
+impl PartialTables {
+    fn contains(&self, table: &str) -> bool {
+        match self {
+            PartialTables::None => false,
+            PartialTables::Named(tables) => tables.contains(table),
+            PartialTables::All => true,
+        }
     }
 }
 
@@ -134,6 +162,7 @@ impl fmt::Display for Stamp {
 #[derive(Debug, Clone)]
 pub struct Stamper {
     pub phase: Phase,
+    pub partial_tables: PartialTables,
     run: u64,
     is_filtered: bool,
     sequences: HashMap<String, u64>,
@@ -147,7 +176,15 @@ impl Stamper {
         let schema = SchemaBuilder::new(SchemaType::String).build();
         let buffer = BytesMut::with_capacity(BUFFER_BYTES);
 
-        Stamper { phase, run, is_filtered, sequences: HashMap::new(), schema, buffer }
+        Stamper {
+            phase,
+            partial_tables: PartialTables::None,
+            run,
+            is_filtered,
+            sequences: HashMap::new(),
+            schema,
+            buffer,
+        }
     }
 
     pub fn run(&self) -> u64 {
@@ -162,7 +199,8 @@ impl Stamper {
         };
 
         let Stamper { run, is_filtered, phase, .. } = *self;
-        let stamp = Stamp { run, sequence: *next, is_filtered, phase, position };
+        let is_partial = self.partial_tables.contains(table);
+        let stamp = Stamp { run, sequence: *next, is_filtered, is_partial, phase, position };
         *next += 1;
 
         self.buffer.reserve(STAMP_BYTES_MAX);

@@ -122,6 +122,9 @@ pub(crate) struct Table {
     /// copy begins.
     #[serde(skip_serializing_if = "Not::not")]
     pub is_superseded: bool,
+    /// Whether its source omits some rows or changes on purpose, according to the last stamp.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub is_partial: bool,
     /// The last shape that the source has stated.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shape: Option<Arc<AppliedShape>>,

@@ -190,6 +190,7 @@ impl Planner<'_> {
         }
 
         if let Some(stamp) = &stamp {
+            progress.state.tables[event.table].is_partial = stamp.is_partial || stamp.is_filtered;
             self.check_keyless(step, event, stamp);
         }
 

@@ -45,3 +45,23 @@ pub async fn check_swap(pipeline: &Pipeline) {
 async fn table_stays_readable_through_a_swap() {
     check_swap(&Pipeline::managed(&[ORDERS]).await).await;
 }
+
+/// A copy with a custom query has no markers, so it could never replace a table that is kept.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn table_with_a_custom_query_is_filled_again_after_a_swap() {
+    let pipeline = Pipeline::new(&[ORDERS]).await;
+    let options = [
+        "--managed",
+        "--source-setting=snapshot.select.statement.overrides=public.orders",
+        "--source-setting=snapshot.select.statement.overrides.public.orders=SELECT * FROM orders WHERE id > 8",
+    ];
+    pipeline.replicate(&options).await;
+    pipeline.await_target(TOTALS, "1|9").await;
+
+    pipeline.source.run(
+        "BEGIN; DROP TABLE orders; CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders VALUES (1000); COMMIT",
+    );
+
+    pipeline.await_target(TOTALS, "1|1000").await;
+}

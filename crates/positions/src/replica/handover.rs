@@ -73,8 +73,9 @@ impl<S: Store> Replica<S> {
             return Ok(false);
         }
 
+        // Only a copy with markers can replace the table, and a partial one may have none.
         let table = &self.progress(name).state.tables[index];
-        Ok(table.exists && !table.is_absent && table.shape.is_some())
+        Ok(table.exists && !table.is_absent && !table.is_partial && table.shape.is_some())
     }
 
     /// Leaves a table as it is until a repeated copy replaces it with the source table that now has its name.

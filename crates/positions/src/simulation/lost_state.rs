@@ -2,7 +2,7 @@
 
 use connect_api::tables::Difference;
 use connect_change_events::shape::ColumnShape;
-use connect_change_events::{Phase, ShapeEvent, Stamper, TableShape};
+use connect_change_events::{PartialTables, Phase, ShapeEvent, Stamper, TableShape};
 
 use super::source::KEYLESS;
 use super::*;
@@ -219,6 +219,20 @@ async fn change_before_or_beside_the_first_copy_marks_nothing() {
         records.into_iter().for_each(|record| topic.send(record));
 
         let marks = topic.write(&Settings { may_miss_records, ..Settings::new("sink") }).await;
+        assert_eq!(!marks.is_empty(), is_marked, "{marks}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn missing_row_of_a_partial_table_marks_nothing() {
+    for (partial_table, is_marked) in [(KEYLESS, false), (KEYED, true)] {
+        let mut topic = Topic::new(KEYLESS);
+        topic.stamper.partial_tables = PartialTables::Named([partial_table.to_owned()].into());
+
+        topic.send(source::event(KEYLESS, "r", None, Some([1, 1, 1])));
+        topic.send(source::event(KEYLESS, "d", Some([2, 2, 2]), None));
+
+        let marks = topic.write(&Settings::new("sink")).await;
         assert_eq!(!marks.is_empty(), is_marked, "{marks}");
     }
 }

@@ -27,7 +27,8 @@ impl Planner<'_> {
         let this_run = Some(Coverage::Run(stamp.run));
 
         match event.change.operation {
-            // A repair or a new partition adds rows to a table that is complete.
+            // A repair or a new partition says nothing about the table's other rows.
+            Operation::Read if event.change.is_incremental() && event.change.table.is_postgres() => {}
             Operation::Read if table.coverage == Some(Coverage::Always) => {}
             Operation::Read if event.change.ends_snapshot() => table.coverage = Some(Coverage::Always),
             // If this snapshot is interrupted, the same run may stream before it reads the table again.
@@ -40,7 +41,7 @@ impl Planner<'_> {
             Operation::Update | Operation::Delete if [this_run, Some(Coverage::Always)].contains(&table.coverage) => {
                 table.coverage = Some(Coverage::Always);
 
-                let gets_all_rows = !stamp.is_filtered && !self.settings.may_miss_records;
+                let gets_all_rows = !table.is_partial && !self.settings.may_miss_records;
                 if gets_all_rows && self.settings.deletes_stale_rows && !step.work.checked.contains(&table.target) {
                     step.work.checked.push(table.target.clone());
                 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use connect_api::tables::TableReporter;
 use connect_api::{Record, Result};
 use connect_capture::RunTracker;
-use connect_change_events::{CopyMarker, Phase, Position, ShapeEvent};
+use connect_change_events::{CopyMarker, PartialTables, Phase, Position, ShapeEvent};
 
 use super::size;
 use crate::ledger::{Attempt, Entry, Ledger};
@@ -43,7 +43,9 @@ impl Emitter {
         memos: &BTreeMap<String, String>,
         reporter: TableReporter,
     ) -> Emitter {
-        let runs = settings.provides_positions.then(|| RunTracker::new(memos, &reporter, settings.is_filtered));
+        let partial_tables = if settings.skipped.has_row_change() { PartialTables::All } else { PartialTables::None };
+        let new_runs = || RunTracker::new(memos, &reporter, settings.is_filtered).with_partial_tables(partial_tables);
+        let runs = settings.provides_positions.then(new_runs);
         let factory = RecordFactory::new(&settings, flavor, memos, reporter.clone());
         let mut ledger = Ledger::new(&settings, reporter, memos, |name| factory.topic(name));
 

@@ -8,6 +8,7 @@ use connect_capture::{
     NamePatterns, RuleProblem, SkippedOperations, add_error, may_drop_records, mode, patterns, provides_positions,
     provides_shapes,
 };
+use connect_change_events::PartialTables;
 use connect_jdbc::url::ServerConfig;
 
 use super::definition::{
@@ -153,6 +154,14 @@ impl ConnectorSettings {
 
     fn from_config(config: &ParsedConfig, props: &Props) -> Result<ConnectorSettings> {
         ConnectorSettings::read(config, props).map_err(ConnectError::config)
+    }
+
+    pub fn partial_tables(&self) -> PartialTables {
+        if self.events.skipped.has_row_change() || !self.sends_all_updates {
+            return PartialTables::All;
+        }
+
+        PartialTables::Named(self.snapshot.queries.keys().cloned().collect())
     }
 
     fn read(config: &ParsedConfig, props: &Props) -> std::result::Result<ConnectorSettings, String> {

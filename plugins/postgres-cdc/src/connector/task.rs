@@ -137,7 +137,10 @@ impl SourceTask for PostgresConnectorTask {
             ledger.mark_excluded_columns(&records);
         }
 
-        let new_runs = || Arc::new(RunTracker::new(&memos, &ledger.reporter(), settings.is_filtered));
+        let new_runs = || {
+            let runs = RunTracker::new(&memos, &ledger.reporter(), settings.is_filtered);
+            Arc::new(runs.with_partial_tables(settings.partial_tables()))
+        };
         let runs = settings.provides_positions.then(new_runs);
         let failover = SlotFailover::new(&settings.rules.slot, settings.failover, context.health().clone());
 
