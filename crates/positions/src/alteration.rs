@@ -1,6 +1,7 @@
 //! Defines the changes by which a target's table follows the shapes that its source states.
 
 use std::collections::BTreeMap;
+use std::ops::Not;
 use std::sync::Arc;
 
 use connect_change_events::shape::{ColumnShape, CustomType, TableShape, TypeDefinition};
@@ -47,6 +48,9 @@ pub struct AppliedShape {
     /// The names, by ID.
     pub constraints: BTreeMap<u64, String>,
     pub partitions: Vec<u64>,
+    /// Whether this shape or an earlier one has stated a collation. A source before 0.6 states none.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub has_collations: bool,
     /// A hash of the ID, the key, and the names and types of the columns.
     pub layout: u64,
     /// A hash of the whole shape.
@@ -71,6 +75,7 @@ impl AppliedShape {
             enums: enums.cloned().collect(),
             constraints,
             partitions: shape.partitions.iter().map(|partition| partition.id).collect(),
+            has_collations: !shape.collations.is_empty() || previous.is_some_and(|it| it.has_collations),
             layout: hash(&(&shape.id, &shape.key, columns)),
             fingerprint: hash(shape),
         }

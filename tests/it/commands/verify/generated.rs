@@ -110,3 +110,25 @@ async fn key_that_stops_ignoring_case_keeps_its_rows_apart_from_postgres_12() {
     assert_eq!(target.run(COLLATIONS), "word default");
     delete_connectors(&node.url).await;
 }
+
+/// To the sink, a source of 0.5 looks the same as a table without collations.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn collation_stays_if_the_source_has_never_stated_one_from_postgres_12() {
+    let source = Database::create(
+        postgres(),
+        "CREATE TABLE words (id int PRIMARY KEY, word text); INSERT INTO words VALUES (1, 'a')",
+    );
+    let target = Database::create(
+        postgres(),
+        "CREATE COLLATION loose (provider = icu, locale = 'und-u-ks-level2', deterministic = false); \
+         CREATE TABLE words (id int PRIMARY KEY, word text COLLATE loose)",
+    );
+
+    let node = Setup::memory().start().await;
+    source.replicate(&node.url, &target.url(), &["--managed"]).await;
+    node.until("the row has arrived", async || target.run("SELECT count(*) FROM words") == "1").await;
+
+    assert_eq!(target.run(COLLATIONS), "word loose");
+    delete_connectors(&node.url).await;
+}

@@ -33,12 +33,18 @@ impl<'a> Planner<'a> {
         self.collation(column).map(|name| format!(" COLLATE {}", quote(name))).unwrap_or_default()
     }
 
-    /// A column without a stated collation may have another, because an older source states none. However, a
-    /// nondeterministic one would merge rows that the source tells apart.
+    /// An older source states no collations, so a missing statement does not mean the default one.
+    fn source_states_collations(&self) -> bool {
+        let has_stated = self.change.previous.is_some_and(|previous| previous.has_collations);
+
+        self.shares_dialect() && (has_stated || !self.change.shape.collations.is_empty())
+    }
+
+    /// A column without a stated collation may have another, unless that merges rows which the source tells apart.
     pub(super) fn lacks_collation(&self, column: &PlannedColumn<'_>, existing: &ExistingColumn) -> bool {
         match self.collation(column) {
             Some(name) => existing.collation.as_ref() != Some(name),
-            None => existing.is_nondeterministic && self.shares_dialect(),
+            None => existing.is_nondeterministic && self.source_states_collations(),
         }
     }
 
