@@ -11,6 +11,9 @@ use serde::{Deserialize, Serialize};
 use crate::alteration::Alteration;
 use crate::state::{Facts, Recopy, State, TargetName};
 
+/// A row's ID starts with a hash of the sink's name. The rest identifies the partition.
+const OWNER_DIGITS: usize = 16;
+
 /// The stored position of one sink in one partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Row {
@@ -31,6 +34,13 @@ impl Row {
         let tables = State::decode(&self.state).map(|state| state.tables).unwrap_or_default();
 
         !tables.is_empty() && tables.iter().all(|table| table.source.as_table().database != database)
+    }
+
+    /// Returns whether it is a position in the same partition as the row with this ID, whichever sink has written it.
+    pub fn has_log_of(&self, id: &str) -> bool {
+        let log = id.get(OWNER_DIGITS..);
+
+        log.is_some() && self.id.get(OWNER_DIGITS..) == log
     }
 
     /// Returns the offset before which every record is in the target.

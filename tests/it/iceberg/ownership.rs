@@ -84,3 +84,20 @@ async fn sink_that_merges_rows_does_not_wait() {
 
     pipeline.await_target("SELECT count(*) FROM orders", "10").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn sink_with_another_name_continues_the_tables_of_its_topics() {
+    let pipeline = Pipeline::new(&[ORDERS]).await;
+    pipeline.replicate(&[]).await;
+    pipeline.await_equal().await;
+
+    let mut config = pipeline.copy.get(&format!("{SINK}/config")).await;
+    config["name"] = "renamed".into();
+    pipeline.copy.worker.call_ok("DELETE", SINK).await;
+    pipeline.copy.send("PUT", "/connectors/renamed/config", config).await;
+
+    pipeline.source.run("UPDATE orders SET note = 'changed' WHERE id = 1");
+
+    pipeline.await_target("SELECT note FROM orders WHERE id = 1", "changed").await;
+}

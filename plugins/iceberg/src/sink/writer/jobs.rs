@@ -153,13 +153,14 @@ impl Writer {
         Ownership::of(table, &self.shared.settings, |row| self.is_own(row))
     }
 
-    /// Also accepts the position of an ended copy with the same name and source, or of a topic that was created again.
+    /// Also accepts the position of an ended copy with the same name and source, of a topic that was created again, and
+    /// of a sink that has read the same topic under another name.
     fn is_own(&self, row: &Row) -> bool {
         let has_same_names =
             row.connector == self.shared.settings.replica.connector && row.topic == *self.partition.topic;
         let has_other_database = || self.database.as_ref().is_some_and(|database| row.has_other_database(database));
 
-        row.id == self.id || (has_same_names && !has_other_database())
+        row.id == self.id || ((has_same_names || row.has_log_of(&self.id)) && !has_other_database())
     }
 
     /// Fails if another topic of this sink has taken the table first.
