@@ -34,6 +34,19 @@ async fn delete_that_finds_no_row_marks_a_table_without_a_key() {
 }
 
 #[tokio::test]
+async fn rows_of_a_new_partition_are_not_the_first_copy_of_its_table() {
+    let source = [("connector", "postgresql"), ("schema", "public"), ("table", "t"), ("snapshot", "incremental")];
+    let source = structure("source", &source.map(|(name, value)| text(name, value)));
+    let envelope = structure("t.Envelope", &[structure("after", &[int("n", 1)]), source, text("op", "r")]);
+
+    let topics = Topics::of([record("t", &[], envelope.2), event_of("t", "d", &[], &[int("n", 2)])]);
+    let replica = Replica::with(Product::Sqlite, SETTINGS).await;
+    Consumer::caught_up(&replica, &topics).await;
+
+    replica.assert_equal("n", &["1"]).await;
+}
+
+#[tokio::test]
 async fn postgres_publication_of_the_position_table_gets_a_notice() {
     let shop = Shop::new(Product::Postgres).await;
     shop.run("CREATE SCHEMA __connect AUTHORIZATION USER_NAME; GRANT CREATE ON SCHEMA public TO USER_NAME");
