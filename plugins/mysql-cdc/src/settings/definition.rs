@@ -147,7 +147,7 @@ fn records() -> Vec<ConfigKey> {
         key(
             BIGINT_UNSIGNED_MODE,
             Type::String,
-            Medium,
+            Low,
             "The type for BIGINT UNSIGNED: precise (the default) for a Decimal, or long for Debezium's default of \
              int64, in which values from 2^63 on are negative.",
         )
