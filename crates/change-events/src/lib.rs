@@ -5,7 +5,9 @@
 //! * [`Placeholder`] recognizes an omitted value: a large one that an update did not change, and does not repeat.
 //! * [`CopyMarker`], [`InvalidDate`], [`ShapeEvent`] and [`Stamp`] are our additions. Sources write them with this crate
 //!   too.
+//! * [`block`] has many rows in one record, for the topics of `connect-node copy`.
 
+pub mod block;
 mod definition;
 mod event;
 mod field_type;

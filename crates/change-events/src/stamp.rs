@@ -7,6 +7,7 @@ use std::str::FromStr;
 use bytes::BytesMut;
 use connect_api::{ByteString, Header, Record, SchemaAndValue, SchemaBuilder, SchemaRef, SchemaType};
 
+use crate::definition::text_header;
 use crate::source_id::SourceId;
 
 const HEADER: &str = "__position";
@@ -95,6 +96,16 @@ impl Stamp {
     /// follow it.
     pub fn is_announcement(&self) -> bool {
         self.sequence == 0 && matches!(self.phase, Phase::Resumed(_))
+    }
+
+    /// Returns the stamp of the row at this index, given that of its block.
+    #[inline]
+    pub fn of_row(&self, index: usize, position: Option<Position>) -> Stamp {
+        Stamp { sequence: self.sequence.saturating_add(index as u64), position, ..*self }
+    }
+
+    pub fn header(&self) -> Header {
+        text_header(HEADER, &self.to_string())
     }
 
     /// Later versions may append fields.
