@@ -43,7 +43,7 @@ use tracing_subscriber::{Layer, Registry, fmt, reload};
 
 use bounded::RateLimited;
 use edited::Edited;
-use former_names::{current_name, split_targets};
+use former_names::{current_name, overriding_name, split_targets};
 use json::{Content, Enveloped};
 use levels::{JAVA_PLUGIN_TARGET, Levels, TooManyLoggers, effective_level};
 pub(crate) use levels::{Logger, LoggerLevel};
@@ -234,6 +234,10 @@ fn with_defaults(requested: &Targets) -> Targets {
     let default = requested.default_level().unwrap_or(DEFAULT_LEVEL);
     // A stricter global level also applies to the Kafka client.
     let client = KAFKA_CLIENT_LEVELS.map(|(target, level)| (target, level.min(default)));
+
+    let is_overridden = |name: &str| requested.iter().any(|(other, _)| overriding_name(name) == Some(other));
+    let requested: Targets = requested.iter().filter(|(name, _)| !is_overridden(name)).collect();
+
     // Later entries override earlier ones, so put the most specific last.
     let mut expanded: Vec<_> = requested.iter().collect();
     expanded.sort_by_key(|(target, _)| target.len());
@@ -324,7 +328,9 @@ mod tests {
             ("connect_jdbc::postgres=debug", "connect_sql::postgres::guard", true),
             ("connect_jdbc::sink=debug", "connect_sql::database", false),
             ("connect_jdbc=debug,connect_jdbc::database=warn", "connect_sql::database", false),
-            ("connect_jdbc=debug,connect_sql=warn", "connect_sql::database", false),
+            ("connect_jdbc=debug,connect_sql=warn", "connect_sql::database", true),
+            ("connect_jdbc=warn,connect_sql=debug", "connect_sql::database", false),
+            ("connect_jdbc=debug,connect_sql::database=warn", "connect_sql::database", false),
             ("connect_jdbc=debug,connect_sql=warn", "connect_jdbc::source::reader", true),
             ("org.apache.kafka.connect=debug,connect_jdbc=warn", "connect_sql::database", false),
             ("connect_node::requests=debug", "connect_node::service::plugin_calls", true),

@@ -86,6 +86,15 @@ pub(super) const SPLIT: &[(&str, &str)] = &[
     ("connect_storage::config_store", "connect_storage::delegated_writes::requester"),
 ];
 
+/// Former names that a new crate has taken, each with the name that replaced it. In a filter that has both, the second
+/// one controls both crates, as it did before.
+const REUSED: &[(&str, &str)] = &[("connect_sql", "connect_jdbc")];
+
+/// Returns the name that takes precedence over `name` in a filter.
+pub(super) fn overriding_name(name: &str) -> Option<&'static str> {
+    REUSED.iter().find(|(old, _)| *old == name).map(|(_, new)| *new)
+}
+
 /// Returns the former names of renamed crates.
 pub(super) fn former_crates() -> impl Iterator<Item = &'static str> {
     RENAMED.iter().map(|(old, _)| *old).filter(|old| !old.contains("::"))
