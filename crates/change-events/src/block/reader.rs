@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use connect_api::{Bytes, ConnectError, Result, Value};
+use connect_api::{Bytes, ConnectError, Value};
 
 use super::cells::read_fields;
 use super::input::{Fault, Input};
@@ -124,7 +124,7 @@ pub struct BlockDecoder {
 }
 
 impl BlockDecoder {
-    pub fn decode(&mut self, bytes: &Bytes) -> Result<Block> {
+    pub fn decode(&mut self, bytes: &Bytes) -> connect_api::Result<Block> {
         if let Some([version, ..]) = bytes.strip_prefix(MAGIC)
             && *version != VERSION
         {

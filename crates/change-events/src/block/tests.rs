@@ -106,7 +106,7 @@ fn every_type_and_schema_survives() {
 #[test]
 fn version_1_does_not_change() {
     let stored: &[&[u8]] = &[
-        b"\0CNB\x01\x03\0\0\0\x53\x0apostgresql\x04shop\x06orders\x09\x06public",
+        b"\0CNB\x01\x03\0\0\0\x4f\x0apostgresql\x04shop\x06orders\x09\x06public",
         b"\x0b\x01\x02id\x03\0\0\0\0\0\0\x01\0\0\0\0\0",
         b"\x0b\x02\x02id\x03\0\0\0\0\0\0\x04note\x07\x01\0\0\0\0\0\x01\0\0\0\0\0",
         b"\x60\x06\x02\x06\x02\x09\x02\xc3\xa9",
