@@ -30,6 +30,7 @@ pub(super) const AUTO_CREATE: &str = "auto.create";
 pub(super) const AUTO_EVOLVE: &str = "auto.evolve";
 pub(super) const EVOLVE_EXISTING: &str = "auto.evolve.existing.columns";
 pub(super) const SCHEMA_FOLLOW: &str = "schema.follow";
+const KEY_AFTER_SNAPSHOT: &str = "key.after.snapshot";
 const MAX_RETRIES: &str = "max.retries";
 const RETRY_BACKOFF_MS: &str = "retry.backoff.ms";
 const PLACEHOLDER: &str = "unavailable.value.placeholder";
@@ -412,6 +413,13 @@ fn table_keys() -> Vec<ConfigKey> {
             Importance::Medium,
             "With insert.mode=replicate and positions.enable, whether the sink alters, renames and drops its tables as a \
              source with provide.table.shapes states.",
+        ),
+        bool_key(
+            KEY_AFTER_SNAPSHOT,
+            false,
+            Importance::Low,
+            "With schema.follow, whether a large PostgreSQL table that the sink has created gets its primary key after \
+             the rows of the initial snapshot, which is faster. It has no effect on other databases.",
         ),
     ]
 }
