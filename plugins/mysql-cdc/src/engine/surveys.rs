@@ -1,11 +1,13 @@
 //! Reads the catalog, and applies it once the stream has reached that moment.
 
 use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use connect_api::ConnectError;
 use connect_api::tables::{TableState, TableStatus};
 use connect_sql::{ErrorReason, SqlError};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::Result;
@@ -16,7 +18,7 @@ use crate::catalog::{self, CatalogTable};
 use crate::connection_test::server_problem;
 use crate::ledger::{Entry, Ledger};
 use crate::records::WITHHELD;
-use crate::session::Session;
+use crate::session::{Endpoint, Session};
 use crate::settings::{Settings, is_shadow_table};
 use crate::table::{TableDefinition, TableName};
 
@@ -37,19 +39,54 @@ pub(super) struct Survey {
     duration: Duration,
 }
 
+/// What a survey reads from the server.
+struct CatalogState {
+    tables: BTreeMap<TableName, CatalogTable>,
+    logs_cascades: bool,
+    duration: Duration,
+}
+
+impl CatalogState {
+    async fn read(session: &mut Session, settings: &Settings, known: &[TableName]) -> Result<CatalogState> {
+        let started_at = Instant::now();
+        let tables = catalog::survey(session, &settings.tables, known).await?;
+        let logs_cascades = catalog::logs_cascades(session).await?;
+
+        Ok(CatalogState { tables, logs_cascades, duration: started_at.elapsed() })
+    }
+
+    /// Returns `None` after any problem, including a limit on connections.
+    async fn read_in_new_session(
+        endpoint: Endpoint,
+        settings: Arc<Settings>,
+        known: Vec<TableName>,
+    ) -> Option<CatalogState> {
+        let mut session = endpoint.open().await.ok()?;
+        if server_problem(&mut session, &settings.tables).await.ok()?.is_some() {
+            return None;
+        }
+
+        CatalogState::read(&mut session, &settings, &known).await.ok()
+    }
+}
+
 impl Survey {
     pub async fn take(session: &mut Session, settings: &Settings, emitter: &Emitter) -> Result<Survey> {
-        let started_at = Instant::now();
-        let tables = catalog::survey(session, &settings.tables, &emitter.ledger.present_tables()).await?;
+        let state = CatalogState::read(session, settings, &emitter.ledger.present_tables()).await?;
 
-        if !catalog::logs_cascades(session).await? {
+        Ok(Survey::new(state, emitter))
+    }
+
+    fn new(state: CatalogState, emitter: &Emitter) -> Survey {
+        let CatalogState { tables, logs_cascades, duration } = state;
+        if !logs_cascades {
             emitter.ledger.expect_hidden_cascades();
         }
 
         let known = emitter.ledger.entries().map(Entry::name);
         let absent = known.filter(|name| !tables.contains_key(name) || !emitter.selects(name)).cloned().collect();
 
-        Ok(Survey { tables, absent, outdated: HashSet::new(), duration: started_at.elapsed() })
+        Survey { tables, absent, outdated: HashSet::new(), duration }
     }
 
     pub fn has_table(&self, name: &TableName) -> bool {
@@ -65,6 +102,8 @@ impl Survey {
 pub(super) struct Surveys {
     /// The survey that the stream has yet to reach.
     pub pending: Option<Survey>,
+    /// The periodic read of the catalog, if one is running or its result has not been taken.
+    background: JoinSet<Option<CatalogState>>,
     /// The definitions from the catalog that hold at the stream's position.
     definitions: BTreeMap<TableName, TableDefinition>,
     /// The listed tables that are not copied.
@@ -75,8 +114,10 @@ pub(super) struct Surveys {
 }
 
 impl Surveys {
+    /// Cancels a read in the background, which may have preceded the cause of the request.
     pub fn request(&mut self) {
         self.is_requested = true;
+        self.background = JoinSet::new();
     }
 
     pub fn is_requested(&self) -> bool {
@@ -126,14 +167,36 @@ pub(super) async fn check_server(session: &mut Session, settings: &Settings, led
 }
 
 impl Run<'_> {
+    /// The caller then reads the end of the log, at which the survey is applied.
     pub(super) async fn take_survey_if_due(&mut self) -> Result<()> {
-        if self.surveys.is_due() {
+        if self.surveys.is_due() && !self.surveys.is_requested {
+            self.advance_periodic_survey();
+        }
+
+        if self.surveys.is_due() && self.surveys.is_requested {
             check_server(&mut self.session, &self.context.settings, &mut self.emitter.ledger).await?;
 
             self.surveys.is_requested = false;
             self.surveys.pending = Some(Survey::take(&mut self.session, &self.context.settings, self.emitter).await?);
         }
         Ok(())
+    }
+
+    /// Reads the catalog while the stream continues. After a failure, a requested survey finds and reports the cause.
+    fn advance_periodic_survey(&mut self) {
+        if self.surveys.background.is_empty() {
+            let endpoint = self.session.endpoint().clone();
+            let settings = self.context.settings.clone();
+            let known = self.emitter.ledger.present_tables();
+
+            self.surveys.background.spawn(CatalogState::read_in_new_session(endpoint, settings, known));
+        }
+
+        match self.surveys.background.try_join_next() {
+            Some(Ok(Some(state))) => self.surveys.pending = Some(Survey::new(state, self.emitter)),
+            Some(_) => self.surveys.request(),
+            None => {}
+        }
     }
 
     pub(super) fn apply_survey(&mut self, progress: &mut Vec<Progress>) -> Result<()> {
