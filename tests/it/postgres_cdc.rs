@@ -2,6 +2,7 @@
 //! outages. This file holds the helpers that the submodules share.
 
 mod backfill;
+mod catalog_checks;
 mod connection_test;
 mod copies;
 #[cfg(feature = "slow-tests")]

@@ -19,6 +19,7 @@
 //! | `failover` | decides whether standbys get the slot |
 //! | `replay` | verifies after a server restart that the WAL is still the one that the offset belongs to |
 //! | `watch` | detects changes to the publication, and publishes new tables |
+//! | `digest` | shows without stopping the stream that the catalog is unchanged |
 //! | `split` | publishes the partitions of a copy's tables one by one |
 //! | `membership`, `write_safety` | define which tables are published, and which are safe to publish |
 //! | `rule_check`, `ignored` | name the exclusions, masks and settings that have no effect |
@@ -48,6 +49,7 @@ mod connection_test;
 mod copy;
 mod dedup;
 mod definition;
+mod digest;
 mod failover;
 mod filter;
 mod flushed;

@@ -138,6 +138,11 @@ impl Backfill {
         self.report(processor);
     }
 
+    /// Forgets the streamed transactions that `snapshot` sees.
+    pub fn forget_visible(&mut self, snapshot: &MvccSnapshot) {
+        self.streamed.forget_visible(snapshot);
+    }
+
     /// Lists the tables that wait for their turn.
     fn report(&self, processor: &ChangeProcessor) {
         let copied = self.active.as_ref().filter(|copy| !copy.reads_partitions());

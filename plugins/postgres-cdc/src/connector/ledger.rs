@@ -260,7 +260,10 @@ impl TableLedger {
 
         for table in self.state.lock().tables.values_mut() {
             table.snapshot_status.take_if(|_| !copied_tables.contains(&table.name));
-            table.status = statuses.remove(&table.name);
+
+            let status = statuses.remove(&table.name);
+            *table.has_changed.get_mut() |= table.status != status;
+            table.status = status;
             table.report_status();
         }
     }

@@ -54,12 +54,18 @@ pub(super) struct Splitter {
     other_readers: OtherReaders,
     /// The slots that have kept tables in the main publication at the last check.
     blocking_slots: Vec<String>,
+    /// Whether the last check has found a table or a partition in the wrong publication.
+    has_work: bool,
 }
 
 impl Splitter {
     /// Loads what earlier tasks have stored, unless that is done.
     pub async fn load(&mut self, reporter: &TableReporter) -> connect_api::Result<()> {
         self.other_readers.load(reporter).await
+    }
+
+    pub fn has_work(&self) -> bool {
+        self.has_work
     }
 
     /// Creates the publications if a table needs them, and moves the tables that are in the wrong one. `is_streamed`
@@ -74,12 +80,15 @@ impl Splitter {
         is_streamed: bool,
     ) -> Result<Availability> {
         let publication = &settings.publication;
+        self.has_work = false;
         if !publication.is_named_after_slot || existing.has_all_tables {
             return Ok(Availability::Unavailable);
         }
 
         let hierarchy = Hierarchy::new(settings, existing, tables);
         let mut moves = hierarchy.moves();
+        self.has_work =
+            !moves.is_empty() || hierarchy.has_table_to_add() || hierarchy.unwanted_partitions().count() > 0;
 
         // Another reader would lose the table.
         self.blocking_slots.clear();

@@ -1,10 +1,13 @@
 //! Implements the streaming phase, which reads changes from the replication slot until the connection ends.
 
 mod announcements;
+mod background;
+mod checks;
 mod lookups;
 
 use std::collections::{HashSet, VecDeque};
 use std::future::pending;
+use std::sync::Arc;
 use std::time::Duration;
 
 use connect_api::tables::TableStatus;
@@ -13,10 +16,13 @@ use connect_capture::{TaskHealth, now_nanos};
 use connect_sql::ErrorReason;
 use tokio::time::{Instant, sleep, timeout};
 
+use self::background::BackgroundQuery;
+pub(super) use self::checks::{BackgroundCheck, Outcome};
 use super::backfill::Backfill;
 use super::catalog::wal_end;
 use super::chunk::ChunkReader;
 use super::commit_wait::CommitWait;
+use super::digest::CheckedDigests;
 use super::flushed::FlushedLsn;
 use super::incremental::StepOutcome;
 use super::lag::Lag;
@@ -53,7 +59,7 @@ const SESSION_SETTINGS: &str = "\
 /// A replication stream together with a session for catalog queries.
 pub(super) struct StreamReader {
     changes: ChangeStream,
-    catalog_session: SqlSession,
+    catalog_session: Arc<SqlSession>,
     processor: ChangeProcessor,
     /// `None` if incremental snapshots are disabled.
     chunk_reader: Option<ChunkReader>,
@@ -75,6 +81,8 @@ pub(super) struct StreamReader {
     reselect_rows_max: usize,
     /// A survey whose position the stream has yet to reach.
     survey: Option<Survey>,
+    digests: CheckedDigests,
+    background_check: BackgroundQuery<BackgroundCheck>,
     /// (table OID, enum label) pairs that have already triggered a catalog lookup. A label in an old change may no
     /// longer exist, so each is looked up only once.
     checked_enum_labels: HashSet<(u32, String)>,
@@ -86,6 +94,7 @@ pub(super) struct StreamReader {
     lag: Lag,
     /// When to query the end of the WAL next.
     next_wal_poll_at: Instant,
+    wal_end_query: BackgroundQuery<Option<Lsn>>,
     /// The WAL sender process.
     wal_sender: BackendProcess,
     /// When to probe the WAL sender next, if the stream is silent.
@@ -135,7 +144,7 @@ impl StreamReader {
         let now = Instant::now();
         StreamReader {
             changes,
-            catalog_session: session,
+            catalog_session: Arc::new(session),
             processor,
             chunk_reader,
             backfill,
@@ -148,12 +157,15 @@ impl StreamReader {
             definitions_resume_at: None,
             reselect_rows_max: 1,
             survey: None,
+            digests: CheckedDigests::default(),
+            background_check: BackgroundQuery::default(),
             checked_enum_labels: HashSet::new(),
             next_heartbeat_at: now,
             pending_error: None,
             flushed: FlushedLsn::default(),
             lag: Lag::default(),
             next_wal_poll_at: now,
+            wal_end_query: BackgroundQuery::default(),
             wal_sender,
             next_probe_at: now,
             has_probe_failed: false,
@@ -171,7 +183,7 @@ impl StreamReader {
 
     /// Returns the session for catalog queries, or `None` if it is closed or an error is pending.
     pub fn catalog(&self) -> Option<&SqlSession> {
-        Some(&self.catalog_session).filter(|session| self.pending_error.is_none() && !session.is_closed())
+        Some(&*self.catalog_session).filter(|session| self.pending_error.is_none() && !session.is_closed())
     }
 
     pub fn set_added_tables(&mut self, tables: Vec<String>) {
@@ -226,6 +238,7 @@ impl StreamReader {
 
     pub fn set_survey(&mut self, survey: Survey) {
         self.survey = Some(survey);
+        self.digests.on_survey();
     }
 
     /// Applies the survey if all transactions before it have been read.
@@ -285,13 +298,16 @@ impl StreamReader {
         // A closed session may mean that the server is shutting down and waiting for its replication clients. It then
         // rejects the new session, and that error ends the stream.
         if self.catalog_session.is_closed() {
-            self.catalog_session = StreamReader::open_catalog_session(settings).await?;
+            self.catalog_session = Arc::new(StreamReader::open_catalog_session(settings).await?);
             self.changes.end_when_connection_closes(self.catalog_session.io_task());
             reader_mark::set(&self.catalog_session, &settings.rules.slot, &settings.name).await;
         }
         if Instant::now() >= self.next_wal_poll_at {
-            self.poll_wal_end().await;
+            self.poll_wal_end();
             self.check_silence().await?;
+        }
+        if let Some(end) = self.wal_end_query.take_result().flatten() {
+            self.lag.update_wal_end(end, self.processor.offset().resume_lsn(), now_nanos() / NANOS_PER_MICRO);
         }
         self.probe_if_silent().await;
         let mut out = vec![];
@@ -350,7 +366,7 @@ impl StreamReader {
         Ok(())
     }
 
-    /// Returns the next message, or `None` on timeout or when a snapshot or backfill can advance.
+    /// Returns the next message, or `None` on timeout or when a snapshot, a backfill or a check can advance.
     async fn next_message(&mut self) -> Result<Option<Message>> {
         self.start_snapshot_step();
         if let Some(Message { event, .. }) = self.lookahead.front()
@@ -371,6 +387,8 @@ impl StreamReader {
             }
             message = self.changes.next(), if self.lookahead.is_empty() => Ok(Some(message?)),
             () = self.backfill.wait() => Ok(None),
+            () = self.background_check.wait() => Ok(None),
+            () = self.wal_end_query.wait() => Ok(None),
             () = sleep(POLL_TIMEOUT) => Ok(None),
         }
     }
@@ -464,11 +482,13 @@ impl StreamReader {
         }
     }
 
-    /// Queries the end of the WAL. A failure only makes the lag metrics stale.
-    async fn poll_wal_end(&mut self) {
+    /// Starts to query the end of the WAL. A failure only makes the lag metrics stale.
+    fn poll_wal_end(&mut self) {
         self.next_wal_poll_at = Instant::now() + WAL_END_POLL_INTERVAL;
-        if let Ok(Ok(Some(end))) = timeout(POLL_TIMEOUT, wal_end(&self.catalog_session)).await {
-            self.lag.update_wal_end(end, self.processor.offset().resume_lsn(), now_nanos() / NANOS_PER_MICRO);
+
+        if self.wal_end_query.is_idle() {
+            let session = self.catalog_session.clone();
+            self.wal_end_query.start(async move { wal_end(&session).await.ok().flatten() });
         }
     }
 

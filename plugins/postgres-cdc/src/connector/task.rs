@@ -31,7 +31,7 @@ use super::snapshot::SnapshotReader;
 use super::snapshot_tables::{self, Candidates};
 use super::split::publications::Availability;
 use super::startup::{ActiveSource, SourceOpener};
-use super::streaming::StreamReader;
+use super::streaming::{BackgroundCheck, Outcome, StreamReader};
 use super::table_status::statuses;
 use super::watch::{PublicationState, PublicationWatcher};
 use crate::records::RecordFactory;
@@ -326,7 +326,18 @@ impl RunningTask {
                 // One wait covers both steps, so that a check that times out does not end the stall.
                 let _waiting = health.waiting_for_response();
 
-                if streaming.take_due_definitions() || self.watch.is_due(streaming.needs_survey()) {
+                if let Some(check) = streaming.take_background_check() {
+                    let extended = on_background_check(&mut self.watch, check);
+                    self.survey = self.survey.take().or(extended);
+                }
+
+                let is_due = !streaming.has_background_check()
+                    && (streaming.take_due_definitions() || self.watch.is_due(streaming.needs_survey()));
+
+                if is_due && !streaming.start_background_check(&self.opener) {
+                    self.survey.take_if(|survey| survey.extended_to.is_some());
+                    Box::pin(streaming.begin_full_check()).await?;
+
                     if let Some(session) = streaming.catalog()
                         && self.opener.failover.check(session).await?
                     {
@@ -348,7 +359,7 @@ impl RunningTask {
 
                     if streaming.has_survey() {
                         let interval = started_at.elapsed().unwrap_or_default() + self.watch.time_to_next_check();
-                        self.survey.get_or_insert(PendingSurvey { started_at, interval });
+                        self.survey.get_or_insert(PendingSurvey { started_at, interval, extended_to: None });
                     }
                 }
 
@@ -359,9 +370,10 @@ impl RunningTask {
                     self.idle_flush_at = Some(Instant::now() + IDLE_FLUSH_DELAY);
                 }
 
-                if let Some(survey) = self.survey.take_if(|_| !streaming.has_survey() && !streaming.awaits_partitions())
-                {
-                    survey.confirm(&self.opener, streaming);
+                match self.survey.take_if(|survey| survey.is_reached(streaming)) {
+                    Some(survey) if survey.is_outdated(&self.opener, streaming) => self.watch.check_at_once(),
+                    Some(survey) => survey.confirm(&self.opener, streaming),
+                    None => {}
                 }
 
                 self.metrics.set(Some(streaming.lag()));
@@ -447,6 +459,24 @@ fn with_progress(error: &ConnectError, snapshot: &SnapshotReader) -> ConnectErro
         .with_remedy_of(error)
 }
 
+/// Schedules the next check. Returns the extended survey if the catalog is unchanged.
+fn on_background_check(watch: &mut PublicationWatcher, check: BackgroundCheck) -> Option<PendingSurvey> {
+    let BackgroundCheck { started_at, duration, outcome } = check;
+    watch.schedule_next_check(duration);
+
+    match outcome {
+        Outcome::Unchanged { wal_end, .. } => {
+            let interval = started_at.elapsed().unwrap_or_default() + watch.time_to_next_check();
+            Some(PendingSurvey { started_at, interval, extended_to: Some(wal_end) })
+        }
+        Outcome::Postponed => None,
+        Outcome::NeedsFullCheck => {
+            watch.check_at_once();
+            None
+        }
+    }
+}
+
 /// Publishes new tables, and checks the others. Returns whether tables can be split, unless the check is postponed.
 async fn check_publication(
     watch: &mut PublicationWatcher,
@@ -477,9 +507,9 @@ async fn check_publication(
     match check_tables(opener, streaming, &state).await {
         Err(error) if error.reason() == ErrorReason::Unreachable => return Err(error.into()),
         Err(error) => tracing::warn!(%error, "cannot check the tables; will retry"),
-        Ok(()) => {}
+        Ok(()) => streaming.complete_full_check(watch.is_idle()),
     }
-    watch.schedule_next_check(started_at);
+    watch.schedule_next_check(started_at.elapsed());
     Ok(Some(state.splitting))
 }
 

@@ -89,6 +89,8 @@ pub(super) struct PublicationWatcher {
     removed: HashSet<u32>,
     identities: IdentitySetter,
     splitter: Splitter,
+    /// Whether the last check has found a table to publish or to unpublish.
+    has_work: bool,
 }
 
 impl PublicationWatcher {
@@ -114,9 +116,14 @@ impl PublicationWatcher {
         self.next_check_at = None;
     }
 
-    /// Schedules the check after the one that began at `start`.
-    pub fn schedule_next_check(&mut self, start: Instant) {
-        self.next_check_at = Some(Instant::now() + self.interval.max(start.elapsed() * INTERVAL_PER_CHECK_DURATION));
+    /// Schedules the check after one that has taken `duration`.
+    pub fn schedule_next_check(&mut self, duration: Duration) {
+        self.next_check_at = Some(Instant::now() + self.interval.max(duration * INTERVAL_PER_CHECK_DURATION));
+    }
+
+    /// Returns whether the last check has left nothing to do for as long as the catalog stays the same.
+    pub fn is_idle(&self) -> bool {
+        !self.has_work && !self.identities.has_retries() && !self.splitter.has_work()
     }
 
     /// Checks the publication. `committed_backfill` holds the backfill tables of the committed offset.
@@ -130,9 +137,11 @@ impl PublicationWatcher {
     ) -> Result<Option<PublicationState>> {
         let ConnectorSettings { publication, tables: filter, .. } = &opener.settings;
 
+        self.has_work = false;
+
         let start = Instant::now();
         let loaded = load(session, publication).await;
-        self.schedule_next_check(start);
+        self.schedule_next_check(start.elapsed());
         let Some(loaded) = self.or_postpone(loaded, publication)? else { return Ok(None) };
         let (existing, mut all_tables) =
             loaded.ok_or_else(|| publication_changed_error(publication, "it was dropped"))?;
@@ -297,9 +306,13 @@ impl PublicationWatcher {
                     Some(table.not_captured(publication, reason))
                 }
                 None if committed_backfill.contains(&name) => {
+                    self.has_work = true;
                     publish(session, &opener.settings, existing, table, state.splitting).await
                 }
-                None => Some(TableStatus::new(TableState::Pending)),
+                None => {
+                    self.has_work = true;
+                    Some(TableStatus::new(TableState::Pending))
+                }
                 obstacle => obstacle,
             };
 
@@ -335,6 +348,8 @@ impl PublicationWatcher {
         let mut unwanted: Vec<&SelectedTable> =
             unselected.iter().filter(|table| publication.is_dedicated() && is_member(table)).collect();
 
+        self.has_work |= !unwanted.is_empty();
+
         // Another reader keeps a table for as long as that does the application no harm.
         if !unwanted.is_empty() && publication.may_have_other_readers(session).await.unwrap_or(true) {
             unwanted.retain(|table| !table.is_safe());
@@ -347,6 +362,7 @@ impl PublicationWatcher {
             Some((_, hazard)) => !matches!(hazard, WriteHazard::ColumnList | WriteHazard::RowFilter),
         });
 
+        self.has_work |= !unwanted.is_empty();
         let mut has_removed = false;
 
         for table in unwanted {

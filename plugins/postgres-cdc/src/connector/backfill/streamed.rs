@@ -3,6 +3,7 @@
 use connect_sql::Result;
 
 use crate::connector::commit_wait::current_snapshot;
+use crate::connector::incremental::MvccSnapshot;
 use crate::connector::session::{SqlSession, get};
 
 /// How many entries are added between two checks for those that have become visible.
@@ -49,10 +50,13 @@ impl StreamedTransactions {
     pub async fn prune(&mut self, session: &SqlSession) -> Result<()> {
         if self.entries.len() >= self.prune_at {
             let snapshot = current_snapshot(session).await?;
-
-            self.entries.retain(|entry| !snapshot.is_visible(entry.0));
-            self.prune_at = self.entries.len() + PRUNE_INTERVAL;
+            self.forget_visible(&snapshot);
         }
         Ok(())
+    }
+
+    pub fn forget_visible(&mut self, snapshot: &MvccSnapshot) {
+        self.entries.retain(|entry| !snapshot.is_visible(entry.0));
+        self.prune_at = self.entries.len() + PRUNE_INTERVAL;
     }
 }

@@ -40,6 +40,10 @@ struct Attempt {
 }
 
 impl IdentitySetter {
+    pub fn has_retries(&self) -> bool {
+        !self.attempts.is_empty()
+    }
+
     /// Attempts the changes that are due. Returns whether any has succeeded.
     pub async fn apply(
         &mut self,

@@ -1,5 +1,6 @@
 //! Tracks one table, and marks it when its events cannot keep a copy equal.
 
+use std::cell::Cell;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -62,6 +63,8 @@ pub(super) struct TableEntry {
     /// Whether a captured table has left this name.
     pub was_vacated: bool,
     pub partial_identities: PartialIdentities,
+    /// Whether its memo, its status or its structure hash has changed since the last full catalog check began.
+    pub has_changed: Cell<bool>,
     /// The definition with which the last row was sent.
     relation: Option<Arc<Relation>>,
     /// When each fault of single rows was last reported, since the task started or the table was repaired.
@@ -114,6 +117,7 @@ impl TableEntry {
             rename_stated_at: None,
             was_vacated: false,
             partial_identities: PartialIdentities::default(),
+            has_changed: Cell::new(false),
             relation: None,
             row_faults: HashMap::new(),
         }
@@ -163,6 +167,7 @@ impl TableEntry {
         });
 
         self.reporter.set_memo(&self.name, json.filter(|_| self.needs_memo()));
+        self.has_changed.set(true);
     }
 
     pub fn report_status(&self) {

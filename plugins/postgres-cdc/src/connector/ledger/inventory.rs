@@ -157,7 +157,9 @@ impl Inventory {
 
             let table = ledger.entry(state, &table_name(&name));
             let hash = self.hashes.get(&oid).copied();
-            table.is_defined &= std::mem::replace(&mut table.structure_hash, hash) == hash && table.layout().is_stated;
+            let has_same_hash = std::mem::replace(&mut table.structure_hash, hash) == hash;
+            table.is_defined &= has_same_hash && table.layout().is_stated;
+            *table.has_changed.get_mut() |= !has_same_hash;
 
             if table.layout().columns != columns || table.layout().last_column < last_column {
                 table.follow_columns(columns, at);

@@ -235,6 +235,25 @@ impl Survey {
     }
 }
 
+impl TableLedger {
+    /// Returns whether a table has changed since [`TableLedger::forget_changes`], or has the status of a snapshot.
+    pub fn has_changed(&self) -> bool {
+        self.state.lock().tables.values().any(|table| table.has_changed.get() || table.snapshot_status.is_some())
+    }
+
+    pub fn forget_changes(&self) {
+        self.state.lock().tables.values().for_each(|table| table.has_changed.set(false));
+    }
+
+    /// Returns whether a definition is due, or the stream has altered a table in a way that no survey has seen.
+    pub fn awaits_survey(&self) -> bool {
+        let state = self.state.lock();
+        let has_undefined_table = state.tables.values().any(|table| !table.is_defined && table.memo.shape.is_some());
+
+        (self.options.is_for_copy && has_undefined_table) || !state.journal.altering_transactions.is_empty()
+    }
+}
+
 /// Returns the parts of these tables that may have rows.
 pub(in crate::connector) async fn filled_parts(session: &SqlSession, shapes: &[&Shape]) -> HashSet<u32> {
     let parts: Vec<u32> = shapes.iter().flat_map(|shape| shape.parts.keys().copied()).collect();

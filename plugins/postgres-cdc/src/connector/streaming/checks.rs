@@ -1,0 +1,130 @@
+//! Replaces the catalog check with a [digest](crate::connector::digest) for as long as nothing changes.
+//!
+//! The stream may pass the position of such a background check before its result arrives. The result is therefore never
+//! applied to the ledger. It only shows that the last survey still holds, and anything else leads to a full check.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use connect_api::Result;
+use connect_api::tables::TableState;
+use connect_sql::ErrorReason;
+use futures_util::future::join4;
+use tokio::time::Instant;
+
+use super::StreamReader;
+use crate::connector::catalog::wal_end;
+use crate::connector::commit_wait::current_snapshot;
+use crate::connector::digest::CatalogDigest;
+use crate::connector::incremental::MvccSnapshot;
+use crate::connector::session::SqlSession;
+use crate::connector::settings::ConnectorSettings;
+use crate::connector::startup::SourceOpener;
+use crate::stream::Lsn;
+
+pub(in crate::connector) struct BackgroundCheck {
+    pub started_at: SystemTime,
+    pub duration: Duration,
+    pub outcome: Outcome,
+}
+
+pub(in crate::connector) enum Outcome {
+    /// The catalog is the same as at the last full check.
+    Unchanged { wal_end: Lsn, snapshot: MvccSnapshot },
+    /// A catalog is locked, so a full check would only hold up the stream.
+    Postponed,
+    /// Something has changed or failed. The full check finds out what, and reports it.
+    NeedsFullCheck,
+}
+
+impl StreamReader {
+    pub fn has_background_check(&self) -> bool {
+        !self.background_check.is_idle()
+    }
+
+    /// Returns false if only a full check will do.
+    pub fn start_background_check(&mut self, opener: &Arc<SourceOpener>) -> bool {
+        let Some(expected) = self.expected_digest(&opener.settings) else { return false };
+        let opener = opener.clone();
+        let session = self.catalog_session.clone();
+
+        self.background_check.start(async move {
+            let _waiting = opener.health.waiting_for_response();
+            let started_at = SystemTime::now();
+            let start = Instant::now();
+            let outcome = compare(&session, &opener, expected).await;
+
+            BackgroundCheck { started_at, duration: start.elapsed(), outcome }
+        });
+        true
+    }
+
+    pub fn take_background_check(&mut self) -> Option<BackgroundCheck> {
+        let check = self.background_check.take_result()?;
+
+        match &check.outcome {
+            Outcome::Unchanged { snapshot, .. } => self.backfill.forget_visible(snapshot),
+            Outcome::Postponed => {}
+            Outcome::NeedsFullCheck => self.digests.require_full_check(),
+        }
+        Some(check)
+    }
+
+    /// Returns whether the task has work for a full check, even if the catalog is unchanged.
+    pub fn needs_full_check(&self, settings: &ConnectorSettings) -> bool {
+        self.expected_digest(settings).is_none()
+    }
+
+    fn expected_digest(&self, settings: &ConnectorSettings) -> Option<CatalogDigest> {
+        let expected = self.digests.expected(self.has_survey())?;
+        let ledger = self.processor.ledger();
+
+        let is_copying = self.has_rows_to_copy(settings)
+            || self.awaits_partitions()
+            || ledger.reporter().has_state(TableState::awaits_rows);
+        let awaits_survey = !self.is_survey_complete || self.needs_survey() || ledger.awaits_survey();
+        let has_work = is_copying || ledger.has_changed() || (awaits_survey && !self.has_survey());
+
+        (self.catalog().is_some() && !has_work).then_some(expected)
+    }
+
+    /// Must precede the queries of a full check, so that any change which they miss leads to another digest.
+    pub async fn begin_full_check(&mut self) -> Result<()> {
+        self.digests.require_full_check();
+        let Some(session) = self.catalog() else { return Ok(()) };
+
+        let digest = match CatalogDigest::load(session).await {
+            Ok(digest) => Some(digest),
+            Err(error) if error.reason() == ErrorReason::Unreachable => return Err(error.into()),
+            Err(error) => {
+                tracing::debug!(%error, "cannot read the digest of the catalog; checking it in full");
+                None
+            }
+        };
+
+        self.digests.on_begin(digest);
+        self.processor.ledger().forget_changes();
+        Ok(())
+    }
+
+    /// `is_idle` says that the check has left nothing to retry.
+    pub fn complete_full_check(&mut self, is_idle: bool) {
+        self.digests.on_complete(is_idle);
+    }
+}
+
+async fn compare(session: &SqlSession, opener: &SourceOpener, expected: CatalogDigest) -> Outcome {
+    let must_alter_slot = opener.failover.check(session);
+    let responses = join4(must_alter_slot, CatalogDigest::load(session), current_snapshot(session), wal_end(session));
+
+    match responses.await {
+        (Ok(false), Ok(digest), Ok(snapshot), Ok(Some(wal_end))) if digest == expected => {
+            Outcome::Unchanged { wal_end, snapshot }
+        }
+        (Ok(false), Err(error), ..) if error.reason() == ErrorReason::Contention => {
+            tracing::warn!(%error, "cannot check the catalog; will retry");
+            Outcome::Postponed
+        }
+        _ => Outcome::NeedsFullCheck,
+    }
+}
