@@ -10,7 +10,7 @@ use crate::table::TableName;
 pub type Result<T> = std::result::Result<T, SqlError>;
 
 /// Our own SQLSTATE for a failed [`Guard`](crate::write::Guard), in the class of transaction rollbacks.
-pub(crate) const FENCED: &str = "40Z01";
+const FENCED: &str = "40Z01";
 const INSUFFICIENT_PRIVILEGE: &str = "42501";
 
 /// What lets a MySQL or MariaDB server that requires primary keys have a table without one.

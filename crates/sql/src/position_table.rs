@@ -172,16 +172,17 @@ impl PositionTable {
     pub fn guard(&self, dialect: Dialect, rows: &[(i64, Row)]) -> Guard {
         let table = dialect.quote_table(&self.name);
 
-        let sql = match dialect.product {
-            _ if rows.is_empty() => format!("UPDATE {table} SET token = token WHERE 1 = 0"),
-            Product::MySql => update_by_cases(&table, rows),
-            Product::Postgres | Product::Sqlite => update_from_values(&table, rows),
+        let (sql, arrays) = match dialect.product {
+            _ if rows.is_empty() => (format!("UPDATE {table} SET token = token WHERE 1 = 0"), vec![]),
+            Product::Postgres => update_from_arrays(&table, rows),
+            Product::MySql => (update_by_cases(&table, rows), vec![]),
+            Product::Sqlite => (update_from_values(&table, rows), vec![]),
         };
 
         let ids: Vec<String> = rows.iter().map(|(_, row)| literal(&row.id)).collect();
         let selection = format!("{table} WHERE id IN ({})", ids.join(","));
 
-        Guard { sql, rows: rows.len() as u64, selection, checked_tables: Vec::new() }
+        Guard { sql, arrays, rows: rows.len() as u64, selection, checked_tables: Vec::new() }
     }
 
     /// Returns a prelude that locks a row and checks its token, but leaves it unchanged.
@@ -191,7 +192,8 @@ impl PositionTable {
         let replace = |old: i64, new: i64| format!("UPDATE {table} SET token = {new} {filter} AND token = {old}");
 
         let selection = format!("{table} {filter}");
-        let guard = Guard { sql: replace(token, !token), rows: 1, selection, checked_tables: Vec::new() };
+        let sql = replace(token, !token);
+        let guard = Guard { sql, arrays: Vec::new(), rows: 1, selection, checked_tables: Vec::new() };
         Prelude { guard: Some(guard), statements: vec![replace(!token, token)] }
     }
 
@@ -213,6 +215,25 @@ impl PositionTable {
     fn add_context(&self, error: SqlError) -> SqlError {
         error.into_non_row_error().with_context(format_args!("table {}", self.name))
     }
+}
+
+/// The text of this statement does not depend on the rows, so it can be prepared.
+fn update_from_arrays(table: &str, rows: &[(i64, Row)]) -> (String, Vec<(&'static str, Vec<Value>)>) {
+    let column = |value: fn(&(i64, Row)) -> Value| rows.iter().map(value).collect();
+    let arrays = vec![
+        ("text", column(|(_, row)| encoded(&row.id).into())),
+        ("bigint", column(|(expected, _)| Value::Int64(*expected))),
+        ("bigint", column(|(_, row)| Value::Int64(row.token))),
+        ("bigint", column(|(_, row)| Value::Int64(row.next_offset))),
+        ("text", column(|(_, row)| encoded(&row.state).into())),
+    ];
+
+    let sql = format!(
+        "UPDATE {table} SET token = v.c3, next_offset = v.c4, state = v.c5 \
+         FROM (SELECT unnest($1), unnest($2), unnest($3), unnest($4), unnest($5)) AS v(c1, c2, c3, c4, c5) \
+         WHERE id = v.c1 AND token = v.c2"
+    );
+    (sql, arrays)
 }
 
 fn update_from_values(table: &str, rows: &[(i64, Row)]) -> String {
@@ -249,8 +270,12 @@ fn update_by_cases(table: &str, rows: &[(i64, Row)]) -> String {
     )
 }
 
+fn encoded(text: &str) -> String {
+    utf8_percent_encode(text, ENCODED).collect()
+}
+
 fn literal(text: &str) -> String {
-    format!("'{}'", utf8_percent_encode(text, ENCODED))
+    format!("'{}'", encoded(text))
 }
 
 fn parse_row(values: &[Value]) -> Option<Row> {

@@ -5,29 +5,35 @@ mod batching;
 mod catalog;
 mod columns;
 mod copy;
+mod copy_format;
 mod decode;
 mod element;
 mod encode;
 mod errors;
 mod guard;
 mod params;
+mod pooler;
 mod probe;
 mod read;
 mod session;
+mod statement_cache;
 mod text_reader;
 mod tls;
 mod transaction;
 mod write;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use futures_util::future::{OptionFuture, join};
 use tokio::task::AbortHandle;
 use tokio_postgres::config::{ChannelBinding, SslMode, TargetSessionAttrs};
 use tokio_postgres::{Client, Config};
 
 use self::batching::BatchPlanner;
 use self::copy::Copier;
+use self::session::SessionState;
+use self::statement_cache::StatementCache;
 use crate::error::{ErrorReason, Result, SqlError};
 use crate::settings::Settings;
 use crate::url::{JdbcUrl, ServerConfig, TlsMode};
@@ -60,6 +66,8 @@ pub(crate) struct Connection {
     is_reading: bool,
     copier: Copier,
     planner: BatchPlanner,
+    session: SessionState,
+    statements: StatementCache,
     /// Distinguishes this server from other replicas behind the same address. See [`probe::server_identity`].
     server_id: Option<String>,
 }
@@ -76,8 +84,13 @@ impl Connection {
     pub async fn open(settings: &Arc<Settings>, server: &ServerConfig) -> Result<Connection> {
         let (client, driver) = connect_postgres(server).await?;
         let mut connection = Connection::new(client, driver, settings);
-        let server_id = tokio::time::timeout(server.connect_timeout, probe::server_identity(&connection.client)).await;
-        connection.server_id = server_id.ok().flatten();
+
+        let session = OptionFuture::from(settings.is_replica.then(|| session::set_up_replica(&connection.client)));
+        let requests = join(probe::server_identity(&connection.client), session);
+        let (server_id, session) = tokio::time::timeout(server.connect_timeout, requests).await.unwrap_or_default();
+
+        connection.server_id = server_id;
+        connection.session = session.unwrap_or_default();
         Ok(connection)
     }
 
@@ -89,6 +102,8 @@ impl Connection {
             is_reading: false,
             copier: Copier::default(),
             planner: BatchPlanner::default(),
+            session: SessionState::default(),
+            statements: StatementCache::new(Instant::now()),
             server_id: None,
         }
     }
@@ -121,6 +136,9 @@ impl Connection {
     }
 
     pub async fn execute(&mut self, statements: &[String]) -> Result<()> {
+        // The statements may change or replace any table.
+        self.planner.clear();
+
         let settings = session::local_settings(&self.settings);
         for statement in statements {
             // `SET LOCAL` settings last for one transaction. Send them in the same request as the statement, so that

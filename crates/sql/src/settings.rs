@@ -40,6 +40,8 @@ pub struct Settings {
     /// Whether sessions write rows that another database has checked. They then skip foreign keys and, on PostgreSQL,
     /// triggers.
     pub is_replica: bool,
+    /// Whether the sink creates and alters the tables itself, so that others rarely change them.
+    pub owns_tables: bool,
     /// Whether the sink has seen a field with PostgreSQL's own text, which sessions must parse as the source wrote it.
     pub has_server_text: Arc<AtomicBool>,
     /// The time scale of the checks that a connection is still alive while waiting for a response. It is checked twice
@@ -64,6 +66,7 @@ impl Settings {
             create_if_missing: true,
             lock_timeout: None,
             is_replica: false,
+            owns_tables: false,
             has_server_text: Arc::default(),
             probe_interval: Duration::from_secs(20),
             health: HealthReporter::default(),

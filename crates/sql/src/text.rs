@@ -115,7 +115,10 @@ pub fn write_time(out: &mut String, micros: i64) -> fmt::Result {
 
 /// Appends two hexadecimal digits per byte.
 pub fn write_hex(out: &mut String, bytes: &[u8]) -> fmt::Result {
-    bytes.iter().try_for_each(|byte| write!(out, "{byte:02x}"))
+    const DIGITS: &[u8; 16] = b"0123456789abcdef";
+
+    let mut digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
+    digits.try_for_each(|digit| out.write_char(DIGITS[usize::from(digit)].into()))
 }
 
 /// Appends a PostgreSQL array literal such as `{"a","b",NULL}`.

@@ -22,6 +22,9 @@ pub const MISSING_ROW: &str = "40Z02";
 #[derive(Debug, Clone)]
 pub struct Guard {
     pub sql: String,
+    /// The parameters of `sql`, which only PostgreSQL has. Each is the type and the values of one column of the rows.
+    #[cfg_attr(not(feature = "postgres"), allow(dead_code))]
+    pub arrays: Vec<(&'static str, Vec<Value>)>,
     pub rows: u64,
     /// The table and the `WHERE` clause that select those rows.
     #[cfg_attr(not(feature = "postgres"), allow(dead_code))]
@@ -132,21 +135,31 @@ impl<'a> Write<'a> {
     /// Returns the last row for each key, because a PostgreSQL statement cannot change a row twice. The rows are sorted
     /// by key, so that tasks that write the same keys do not deadlock. For an insert, returns all rows in record order.
     pub fn last_row_per_key(&self) -> Vec<&'a [&'a Value]> {
-        let mut rows: Vec<&'a [&'a Value]> = self.rows().collect();
-        if self.action != WriteAction::Insert {
-            // The sort is stable, so rows with the same key stay in record order.
-            rows.sort_by(|one, other| self.sort_keys(one).cmp(self.sort_keys(other)));
-            rows.dedup_by(|later, row| {
-                let (key, later_key) = (self.row_key(row), self.row_key(later));
-                // In SQL, null never equals null, so rows with a null in their key are never duplicates.
-                let is_replaced = key == later_key && !key.iter().any(|value| value.is_null());
-                if is_replaced {
-                    *row = *later;
-                }
-                is_replaced
-            });
+        if self.action == WriteAction::Insert {
+            return self.rows().collect();
         }
-        rows
+
+        // The first key column decides most comparisons, which then need not read the rows.
+        let mut rows: Vec<_> = self.rows().map(|row| (self.sort_keys(row).next(), row)).collect();
+        let other_keys = |row| self.sort_keys(row).skip(1);
+
+        // The sort is stable, so rows with the same key stay in record order.
+        rows.sort_by(|one, other| one.0.cmp(&other.0).then_with(|| other_keys(one.1).cmp(other_keys(other.1))));
+        rows.dedup_by(|later, earlier| {
+            let is_replaced = later.0 == earlier.0 && self.replaces(later.1, earlier.1);
+            if is_replaced {
+                earlier.1 = later.1;
+            }
+            is_replaced
+        });
+        rows.into_iter().map(|(_, row)| row).collect()
+    }
+
+    fn replaces(&self, later: &[&'a Value], row: &[&'a Value]) -> bool {
+        let (key, later_key) = (self.row_key(row), self.row_key(later));
+
+        // In SQL, null never equals null, so rows with a null in their key are never duplicates.
+        key == later_key && !key.iter().any(|value| value.is_null())
     }
 
     /// Splits an update so that no part has two keys that differ only in case. The database may treat such keys as
@@ -203,7 +216,7 @@ impl<'a> Write<'a> {
         &row[..self.keys.len().min(row.len())]
     }
 
-    fn sort_keys<'r>(&self, row: &'r [&'a Value]) -> impl Iterator<Item = SortKey<'r>> {
+    fn sort_keys<'r>(&self, row: &'r [&'a Value]) -> impl Iterator<Item = SortKey<'r>> + use<'r, 'a> {
         self.row_key(row).iter().map(|value| SortKey::new(value))
     }
 }

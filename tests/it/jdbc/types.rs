@@ -3,6 +3,7 @@
 mod batching;
 mod copies;
 mod environment;
+mod prepared;
 
 use connect_api::{Bytes, Decimal, Value};
 use connect_node::sql::{Database, ErrorReason, JdbcUrl, Result, Settings, Table, TableName, Write, WriteAction, Zone};

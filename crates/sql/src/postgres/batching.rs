@@ -4,7 +4,7 @@
 //! of each key matters. Triggers, rules, cascading foreign keys and sequences also observe the other rows and their
 //! order.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use tokio_postgres::types::{ToSql, Type};
@@ -21,6 +21,8 @@ use crate::write::{Write, WriteAction};
 const CACHE_DURATION_FACTOR: u32 = 20;
 const MIN_CACHE_DURATION: Duration = Duration::from_millis(50);
 const MAX_CACHE_DURATION: Duration = Duration::from_secs(1);
+/// How long side effects are cached if the sink [owns its tables](Settings::owns_tables).
+const OWNED_CACHE_DURATION: Duration = Duration::from_secs(10);
 
 /// Bits of `pg_trigger.tgtype`.
 const BEFORE_EACH_ROW: i32 = 1 | 2;
@@ -98,18 +100,19 @@ impl SideEffects {
 /// sink notices new triggers.
 #[derive(Default)]
 pub(super) struct BatchPlanner {
-    /// Each entry includes its expiry time. The effects are `None` if the server lacks PostgreSQL's catalogs.
-    tables: HashMap<TableName, (Option<SideEffects>, Instant)>,
+    /// The effects are `None` if the server lacks PostgreSQL's catalogs.
+    tables: HashMap<TableName, Option<SideEffects>>,
+    /// When all entries expire.
+    expiry: Option<Instant>,
+    /// The owned tables that have been written since the entries last expired. They are looked up again together,
+    /// because a lookup for each would delay as many transactions.
+    written: HashSet<TableName>,
 }
 
 impl BatchPlanner {
     /// Returns the batching of each write, after at most one lookup.
     pub async fn plan(&mut self, client: &Client, settings: &Settings, writes: &[Write<'_>]) -> Result<Vec<Batching>> {
-        let now = Instant::now();
-        self.tables.retain(|_, (_, expiry)| *expiry > now);
-
-        let is_unknown = |write: &&Write<'_>| write.rows().len() > 1 && !self.tables.contains_key(&write.table.name);
-        let unknown: BTreeSet<&TableName> = writes.iter().filter(is_unknown).map(|write| &write.table.name).collect();
+        let unknown = self.tables_to_look_up(writes, settings.owns_tables, Instant::now());
         if !unknown.is_empty() {
             self.look_up(client, settings, unknown).await?;
         }
@@ -117,7 +120,31 @@ impl BatchPlanner {
         Ok(writes.iter().map(|write| self.batching(write)).collect())
     }
 
-    async fn look_up(&mut self, client: &Client, settings: &Settings, tables: BTreeSet<&TableName>) -> Result<()> {
+    pub fn clear(&mut self) {
+        *self = BatchPlanner::default();
+    }
+
+    fn tables_to_look_up(&mut self, writes: &[Write<'_>], are_owned: bool, now: Instant) -> BTreeSet<TableName> {
+        let mut unknown = BTreeSet::new();
+
+        if self.expiry.is_some_and(|expiry| expiry <= now) {
+            unknown.extend(std::mem::take(self).written);
+        }
+
+        for write in writes {
+            let table = &write.table.name;
+
+            if write.rows().len() > 1 && !self.tables.contains_key(table) {
+                unknown.insert(table.clone());
+            }
+            if are_owned && self.expiry.is_some() && !self.written.contains(table) {
+                self.written.insert(table.clone());
+            }
+        }
+        unknown
+    }
+
+    async fn look_up(&mut self, client: &Client, settings: &Settings, tables: BTreeSet<TableName>) -> Result<()> {
         let start = Instant::now();
         let quoted: Vec<String> = tables.iter().map(|table| settings.dialect().quote_table(table)).collect();
 
@@ -130,12 +157,19 @@ impl BatchPlanner {
             }
         };
 
-        let duration = (start.elapsed() * CACHE_DURATION_FACTOR).clamp(MIN_CACHE_DURATION, MAX_CACHE_DURATION);
-        let expiry = Instant::now() + duration;
-
-        let mut effects = effects.into_iter();
-        self.tables.extend(tables.into_iter().map(|table| (table.clone(), (effects.next(), expiry))));
+        let duration = match settings.owns_tables {
+            true => OWNED_CACHE_DURATION,
+            false => (start.elapsed() * CACHE_DURATION_FACTOR).clamp(MIN_CACHE_DURATION, MAX_CACHE_DURATION),
+        };
+        self.store(tables, effects, Instant::now() + duration);
         Ok(())
+    }
+
+    fn store(&mut self, tables: BTreeSet<TableName>, effects: Vec<SideEffects>, expiry: Instant) {
+        let mut effects = effects.into_iter();
+
+        self.tables.extend(tables.into_iter().map(|table| (table, effects.next())));
+        self.expiry.get_or_insert(expiry);
     }
 
     fn batching(&self, write: &Write<'_>) -> Batching {
@@ -143,7 +177,7 @@ impl BatchPlanner {
 
         match self.tables.get(&write.table.name) {
             _ if write.rows().len() < 2 => Batching::Merged,
-            Some((Some(effects), _)) => effects.batching(write.action, is_written),
+            Some(Some(effects)) => effects.batching(write.action, is_written),
             _ if write.action == WriteAction::DeleteOne => Batching::PerRow,
             _ => Batching::Ordered,
         }
@@ -166,8 +200,37 @@ async fn fetch_side_effects(client: &Client, settings: &Settings, tables: &[Stri
 
 #[cfg(test)]
 mod tests {
+    use connect_api::Value;
+
     use super::Batching::{Merged, Ordered, PerRow};
     use super::*;
+    use crate::table::Table;
+
+    /// Returns the tables that are looked up for a write at each of these seconds.
+    fn lookups(are_owned: bool, writes: &[(u64, &str)]) -> Vec<String> {
+        let (mut planner, start) = (BatchPlanner::default(), Instant::now());
+
+        let look_up = |(seconds, name): &(u64, &str)| {
+            let table = Table { name: TableName::new(None, *name), columns: vec![], primary_key: vec![] };
+            let values = [&Value::Null; 2];
+            let write = Write { table: &table, action: WriteAction::Insert, keys: &[], non_keys: &[], values: &values };
+
+            let now = start + Duration::from_secs(*seconds);
+            let tables = planner.tables_to_look_up(&[write], are_owned, now);
+            let names = tables.iter().map(|table| &*table.name).collect();
+            planner.store(tables, vec![], now + OWNED_CACHE_DURATION);
+            names
+        };
+        writes.iter().map(look_up).collect()
+    }
+
+    #[test]
+    fn owned_tables_are_looked_up_again_together_while_they_are_written() {
+        let writes = [(0, "a"), (1, "b"), (2, "a"), (10, "a"), (11, "b"), (20, "c")];
+
+        assert_eq!(lookups(true, &writes), ["a", "b", "", "ab", "", "bc"]);
+        assert_eq!(lookups(false, &writes), ["a", "b", "", "a", "b", "c"]);
+    }
 
     #[test]
     fn rows_are_merged_unless_something_observes_them() {

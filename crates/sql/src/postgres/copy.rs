@@ -1,5 +1,8 @@
 //! Performs large inserts with `COPY`, which takes about 25% less server time.
 //!
+//! Rows are sent while the later ones are encoded. If one of them needs a cast, the copy ends before it, and an
+//! `INSERT` in the same transaction writes the rest.
+//!
 //! `COPY` behaves differently from `INSERT` if the table has rules or row security, is a view, or generates a column
 //! itself. It does not check the domain of an omitted column. Its binary format is also untyped: if a column's type has
 //! changed since the table definition was loaded, the bytes of an integer could be read as a float. All of these
@@ -19,17 +22,19 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::{SinkExt, future};
-use tokio::sync::oneshot;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, CopyInSink, Error, Statement};
 
-use super::element::{ElementType, FieldBuffer};
+use super::batching::Batching;
+use super::copy_format::CopyFormat;
+use super::element::FieldBuffer;
 use super::errors::to_sql_error;
+use super::write::{PreparedWrite, overrides_identities, prepare};
 use crate::error::Result;
 use crate::settings::Settings;
 use crate::table::{Column, TableName};
 use crate::write::Write;
-use crate::zone::Zone;
 
 /// The server time that a copy saves per row, compared to an insert.
 const SAVED_PER_ROW: Duration = Duration::from_nanos(600);
@@ -42,21 +47,22 @@ const PINGS: usize = 5;
 /// The chunk size for copy data. The server processes one chunk while the next ones are in transit.
 const MESSAGE_BYTES: usize = 64 * 1024;
 
-/// Checks that `COPY` is equivalent to `INSERT` for a table. `$1` is the quoted table name, and `$2` lists `TYPE:NAME`
-/// for each written column.
+/// Checks that `COPY` is equivalent to `INSERT` for a table. `$1` is the quoted table name, `$2` lists `TYPE:NAME` for
+/// each written column, and `$3` says that an insert would override identities. A domain counts as the type below it.
 const COPY_MATCHES_INSERT: &str = "\
     SELECT c.relkind IN ('r', 'p') AND NOT c.relhasrules AND NOT c.relrowsecurity \
     AND pg_catalog.has_table_privilege(c.oid, 'INSERT') AND (\
-    SELECT bool_and(t.typtype <> 'd') AND $2 <@ array_agg(pg_catalog.format_type(a.atttypid, -1) || ':' || a.attname) \
-    FILTER (WHERE a.attidentity <> 'a') \
-    FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type t ON t.oid = a.atttypid WHERE a.attrelid = c.oid) \
+    SELECT bool_and(typtype <> 'd' OR entry = ANY ($2)) AND $2 <@ array_agg(entry) \
+    FILTER (WHERE $3 OR attidentity <> 'a') FROM (SELECT t.typtype, a.attidentity, \
+    pg_catalog.format_type(coalesce(nullif(t.typbasetype, 0::oid), t.oid), -1) || ':' || a.attname AS entry \
+    FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type t ON t.oid = a.atttypid WHERE a.attrelid = c.oid) a) \
     FROM pg_catalog.pg_class c WHERE c.oid = pg_catalog.to_regclass($1)::oid";
 
 /// Why a copy has written nothing. The caller then repeats the transaction with inserts, which either write the rows or
 /// report the error.
 pub(super) enum CopyFailure {
-    /// A value needs a cast to fit its column.
-    NeedsCast,
+    /// A value cannot be written to its column.
+    InvalidValue,
     /// The table is not suitable for `COPY`, or the table check failed.
     Unsupported,
     /// The copy itself failed. The session must not be used again.
@@ -85,15 +91,13 @@ impl Copier {
         }
 
         let columns = write.columns()?;
-        // Check the first row before contacting the server. A value that needs a cast usually occurs in every row.
-        let first_row = Write { values: &write.values[..columns.len()], ..*write };
-        if encode_rows(&first_row, &columns, &settings.zone).is_none() {
+        let Some(format) = CopyFormat::choose(&columns, &write.values[..columns.len()], &settings.zone) else {
             return Ok(None);
-        }
+        };
 
-        let (sender, rows) = oneshot::channel();
-        let request = CopyRequest::new(write, &columns, settings, rows);
-        Ok(Some((request, CopyEncoder { write: *write, columns, sender })))
+        let (sender, parts) = unbounded_channel();
+        let request = CopyRequest::new(write, &columns, &format, settings, parts);
+        Ok(Some((request, CopyEncoder { write: *write, format, sender })))
     }
 
     /// Stops using `COPY` for a table. Called when an insert succeeds after a rejected copy, because the problem was
@@ -131,19 +135,58 @@ async fn round_trip(client: &Client) -> std::result::Result<Duration, Error> {
     Ok(fastest)
 }
 
-/// Supplies the rows of a [`CopyRequest`]. They are encoded while the server checks the table.
+/// What an encoder hands to its request.
+enum Part {
+    Data(Bytes),
+    /// Follows all data. It has the insert for the rows that the copy cannot express, if there are any.
+    End(Option<PreparedWrite>),
+}
+
+/// Supplies the rows of a [`CopyRequest`]. At most the whole write waits between the two.
 pub(super) struct CopyEncoder<'a> {
     write: Write<'a>,
-    columns: Vec<&'a Column>,
-    sender: oneshot::Sender<Bytes>,
+    format: CopyFormat<'a>,
+    sender: UnboundedSender<Part>,
 }
 
 impl CopyEncoder<'_> {
-    pub fn encode(self, zone: &Zone) {
-        if let Some(rows) = encode_rows(&self.write, &self.columns, zone) {
-            // The transaction may have failed already.
-            _ = self.sender.send(rows);
+    /// Stops early if the transaction has failed or a value is invalid. The request reports both.
+    pub fn encode(mut self, settings: &Settings) {
+        let Some(copied_values) = self.send_data(settings) else { return };
+
+        let rest = Write { values: &self.write.values[copied_values..], ..self.write };
+        let insert = (!rest.is_empty()).then(|| prepare(&rest, Batching::Merged, settings));
+
+        if let Ok(insert) = insert.transpose() {
+            _ = self.sender.send(Part::End(insert));
         }
+    }
+
+    /// Sends the leading rows that the format can express, and returns the number of their values.
+    fn send_data(&mut self, settings: &Settings) -> Option<usize> {
+        // The spare capacity is for the row that fills a message.
+        let new_buffer = || FieldBuffer(Vec::with_capacity(MESSAGE_BYTES + MESSAGE_BYTES / 8));
+        let (header, trailer) = self.format.header_and_trailer();
+
+        let mut copied_values = 0;
+        let mut buffer = new_buffer();
+        buffer.0.extend_from_slice(header);
+
+        for row in self.write.rows() {
+            if !self.format.put_row(&mut buffer, row, &settings.zone) {
+                break;
+            }
+            copied_values += row.len();
+
+            if buffer.0.len() >= MESSAGE_BYTES {
+                let full = std::mem::replace(&mut buffer, new_buffer());
+                self.sender.send(Part::Data(full.0.into())).ok()?;
+            }
+        }
+
+        buffer.0.extend_from_slice(trailer);
+        self.sender.send(Part::Data(buffer.0.into())).ok()?;
+        Some(copied_values)
     }
 }
 
@@ -153,27 +196,40 @@ pub(super) struct CopyRequest {
     table: String,
     /// `$2` of [`COPY_MATCHES_INSERT`].
     columns: Vec<String>,
+    /// `$3` of [`COPY_MATCHES_INSERT`].
+    overrides_identities: bool,
     sql: String,
-    rows: oneshot::Receiver<Bytes>,
+    parts: UnboundedReceiver<Part>,
+    /// The insert that has to follow the copy. It is known once the rows have been sent.
+    pub rest: Option<PreparedWrite>,
 }
 
 impl CopyRequest {
-    fn new(write: &Write<'_>, columns: &[&Column], settings: &Settings, rows: oneshot::Receiver<Bytes>) -> CopyRequest {
+    fn new(
+        write: &Write<'_>,
+        columns: &[&Column],
+        format: &CopyFormat<'_>,
+        settings: &Settings,
+        parts: UnboundedReceiver<Part>,
+    ) -> CopyRequest {
         let dialect = settings.dialect();
         let (table, names) = (dialect.quote_table(&write.table.name), [write.keys, write.non_keys].concat());
 
         CopyRequest {
             columns: columns.iter().map(|column| format!("{}:{}", column.base_type, column.name)).collect(),
-            sql: format!("COPY {table}({}) FROM STDIN (FORMAT binary)", dialect.quote_all(&names)),
+            overrides_identities: overrides_identities(write, settings),
+            sql: format!("COPY {table}({}) FROM STDIN (FORMAT {})", dialect.quote_all(&names), format.name()),
             table,
-            rows,
+            parts,
+            rest: None,
         }
     }
 
-    /// Checks that the copy is equivalent to an insert, and returns its statement and its rows.
-    pub async fn prepare(&mut self, client: &Client) -> std::result::Result<(Statement, Bytes), CopyFailure> {
+    /// Checks that the copy is equivalent to an insert, and returns its statement.
+    pub async fn prepare(&self, client: &Client) -> std::result::Result<Statement, CopyFailure> {
         let lock = format!("LOCK TABLE ONLY {} IN ROW EXCLUSIVE MODE", self.table);
-        let params: &[(&(dyn ToSql + Sync), Type)] = &[(&self.table, Type::TEXT), (&self.columns, Type::TEXT_ARRAY)];
+        let params: &[(&(dyn ToSql + Sync), Type)] =
+            &[(&self.table, Type::TEXT), (&self.columns, Type::TEXT_ARRAY), (&self.overrides_identities, Type::BOOL)];
 
         // The requests are pipelined in this order.
         let (locked, checked, statement) = future::join3(
@@ -184,51 +240,89 @@ impl CopyRequest {
         .await;
 
         let matches_insert = locked.and(checked).and_then(|row| row.try_get(0)).unwrap_or(false);
-        let statement = statement.ok().filter(|_| matches_insert).ok_or(CopyFailure::Unsupported)?;
-
-        let rows = (&mut self.rows).await.map_err(|_| CopyFailure::NeedsCast)?;
-        Ok((statement, rows))
+        statement.ok().filter(|_| matches_insert).ok_or(CopyFailure::Unsupported)
     }
-}
 
-/// Starts a copy and sends its rows. The caller has to finish it.
-pub(super) async fn send_rows(
-    client: &Client,
-    statement: Statement,
-    mut rows: Bytes,
-) -> std::result::Result<Pin<Box<CopyInSink<Bytes>>>, Error> {
-    let mut sink = Box::pin(client.copy_in(&statement).await?);
-    // Close the statement before the commit.
-    drop(statement);
+    /// Starts the copy and sends its rows. The caller has to finish it. A copy that is dropped instead is aborted.
+    pub async fn send_rows(
+        &mut self,
+        client: &Client,
+        statement: Statement,
+    ) -> std::result::Result<Pin<Box<CopyInSink<Bytes>>>, CopyFailure> {
+        let mut sink = Box::pin(client.copy_in(&statement).await.map_err(CopyFailure::Rejected)?);
+        // Close the statement before the commit.
+        drop(statement);
 
-    while !rows.is_empty() {
-        sink.feed(rows.split_to(rows.len().min(MESSAGE_BYTES))).await?;
-    }
-    Ok(sink)
-}
-
-/// Encodes rows in the binary `COPY` format. Returns `None` if a value needs a cast to fit its column.
-fn encode_rows(write: &Write<'_>, columns: &[&Column], zone: &Zone) -> Option<Bytes> {
-    const HEADER: &[u8] = b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0";
-    const TRAILER: i16 = -1;
-    let elements: Vec<_> =
-        columns.iter().map(|column| ElementType::native(&column.base_type)).collect::<Option<_>>()?;
-    let column_count = i16::try_from(elements.len()).ok()?;
-    let mut rows = FieldBuffer::for_values(write.values.len());
-    rows.0.extend_from_slice(HEADER);
-    for row in write.rows() {
-        rows.0.extend_from_slice(&column_count.to_be_bytes());
-        for (element, value) in elements.iter().zip(row) {
-            rows.put_value(*element, value, zone)?;
+        loop {
+            match self.parts.recv().await.ok_or(CopyFailure::InvalidValue)? {
+                Part::Data(data) => sink.feed(data).await.map_err(CopyFailure::Rejected)?,
+                Part::End(rest) => {
+                    self.rest = rest;
+                    return Ok(sink);
+                }
+            }
         }
     }
-    rows.0.extend_from_slice(&TRAILER.to_be_bytes());
-    Some(rows.0.into())
 }
 
 #[cfg(test)]
 mod tests {
+    use connect_api::Value;
+
     use super::*;
+    use crate::table::Table;
+    use crate::url::JdbcUrl;
+    use crate::write::WriteAction;
+
+    /// Returns the sizes of the messages for an integer column, and the end of the copy if it has one.
+    fn encode(values: &[Value]) -> (Vec<usize>, Option<Option<PreparedWrite>>) {
+        let column = Column { name: "n".into(), base_type: "integer".into(), ..Column::default() };
+        let table = Table { name: TableName::new(None, "t"), columns: vec![column], primary_key: vec![] };
+        let settings = Settings::new(JdbcUrl::parse("jdbc:postgresql://db1/shop", None, None).unwrap());
+        let (non_keys, values) = (["n".to_owned()], Vec::from_iter(values));
+        let write =
+            Write { table: &table, action: WriteAction::Insert, keys: &[], non_keys: &non_keys, values: &values };
+
+        let format = CopyFormat::choose(&[&table.columns[0]], &values[..1], &settings.zone).unwrap();
+        let (sender, mut parts) = unbounded_channel();
+        CopyEncoder { write, format, sender }.encode(&settings);
+
+        let mut sizes = vec![];
+        loop {
+            match parts.try_recv() {
+                Ok(Part::Data(data)) => sizes.push(data.len()),
+                Ok(Part::End(rest)) => return (sizes, Some(rest)),
+                Err(_) => return (sizes, None),
+            }
+        }
+    }
+
+    const FRAME_BYTES: usize = 21;
+    const ROW_BYTES: usize = 10;
+
+    #[test]
+    fn rows_are_sent_in_messages_of_bounded_size() {
+        let (sizes, end) = encode(&vec![Value::Int32(1); 20_000]);
+
+        assert!(matches!(end, Some(None)));
+        assert_eq!(sizes.iter().sum::<usize>(), FRAME_BYTES + 20_000 * ROW_BYTES);
+        assert!(sizes.iter().all(|size| *size < MESSAGE_BYTES + ROW_BYTES), "{sizes:?}");
+    }
+
+    #[test]
+    fn rows_from_the_first_that_needs_a_cast_are_inserted() {
+        let (sizes, end) = encode(&[Value::Int32(1), Value::text("2"), Value::Int32(3)]);
+
+        assert_eq!(sizes, [FRAME_BYTES + ROW_BYTES]);
+        assert_eq!(format!("{:?}", end.unwrap().unwrap().executions), "[[2 values as text]]");
+    }
+
+    #[test]
+    fn copy_with_an_invalid_value_has_no_end() {
+        let (_, end) = encode(&[Value::Int32(1), Value::from(Vec::<Value>::new())]);
+
+        assert!(end.is_none());
+    }
 
     #[test]
     fn copy_threshold_grows_with_round_trip_time() {

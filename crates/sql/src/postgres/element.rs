@@ -80,6 +80,7 @@ impl ElementType {
             "time without time zone" => &[ElementType::Time],
             "timestamp without time zone" => &[ElementType::Timestamp],
             "timestamp with time zone" => &[ElementType::TimestampTz],
+            "uuid" => &[ElementType::Uuid],
             _ => &[],
         }
     }
@@ -89,7 +90,6 @@ impl ElementType {
         match base_type {
             "text" | "character varying" | "bpchar" | "json" => Some(ElementType::Text),
             "jsonb" => Some(ElementType::Jsonb),
-            "uuid" => Some(ElementType::Uuid),
             _ => ElementType::candidates(base_type).first().copied(),
         }
     }
@@ -111,6 +111,7 @@ impl FieldBuffer {
         self.0.extend_from_slice(&NULL.to_be_bytes());
     }
 
+    #[inline]
     pub fn put(&mut self, bytes: &[u8]) {
         self.put_length(bytes.len());
         self.0.extend_from_slice(bytes);
@@ -155,8 +156,7 @@ impl FieldBuffer {
             (ElementType::Time, Value::String(text)) => self.put(&encode::time_text(text)?.to_be_bytes()),
             (ElementType::Timestamp, Value::String(text)) => self.put(&encode::timestamp_text(text)?.to_be_bytes()),
             (ElementType::TimestampTz, Value::String(text)) => {
-                let in_utc = text.strip_suffix("+00").or_else(|| text.strip_suffix("+00:00"))?;
-                self.put(&encode::timestamp_text(in_utc)?.to_be_bytes())
+                self.put(&encode::utc_timestamp_text(text)?.to_be_bytes())
             }
             (ElementType::Jsonb, Value::String(value)) => {
                 self.put_length(1 + value.len());

@@ -49,6 +49,18 @@ pub(super) fn timestamp(ms: i64, zone: &Zone) -> Option<i64> {
 
 /// Encodes a date of the form `2024-02-29`.
 pub(super) fn date_text(text: &str) -> Option<i32> {
+    finite_date_text(text).or_else(|| infinity_text(text, i32::MIN, i32::MAX))
+}
+
+fn infinity_text<T>(text: &str, min: T, max: T) -> Option<T> {
+    match text {
+        "-infinity" => Some(min),
+        "infinity" => Some(max),
+        _ => None,
+    }
+}
+
+fn finite_date_text(text: &str) -> Option<i32> {
     let &[y1, y2, y3, y4, b'-', m1, m2, b'-', d1, d2] = text.as_bytes() else { return None };
     let year = digits(&[y1, y2, y3, y4]).filter(|year| *year > 0)?;
     let month = digits(&[m1, m2])?;
@@ -77,9 +89,21 @@ pub(super) fn time_text(text: &str) -> Option<i64> {
 
 /// Encodes a date and a time, which a space separates.
 pub(super) fn timestamp_text(text: &str) -> Option<i64> {
+    finite_timestamp_text(text).or_else(|| infinity_text(text, i64::MIN, i64::MAX))
+}
+
+/// Like [`timestamp_text`], for a time that is followed by the offset of UTC.
+pub(super) fn utc_timestamp_text(text: &str) -> Option<i64> {
+    match text.strip_suffix("+00").or_else(|| text.strip_suffix("+00:00")) {
+        Some(in_utc) => finite_timestamp_text(in_utc),
+        None => infinity_text(text, i64::MIN, i64::MAX),
+    }
+}
+
+fn finite_timestamp_text(text: &str) -> Option<i64> {
     let (date, time) = text.split_at_checked("2024-02-29".len())?;
 
-    Some(i64::from(date_text(date)?) * MICROS_PER_DAY + time_text(time.strip_prefix(' ')?)?)
+    Some(i64::from(finite_date_text(date)?) * MICROS_PER_DAY + time_text(time.strip_prefix(' ')?)?)
 }
 
 fn digits(text: &[u8]) -> Option<i64> {
@@ -97,12 +121,22 @@ pub(super) fn float_text<T: FromStr + Into<f64> + Copy>(text: &str) -> Option<T>
 
 /// Returns whether a decimal of the form `-10.50` is negative, its digits, and its scale.
 fn decimal_text(text: &str) -> Option<(bool, u128, u16)> {
-    let unsigned = text.strip_prefix('-').unwrap_or(text);
-    let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
+    /// Any number with this many digits fits 64 bits, whose arithmetic is faster.
+    const SHORT_DIGITS: usize = 18;
 
-    let append = |sum: u128, digit: char| sum.checked_mul(10)?.checked_add(digit.to_digit(10)?.into());
-    let magnitude = whole.chars().chain(fraction.chars()).try_fold(0, append).filter(|_| !whole.is_empty())?;
+    let unsigned = text.strip_prefix('-').unwrap_or(text).as_bytes();
+    let point = unsigned.iter().position(|byte| *byte == b'.');
+    let (whole, fraction) = point.map_or((unsigned, &[][..]), |point| (&unsigned[..point], &unsigned[point + 1..]));
+    if whole.is_empty() {
+        return None;
+    }
 
+    let magnitude = if whole.len() + fraction.len() <= SHORT_DIGITS {
+        (digits(whole)? * 10_i64.pow(fraction.len() as u32) + digits(fraction)?) as u128
+    } else {
+        let append = |sum: u128, digit: &u8| sum.checked_mul(10)?.checked_add(char::from(*digit).to_digit(10)?.into());
+        whole.iter().chain(fraction).try_fold(0, append)?
+    };
     Some((text.starts_with('-'), magnitude, u16::try_from(fraction.len()).ok()?))
 }
 
@@ -214,11 +248,30 @@ mod tests {
         assert_eq!(timestamp_text("0001-01-01 00:00:00"), timestamp(-62_135_596_800_000, &Zone::UTC));
         assert_eq!(timestamp_text("1999-12-31 23:59:59.999999"), Some(-1));
 
-        for text in ["2023-02-29", "0000-01-01", "2024-01-01 BC", "infinity"] {
+        for text in ["2023-02-29", "0000-01-01", "2024-01-01 BC", "today"] {
             assert_eq!(date_text(text), None, "{text}");
         }
         for text in ["25:00:00", "00:00:00.1234567", "00:00:00.5+01", "00:00:00 BC"] {
             assert_eq!(time_text(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn timestamps_with_a_zone_are_parsed_only_in_utc() {
+        assert_eq!(utc_timestamp_text("2000-01-01 00:00:01.000137+00"), Some(1_000_137));
+        assert_eq!(utc_timestamp_text("2000-01-01 00:00:01+00:00"), Some(1_000_000));
+
+        for text in ["2000-01-01 00:00:01", "2000-01-01 00:00:01+01", "2000-01-01 00:00:01+00 BC", "infinity+00"] {
+            assert_eq!(utc_timestamp_text(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn infinite_dates_and_timestamps_are_parsed() {
+        assert_eq!(["-infinity", "infinity"].map(date_text), [NEG_INFINITY_DATE, INFINITY_DATE].map(date));
+
+        for parse in [timestamp_text, utc_timestamp_text] {
+            assert_eq!(["-infinity", "infinity"].map(parse), [Some(i64::MIN), Some(i64::MAX)]);
         }
     }
 
@@ -259,5 +312,9 @@ mod tests {
             assert_eq!(round_trip(number), None);
         }
         assert_eq!(round_trip(0.5), None);
+
+        for text in ["", "-", ".5", "1.2.3", "1e3", "NaN", "+1", "1234567890123456789x"] {
+            assert_eq!(round_trip(text.to_owned()), None, "{text}");
+        }
     }
 }

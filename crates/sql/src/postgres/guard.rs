@@ -2,32 +2,39 @@
 
 use tokio_postgres::Client;
 
+use super::params::ColumnArray;
 use super::session;
-use crate::error::{FENCED, SqlError};
+use super::write::PreparedWrite;
+use crate::error::{Result, SqlError};
 use crate::write::{FROZEN_CLIENT_TIMEOUT, Guard};
-use crate::{Dialect, Product};
+use crate::zone::Zone;
 
 const LOCK_NOT_AVAILABLE: &str = "55P03";
+/// The error of the cast with which a guard fails. Only PL/pgSQL could raise another, but it cannot be prepared.
+const INVALID_TEXT_REPRESENTATION: &str = "22P02";
 
 /// Returns a statement that fails unless the guard holds, so that the writes can follow without waiting for it.
-pub(super) fn statement(Guard { sql, rows, .. }: &Guard) -> String {
-    let block = format!(
-        "DECLARE changed_rows bigint; BEGIN {sql}; GET DIAGNOSTICS changed_rows = ROW_COUNT; \
-         IF changed_rows <> {rows} THEN RAISE 'the stored position has changed' USING ERRCODE = '{FENCED}'; END IF; END"
+pub(super) fn statement(Guard { sql, arrays, rows, .. }: &Guard) -> Result<PreparedWrite> {
+    let expected = if arrays.is_empty() { rows.to_string() } else { "cardinality($1)".to_owned() };
+    let sql = format!(
+        "WITH changed AS ({sql} RETURNING 1) SELECT CASE WHEN count(*) <> {expected} \
+         THEN ('the stored position has changed; matching rows: ' || count(*))::int END FROM changed"
     );
 
-    format!("DO {}", Dialect::new(Product::Postgres).text_literal(&block))
+    let arrays = arrays.iter().map(|(base_type, values)| ColumnArray::encode(base_type, values.iter(), &Zone::UTC));
+    let arrays = arrays.collect::<Result<Vec<_>>>()?;
+
+    let is_reusable = !arrays.is_empty();
+    Ok(PreparedWrite::once(sql, arrays, is_reusable))
 }
 
-/// Returns a statement that limits how long the current transaction may be idle, unless the limit is already lower.
+/// Returns an expression that limits how long the current transaction may be idle, unless the limit is already lower.
 pub(super) fn idle_limit() -> String {
-    let setting = "'idle_in_transaction_session_timeout'";
+    let setting = "idle_in_transaction_session_timeout";
     let limit = format!("'{}s'", FROZEN_CLIENT_TIMEOUT.as_secs());
+    let set = session::set_config(setting, &limit);
 
-    format!(
-        "SELECT set_config({setting}, {limit}, true) \
-         WHERE current_setting({setting})::interval NOT BETWEEN '1ms' AND {limit}"
-    )
+    format!("CASE WHEN current_setting('{setting}')::interval NOT BETWEEN '1ms' AND {limit} THEN {set} END")
 }
 
 /// Converts the error of a guard. If a lock has blocked it, also clears the way for the next attempt.
@@ -39,7 +46,7 @@ pub(super) async fn handle_error(client: &Client, guard: Option<&Guard>, error: 
         tracing::debug!(%error, "cannot end the sessions of frozen workers");
     }
 
-    if error.is_fenced() { SqlError::fenced() } else { error.into_non_row_error() }
+    if error.sqlstate() == INVALID_TEXT_REPRESENTATION { SqlError::fenced() } else { error.into_non_row_error() }
 }
 
 /// No timeout of the server applies while it waits for the rest of a request or of a `COPY`. This statement ends such

@@ -2,52 +2,105 @@
 //!
 //! Every setting is local to a transaction. A pooler such as PgBouncer hands the server connection to other clients
 //! between transactions, so a session-level `SET` would affect those clients, and might be missing from our next
-//! transaction.
+//! transaction. The only exception is in [`set_up_replica`].
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 
 use futures_util::FutureExt;
-use futures_util::future::{BoxFuture, Either, ready};
+use futures_util::future::{BoxFuture, Either, join, ready};
 use tokio_postgres::Client;
 
 use super::errors::to_sql_error;
+use super::pooler;
 use crate::error::Result;
 use crate::settings::Settings;
 use crate::url::JdbcUrl;
 
 /// Makes the text form of values independent of the server's defaults.
-const OUTPUT_FORMATS: &str = "SET LOCAL TimeZone = 'UTC'; SET LOCAL DateStyle = 'ISO'; \
-                              SET LOCAL IntervalStyle = 'iso_8601'; SET LOCAL extra_float_digits = 1";
+const OUTPUT_FORMATS: [(&str, &str); 4] =
+    [("TimeZone", "UTC"), ("DateStyle", "ISO"), ("IntervalStyle", "iso_8601"), ("extra_float_digits", "1")];
 /// Makes the server's own text of any value parse to the same value.
-const SERVER_TEXT_FORMATS: &str = "; SET LOCAL lc_monetary = 'C'; SET LOCAL xmloption = content; \
-                                   SET LOCAL array_nulls = on; SET LOCAL extra_float_digits = 3";
+const SERVER_TEXT_FORMATS: [(&str, &str); 4] =
+    [("lc_monetary", "C"), ("xmloption", "content"), ("array_nulls", "on"), ("extra_float_digits", "3")];
 /// Turns off triggers and foreign keys if the user may do so. Managed services have their own rules for that, so the
 /// only reliable check is to try.
-const REPLICA_ROLE: &str = "; DO 'BEGIN SET LOCAL session_replication_role = replica; \
+const REPLICA_ROLE: &str = "DO 'BEGIN SET LOCAL session_replication_role = replica; \
                             EXCEPTION WHEN insufficient_privilege THEN NULL; END'";
 
-/// Returns statements that apply our settings until the end of the current transaction.
-pub(super) fn local_settings(settings: &Settings) -> String {
-    let mut sql = OUTPUT_FORMATS.to_owned();
-    if settings.has_server_text.load(Ordering::Relaxed) {
-        sql.push_str(SERVER_TEXT_FORMATS);
-    }
-    if settings.is_replica {
-        sql.push_str(REPLICA_ROLE);
-    }
+/// What the transactions of a connection can rely on.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct SessionState {
+    /// Whether all transactions run in one server session, which no other client uses.
+    pub is_direct: bool,
+    has_replica_role: bool,
+}
+
+/// Gives a direct session the replica role for good, because each change of the role discards all cached plans.
+pub(super) async fn set_up_replica(client: &Client) -> SessionState {
+    let is_direct = pooler::is_direct_condition(client).await;
+    let set_role = format!(
+        "DO 'BEGIN IF {is_direct} THEN SET session_replication_role = replica; END IF; \
+         EXCEPTION WHEN insufficient_privilege THEN NULL; END'"
+    );
+    let query = format!("SELECT {is_direct}, current_setting('session_replication_role') = 'replica'");
+
+    // The query shows whether the role has been set.
+    let (_, row) = join(client.batch_execute(&set_role), client.query_typed_one(&query, &[])).await;
+    let is_true = |index: usize| row.as_ref().is_ok_and(|row| row.try_get(index).unwrap_or(false));
+
+    SessionState { is_direct: is_true(0), has_replica_role: is_true(0) && is_true(1) }
+}
+
+fn formats(settings: &Settings) -> impl Iterator<Item = (&'static str, &'static str)> {
+    let has_server_text = settings.has_server_text.load(Ordering::Relaxed);
+
+    OUTPUT_FORMATS.into_iter().chain(SERVER_TEXT_FORMATS.into_iter().filter(move |_| has_server_text))
+}
+
+/// Returns an expression that changes a setting until the end of the current transaction.
+pub(super) fn set_config(name: &str, literal: &str) -> String {
+    format!("set_config('{name}', {literal}, true)")
+}
+
+/// Returns the expressions for the settings that depend on the connector's.
+fn configured(settings: &Settings) -> Vec<String> {
+    let mut expressions = vec![];
+
     if let JdbcUrl::Postgres(server) = &settings.url
         && let Some(search_path) = &server.search_path
     {
-        let literal = settings.dialect().text_literal(search_path);
-        sql.push_str(&format!("; SELECT set_config('search_path', {literal}, true)"));
+        expressions.push(set_config("search_path", &settings.dialect().text_literal(search_path)));
     }
     // Set the timeout only if neither the URL nor the server's configuration has set one.
-    if let Some(ms) = settings.lock_timeout.map(|wait| wait.as_millis()) {
-        let condition = "current_setting('lock_timeout') = '0'";
-        sql.push_str(&format!("; SELECT set_config('lock_timeout', '{ms}', true) WHERE {condition}"));
+    if let Some(wait) = settings.lock_timeout {
+        let set = set_config("lock_timeout", &format!("'{}'", wait.as_millis()));
+        expressions.push(format!("CASE WHEN current_setting('lock_timeout') = '0' THEN {set} END"));
     }
-    sql
+    expressions
+}
+
+/// Returns statements that apply our settings until the end of the current transaction.
+pub(super) fn local_settings(settings: &Settings) -> String {
+    let mut statements: Vec<String> =
+        formats(settings).map(|(name, value)| format!("SET LOCAL {name} = '{value}'")).collect();
+
+    statements.extend(settings.is_replica.then(|| REPLICA_ROLE.to_owned()));
+    statements.extend(configured(settings).iter().map(|expression| format!("SELECT {expression}")));
+    statements.join("; ")
+}
+
+/// Returns the request that begins a write transaction. [`settings_query`] has to follow it.
+pub(super) fn begin_write(settings: &Settings, session: SessionState) -> String {
+    if settings.is_replica && !session.has_replica_role { format!("BEGIN; {REPLICA_ROLE}") } else { "BEGIN".to_owned() }
+}
+
+/// Returns one statement, which can be prepared, for our settings and the `further` expressions.
+pub(super) fn settings_query(settings: &Settings, further: Vec<String>) -> String {
+    let formats = formats(settings).map(|(name, value)| set_config(name, &format!("'{value}'")));
+    let expressions: Vec<String> = formats.chain(configured(settings)).chain(further).collect();
+
+    format!("SELECT {}", expressions.join(", "))
 }
 
 /// Starts a transaction with our settings.

@@ -1,11 +1,12 @@
 //! Sends the requests of a write transaction, and waits for responses only where it must.
 
 use tokio_postgres::types::{ToSql, Type};
-use tokio_postgres::{Client, Error};
+use tokio_postgres::{Client, Error, Statement};
 
-use super::copy::{CopyFailure, CopyRequest, send_rows};
+use super::copy::{CopyFailure, CopyRequest};
 use super::params::ColumnArray;
 use super::session::{self, Pipeline};
+use super::statement_cache::{Lookup, StatementCache};
 use super::write::PreparedWrite;
 use crate::write::TransactionEnd;
 
@@ -36,10 +37,10 @@ pub(super) enum Stage {
     End,
 }
 
-/// A part of a transaction. The numbers are the indexes of writes.
+/// A part of a transaction. The number is the index of a write.
 pub(super) enum Step {
     Sql(Stage, String),
-    Execute(usize, PreparedWrite),
+    Execute(Stage, PreparedWrite),
     Copy(usize, CopyRequest),
 }
 
@@ -56,11 +57,14 @@ pub(super) struct Transaction {
     pub steps: Vec<Step>,
     pub end: TransactionEnd,
     pub limits: PipelineLimits,
+    /// Without a cache, no statement outlives the transaction.
+    pub cache: Option<StatementCache>,
 }
 
 impl Transaction {
     pub async fn run(mut self, client: &Client) -> Result<(), Failure> {
-        let mut sender = StepSender { client, pipeline: Pipeline::new(self.limits.in_flight), limits: self.limits };
+        let pipeline = Pipeline::new(self.limits.in_flight);
+        let mut sender = StepSender { client, pipeline, limits: self.limits, cache: self.cache.as_ref() };
 
         if let Err(failure) = sender.send_all(&mut self.steps).await {
             // The caller closes the session after a rejected copy.
@@ -81,6 +85,7 @@ struct StepSender<'a> {
     client: &'a Client,
     pipeline: Pipeline<'a, Failure>,
     limits: PipelineLimits,
+    cache: Option<&'a StatementCache>,
 }
 
 impl<'a> StepSender<'a> {
@@ -99,7 +104,7 @@ impl<'a> StepSender<'a> {
     async fn send(&mut self, step: &'a mut Step) -> Result<(), Failure> {
         match step {
             Step::Sql(stage, sql) => self.send_sql(*stage, sql).await,
-            Step::Execute(index, write) => self.send_write(*index, write).await,
+            Step::Execute(stage, write) => self.send_write(*stage, write).await,
             Step::Copy(index, copy) => self.send_copy(*index, copy).await,
         }
     }
@@ -110,47 +115,90 @@ impl<'a> StepSender<'a> {
         self.pipeline.push(async move { request.await.map_err(|error| Failure::Request(stage, error)) }).await
     }
 
-    async fn send_write(&mut self, index: usize, write: &'a PreparedWrite) -> Result<(), Failure> {
+    async fn send_write(&mut self, stage: Stage, write: &'a PreparedWrite) -> Result<(), Failure> {
         let PreparedWrite { sql, types, executions, .. } = write;
         let client = self.client;
-        let failed = move |error| Failure::Request(Stage::Write(index), error);
-        let check = move |rows: u64| if write.is_checked && rows == 0 { Err(Failure::MissingRow) } else { Ok(()) };
+        let failed = move |error| Failure::Request(stage, error);
+
+        if let Some(cache) = self.cache.filter(|_| write.is_reusable) {
+            match cache.look_up(sql) {
+                Lookup::Prepared(statement) => return self.send_named(stage, write, statement).await,
+                // Waiting for the statement would cost a round trip, so only later transactions use it.
+                Lookup::Wanted => {
+                    let statement = client.prepare_typed(sql, types);
+                    let request = async move { statement.await.map(|it| cache.insert(sql, it)).map_err(failed) };
+                    self.pipeline.push(request).await?;
+                }
+                Lookup::Unnamed => {}
+            }
+        }
 
         if executions.len() <= self.limits.unnamed_executions {
-            for arrays in executions {
-                let with_type = |(array, array_type): (&'a ColumnArray, &Type)| (array as _, array_type.clone());
-                let params: Vec<(&(dyn ToSql + Sync), Type)> = arrays.iter().zip(types).map(with_type).collect();
-
-                let request = async move { check(client.execute_typed(sql, &params).await.map_err(failed)?) };
-                self.pipeline.push(request).await?;
-            }
-            return Ok(());
+            return self.send_unnamed(stage, write).await;
         }
 
         self.pipeline.flush().await?;
         let statement = client.prepare_typed(sql, types).await.map_err(failed)?;
-
-        for arrays in executions {
-            let statement = statement.clone();
-            let request = async move { check(client.execute_raw(&statement, arrays).await.map_err(failed)?) };
-            self.pipeline.push(request).await?;
-        }
+        self.send_named(stage, write, statement).await?;
 
         // Dropping the last reference closes the statement. Close it before the commit, after which a connection
         // pooler may hand the session to another client.
         self.pipeline.flush().await
     }
 
-    async fn send_copy(&mut self, index: usize, copy: &mut CopyRequest) -> Result<(), Failure> {
+    async fn send_unnamed(&mut self, stage: Stage, write: &'a PreparedWrite) -> Result<(), Failure> {
+        let client = self.client;
+
+        for arrays in &write.executions {
+            let with_type = |(array, array_type): (&'a ColumnArray, &Type)| (array as _, array_type.clone());
+            let params: Vec<(&(dyn ToSql + Sync), Type)> = arrays.iter().zip(&write.types).map(with_type).collect();
+
+            let request = async move { check(stage, write, client.execute_typed(&write.sql, &params).await) };
+            self.pipeline.push(request).await?;
+        }
+        Ok(())
+    }
+
+    async fn send_named(
+        &mut self,
+        stage: Stage,
+        write: &'a PreparedWrite,
+        statement: Statement,
+    ) -> Result<(), Failure> {
+        let client = self.client;
+
+        for arrays in &write.executions {
+            let statement = statement.clone();
+            let request = async move { check(stage, write, client.execute_raw(&statement, arrays).await) };
+            self.pipeline.push(request).await?;
+        }
+        Ok(())
+    }
+
+    async fn send_copy(&mut self, index: usize, copy: &'a mut CopyRequest) -> Result<(), Failure> {
+        let failed = move |failure| Failure::Copy(index, failure);
+
         let prepared = session::send(copy.prepare(self.client));
         let earlier = self.pipeline.flush().await;
         let prepared = prepared.await;
-
         earlier?;
-        let (statement, rows) = prepared.map_err(|failure| Failure::Copy(index, failure))?;
 
-        let rejected = move |error| Failure::Copy(index, CopyFailure::Rejected(error));
-        let mut sink = send_rows(self.client, statement, rows).await.map_err(rejected)?;
-        self.pipeline.push(async move { sink.as_mut().finish().await.map(drop).map_err(rejected) }).await
+        let mut sink = copy.send_rows(self.client, prepared.map_err(failed)?).await.map_err(failed)?;
+        let rejected = move |error| failed(CopyFailure::Rejected(error));
+        self.pipeline.push(async move { sink.as_mut().finish().await.map(drop).map_err(rejected) }).await?;
+
+        match &copy.rest {
+            Some(rest) => self.send_write(Stage::Write(index), rest).await,
+            None => Ok(()),
+        }
+    }
+}
+
+/// Checks the response to one execution, which has the number of changed rows.
+fn check(stage: Stage, write: &PreparedWrite, response: Result<u64, Error>) -> Result<(), Failure> {
+    match response {
+        Ok(0) if write.is_checked => Err(Failure::MissingRow),
+        Ok(_) => Ok(()),
+        Err(error) => Err(Failure::Request(stage, error)),
     }
 }

@@ -3,11 +3,13 @@
 //! [`COPY`](super::copy).
 
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 use connect_api::Value;
 use futures_util::FutureExt;
 use tokio::task::JoinSet;
 use tokio_postgres::Error;
+use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{ToSql, Type};
 
 use super::batching::Batching;
@@ -15,6 +17,7 @@ use super::copy::{CopyEncoder, CopyFailure};
 use super::element::ElementType;
 use super::errors::{to_sql_error, to_write_error};
 use super::params::{ColumnArray, TextParam};
+use super::session::SessionState;
 use super::transaction::{Failure, PipelineLimits, Stage, Step, Transaction};
 use super::{Connection, guard, session};
 use crate::dialect::dml::ArrayParam;
@@ -22,8 +25,8 @@ use crate::error::{ErrorReason, Result, SqlError};
 use crate::settings::Settings;
 use crate::write::{Prelude, TransactionEnd, Write, WriteAction, missing_row_error};
 
-/// With the default cost, the planner reads a table of a million rows in full to find a few thousand keys.
-const PREFER_INDEX: &str = "SET LOCAL random_page_cost = 0.2";
+/// With the default `random_page_cost`, the planner reads a table of a million rows in full to find a few thousand keys.
+const RANDOM_PAGE_COST: &str = "'0.2'";
 
 /// A statement with its parameters.
 pub(super) struct PreparedWrite {
@@ -33,8 +36,19 @@ pub(super) struct PreparedWrite {
     pub executions: Vec<Vec<ColumnArray>>,
     /// Whether each execution has to change a row.
     pub is_checked: bool,
+    /// Whether later transactions are likely to have the same statement, and can use the same plan.
+    pub is_reusable: bool,
     /// Whether values are cast to a type that may lose precision.
     may_round: bool,
+}
+
+impl PreparedWrite {
+    /// Returns a statement with one execution.
+    pub fn once(sql: String, arrays: Vec<ColumnArray>, is_reusable: bool) -> PreparedWrite {
+        let types = arrays.iter().map(|array| array.element.array_type()).collect();
+
+        PreparedWrite { sql, types, executions: vec![arrays], is_checked: false, is_reusable, may_round: false }
+    }
 }
 
 /// Types that accept a number or time of any precision and silently round it.
@@ -61,6 +75,12 @@ impl Connection {
         writes: &[Write<'_>],
         end: TransactionEnd,
     ) -> Result<()> {
+        // The statements may change or replace any table.
+        if writes.is_empty() && prelude.is_some_and(|prelude| !prelude.statements.is_empty()) {
+            self.planner.clear();
+        }
+        self.statements.clear_if_old(Instant::now());
+
         let batchings = self.planner.plan(&self.client, &self.settings, writes).await?;
         let limits = if prelude.is_some() { PipelineLimits::DEEP } else { PipelineLimits::SHALLOW };
 
@@ -68,16 +88,25 @@ impl Connection {
         let mut suspect_table = None;
 
         loop {
-            let mut steps = opening_steps(prelude, writes, &self.settings);
+            let mut steps = opening_steps(prelude, writes, &self.settings, self.session)?;
             let encoders = self.add_writes(&mut steps, prelude, writes, &batchings, may_copy).await?;
 
-            match self.run(Transaction { steps, end, limits }, encoders).await? {
+            let is_cached = prelude.is_some() && self.session.is_direct;
+            let cache = is_cached.then(|| self.statements.clone());
+
+            match self.run(Transaction { steps, end, limits, cache }, encoders).await? {
                 None => break,
+                // Something has reset the session, or stands between it and this connection after all.
+                Some(Failure::Request(_, error)) if is_cached && is_about_statement_name(&error) => {
+                    self.session = SessionState::default();
+                    self.statements.clear(Instant::now());
+                    continue;
+                }
                 Some(Failure::Request(stage, error)) => {
                     return Err(self.handle_error(stage, &error, prelude, writes).await);
                 }
                 Some(Failure::MissingRow) => return Err(missing_row_error()),
-                Some(Failure::Copy(_, CopyFailure::NeedsCast)) => {}
+                Some(Failure::Copy(_, CopyFailure::InvalidValue)) => {}
                 Some(Failure::Copy(index, CopyFailure::Unsupported)) => suspect_table = Some(writes[index].table),
                 Some(Failure::Copy(index, CopyFailure::Rejected(error))) => {
                     let error = to_write_error(&writes[index], &error);
@@ -126,7 +155,7 @@ impl Connection {
                 let mut prepared = self.prepare_write(&part, *batching).await?;
                 prepared.is_checked = prelude.is_some_and(|prelude| prelude.checks(write));
 
-                steps.push(Step::Execute(index, prepared));
+                steps.push(Step::Execute(Stage::Write(index), prepared));
             }
         }
         Ok(encoders)
@@ -149,7 +178,7 @@ impl Connection {
         drop(tokio::spawn(async {}));
 
         for encoder in encoders {
-            encoder.encode(&self.settings.zone);
+            encoder.encode(&self.settings);
         }
 
         let outcome = tasks.join_next().await.and_then(std::result::Result::ok);
@@ -202,24 +231,42 @@ impl Connection {
     }
 }
 
-/// Returns the steps that precede the writes.
-fn opening_steps(prelude: Option<&Prelude>, writes: &[Write<'_>], settings: &Settings) -> Vec<Step> {
-    let mut steps = vec![Step::Sql(Stage::Setup, format!("BEGIN; {}", session::local_settings(settings)))];
-
-    if let Some(prelude) = prelude {
-        steps.push(Step::Sql(Stage::Setup, guard::idle_limit()));
-        steps.extend(prelude.guard.iter().map(|guard| Step::Sql(Stage::Guard, guard::statement(guard))));
-        steps.extend(prelude.statements.iter().map(|sql| Step::Sql(Stage::Prelude, sql.clone())));
-    }
-
-    let is_join = |write: &Write<'_>| matches!(write.action, WriteAction::Update | WriteAction::Delete);
-    if settings.is_replica && writes.iter().any(is_join) {
-        steps.push(Step::Sql(Stage::Setup, PREFER_INDEX.to_owned()));
-    }
-    steps
+fn is_about_statement_name(error: &Error) -> bool {
+    matches!(error.code(), Some(&SqlState::INVALID_SQL_STATEMENT_NAME | &SqlState::DUPLICATE_PSTATEMENT))
 }
 
-fn prepare(write: &Write<'_>, batching: Batching, settings: &Settings) -> Result<PreparedWrite> {
+/// Returns the steps that precede the writes.
+fn opening_steps(
+    prelude: Option<&Prelude>,
+    writes: &[Write<'_>],
+    settings: &Settings,
+    session: SessionState,
+) -> Result<Vec<Step>> {
+    let mut further_settings = Vec::from_iter(prelude.map(|_| guard::idle_limit()));
+    if settings.is_replica && !writes.is_empty() {
+        further_settings.push(session::set_config("random_page_cost", RANDOM_PAGE_COST));
+    }
+
+    let is_reusable = true;
+    let set_up = PreparedWrite::once(session::settings_query(settings, further_settings), vec![], is_reusable);
+    let mut steps =
+        vec![Step::Sql(Stage::Setup, session::begin_write(settings, session)), Step::Execute(Stage::Setup, set_up)];
+
+    if let Some(prelude) = prelude {
+        if let Some(guard) = &prelude.guard {
+            steps.push(Step::Execute(Stage::Guard, guard::statement(guard)?));
+        }
+        steps.extend(prelude.statements.iter().map(|sql| Step::Sql(Stage::Prelude, sql.clone())));
+    }
+    Ok(steps)
+}
+
+/// Returns whether a write's values take the place of those that a `GENERATED ALWAYS` identity would supply.
+pub(super) fn overrides_identities(write: &Write<'_>, settings: &Settings) -> bool {
+    settings.is_replica || !write.keys.is_empty()
+}
+
+pub(super) fn prepare(write: &Write<'_>, batching: Batching, settings: &Settings) -> Result<PreparedWrite> {
     let (columns, zone) = (write.columns()?, &settings.zone);
     let rows = if batching == Batching::Merged { write.last_row_per_key() } else { write.rows().collect() };
     let mut array_params = Vec::with_capacity(columns.len());
@@ -232,7 +279,7 @@ fn prepare(write: &Write<'_>, batching: Batching, settings: &Settings) -> Result
         array_params.push(ArrayParam {
             element_type: array.element.name(),
             column_type: cast(array.element, &column.base_type, values),
-            is_identity: column.is_always_identity && (settings.is_replica || !write.keys.is_empty()),
+            is_identity: column.is_always_identity && overrides_identities(write, settings),
             may_change_form: settings.has_server_text.load(Ordering::Relaxed)
                 && !CANONICAL_TYPES.contains(&&*column.base_type),
         });
@@ -252,7 +299,9 @@ fn prepare(write: &Write<'_>, batching: Batching, settings: &Settings) -> Result
         Batching::Ordered => write.runs_of_distinct_keys().iter().map(|run| arrays_for(run)).collect::<Result<_>>()?,
         Batching::PerRow => rows.chunks(1).map(arrays_for).collect::<Result<_>>()?,
     };
-    Ok(PreparedWrite { sql, types, executions, is_checked: false, may_round })
+    // The other statements are joins, whose best plan depends on the number of rows and the size of the table.
+    let is_reusable = matches!(write.action, WriteAction::Insert | WriteAction::Upsert);
+    Ok(PreparedWrite { sql, types, executions, is_checked: false, is_reusable, may_round })
 }
 
 /// Returns the chain of casts for a column's values. The server rejects a direct cast of `12.5` from text to an

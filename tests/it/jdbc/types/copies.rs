@@ -71,7 +71,41 @@ async fn large_insert_stores_same_values_as_small_insert_for_each_type() {
     let column_types: BTreeSet<&str> = cases.iter().map(|(column_type, _)| *column_type).collect();
     let never_copied: Vec<&str> =
         column_types.into_iter().filter(|column_type| !copied_types.lines().any(|line| line == *column_type)).collect();
-    assert_eq!(never_copied, ["mood", "quantity"], "only user-defined types should fall back to INSERT");
+    assert!(never_copied.is_empty(), "{never_copied:?}");
+}
+
+/// An array makes the whole row use the text format.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn server_text_is_copied_exactly_in_both_formats() {
+    let db = SchemaFixture::with_copy().await;
+    let cases: [(&str, &[&str]); 6] = [
+        ("numeric(12, 2)", &["0.00", "-0.01", "10485.75", "9999999999.99"]),
+        ("numeric", &["0.000", "10000", "123456789012345678901234567890.5"]),
+        ("timestamptz", &["2026-01-01 00:00:01.000137+00", "0001-01-01 00:00:00+00", "infinity", "-infinity"]),
+        ("date", &["2024-02-29", "1582-10-10", "infinity"]),
+        ("text", &["\\N", "\\.", "a\tb\nc\rd\\é"]),
+        ("text[]", &["{}", "{\"a\tb\",NULL,\"\\\\\"}"]),
+    ];
+
+    for (index, (column_type, texts)) in cases.into_iter().enumerate() {
+        let name = format!("t{index}");
+        db.run(&format!("CREATE TABLE {name} (id int, value {column_type}, {COMMAND_COLUMN})"));
+
+        let values: Vec<Value> = texts.iter().map(|text| Value::text(*text)).collect();
+        db.insert(&name, &large_batch(&values)).await.unwrap();
+
+        let stored = format!("SELECT string_agg(value::text, '|' ORDER BY id) FROM {name} WHERE id < {}", texts.len());
+        assert_eq!([db.run(&stored), db.commands(&name)], [&*texts.join("|"), "COPY"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn copy_enforces_the_domain_of_a_written_column() {
+    let db = SchemaFixture::with_copy().await;
+    db.run("CREATE TABLE t (id int, value quantity)");
+
+    let error = db.insert("t", &large_batch(&[Value::Int32(1), Value::Int32(-1)])).await.unwrap_err();
+    assert_eq!((error.sqlstate(), &*db.value_counts("t")), ("23514", ""));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -133,7 +167,7 @@ async fn column_widened_after_table_lookup_keeps_full_precision() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn copy_is_rolled_back_if_last_row_cannot_be_copied() {
+async fn last_row_that_cannot_be_copied_is_inserted_in_the_same_transaction() {
     let db = SchemaFixture::with_copy().await;
     db.run(&format!("CREATE TABLE t (id int, value smallint CHECK (value > 0), {COMMAND_COLUMN})"));
     let ending_with = |last: Value| [large_batch(&[Value::Int32(1)]), vec![last]].concat();
@@ -142,9 +176,10 @@ async fn copy_is_rolled_back_if_last_row_cannot_be_copied() {
         assert!(error.reason() == ErrorReason::Data && error.to_string().contains(sql_state), "{error}");
         assert_eq!(db.value_counts("t"), "");
     }
+    assert!(db.insert("t", &ending_with(Value::from(Vec::<Value>::new()))).await.unwrap_err().is_row_error());
+
     db.insert("t", &ending_with(Value::text("2"))).await.unwrap();
-    assert_eq!([db.value_counts("t"), db.commands("t")], [&*format!("1 x {LARGE_BATCH_ROWS}\n2 x 1"), "INSERT"]);
-    db.insert("t", &large_batch(&[Value::Int32(1)])).await.unwrap();
+    assert_eq!(db.value_counts("t"), format!("1 x {LARGE_BATCH_ROWS}\n2 x 1"));
     assert_eq!(db.commands("t"), "COPY\nINSERT", "bad rows must not disable COPY for the table");
 }
 
