@@ -18,6 +18,9 @@ pub const PROVIDE_POSITIONS: &str = "provide.positions";
 pub const PROVIDE_TABLE_DEFINITIONS: &str = "provide.table.definitions";
 pub const PROVIDE_TABLE_SHAPES: &str = "provide.table.shapes";
 pub const MAX_BATCH_SIZE: &str = "max.batch.size";
+pub const RECORD_FORMAT: &str = "record.format";
+/// The value of [`RECORD_FORMAT`] that enables blocks.
+pub const BLOCKS: &str = "blocks";
 
 pub const TOPIC_PREFIX: &str = "topic.prefix";
 pub const TOPIC_DELIMITER: &str = "topic.delimiter";
@@ -136,6 +139,16 @@ pub fn provide_positions() -> ConfigKey {
              provide.table.definitions.",
     )
     .default_value(false)
+}
+
+pub fn record_format() -> ConfigKey {
+    choice(
+        RECORD_FORMAT,
+        Low,
+        &["events", BLOCKS],
+        "events",
+        "Whether a record has one change event, or a block of rows that only the sink of a copy can read.",
+    )
 }
 
 pub fn max_batch_size() -> ConfigKey {

@@ -1,7 +1,8 @@
 //! Holds what the CDC connectors share: Debezium's settings, names and envelope, the column rules, the stamps of runs,
-//! and health reports. It talks to no database.
+//! blocks, and health reports. It talks to no database.
 
 mod audit;
+mod blocks;
 mod clock;
 pub mod definition;
 pub mod envelope;
@@ -24,6 +25,7 @@ mod unsupported;
 mod uuid;
 
 pub use audit::{AuditedColumn, RuleAudit, RuleProblem};
+pub use blocks::{BlockBuilder, BlockRow, BlockTable, check_cell_size};
 pub use clock::now_nanos;
 pub use failures::Failures;
 pub use filter::{NameFilter, patterns};
@@ -37,8 +39,12 @@ pub use rules::{ColumnName, ColumnRules, ColumnSize, ColumnTransform, Origins, S
 pub use runs::RunTracker;
 pub use server::server_url;
 pub use settings::{
-    add_error, may_drop_records, provides_positions, provides_shapes, tolerates_errors, writes_dead_letters,
+    add_error, may_drop_records, provides_positions, provides_shapes, tolerates_errors, writes_blocks,
+    writes_dead_letters,
 };
 pub use skipped::SkippedOperations;
 pub use unsupported::{UnsupportedSetting, unknown_filters};
 pub use uuid::new_uuid;
+
+/// A map for lookups on the path of each change.
+pub type FastMap<K, V> = std::collections::HashMap<K, V, foldhash::fast::RandomState>;

@@ -4,19 +4,30 @@
 //! limits of the producer, topic and broker. A rejection therefore ends the task's run. The next run reads the event
 //! again, and recognizes it by its topic and the size of its rows. It withholds the event before that gets a stamp, so
 //! sinks see no gap. This also works in a transaction, from which a rejected record cannot be removed.
+//!
+//! A rejected block withholds nothing. The next run sends smaller blocks, and in the end only events.
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 
 use connect_api::tables::{CopyRequest, TableReporter};
 use connect_api::{ByteString, Record, Result, SourceRecord, Value};
-use connect_copy::memo_keys::OVERSIZED_PREFIX;
+use connect_change_events::block;
+use connect_copy::memo_keys::{BLOCK_BYTES_KEY, OVERSIZED_PREFIX};
 use parking_lot::Mutex;
+
+use crate::blocks::{BLOCK_BYTES, BlockBuilder};
 
 /// Up to this many rejections in a topic, only events of exactly those sizes are withheld, because a larger one may
 /// compress better. After that, all larger ones are too, which bounds the number of restarts.
 const EXACT_SIZES_MAX: usize = 4;
 /// The events that are smaller by up to this fraction are then withheld as well.
 const MARGIN_DIVISOR: usize = 64;
+
+/// Each rejection of a block divides the size of blocks by this. That applies to all topics, because the limit may be the
+/// producer's, and a restart for each topic would take too long.
+const BLOCK_DIVISOR: usize = 4;
+/// Smaller blocks are no better than events.
+const BLOCK_BYTES_MIN: usize = 1 << 10;
 
 /// Twice the number of records that the worker may have in flight.
 const EARLIER_EVENTS_MAX: usize = 32_768;
@@ -40,7 +51,20 @@ pub struct OversizedEvents {
 #[derive(Default)]
 struct PolledEvents {
     first_number: u64,
-    events: VecDeque<(ByteString, usize)>,
+    events: VecDeque<(ByteString, RecordSize)>,
+}
+
+#[derive(Clone, Copy)]
+enum RecordSize {
+    /// See [`rows_size`].
+    Event(usize),
+    Block(usize),
+}
+
+impl RecordSize {
+    fn of(record: &Record) -> RecordSize {
+        block::of(record).map_or_else(|| RecordSize::Event(rows_size(record)), |bytes| RecordSize::Block(bytes.len()))
+    }
 }
 
 #[derive(Default)]
@@ -48,6 +72,8 @@ struct State {
     topics: HashMap<String, Rejections>,
     /// The IDs of the pending copy requests, once they have been read.
     requests: Option<HashSet<String>>,
+    /// Set once Kafka has rejected a block.
+    block_bytes: Option<usize>,
 }
 
 #[derive(Debug, Default, PartialEq)]
@@ -101,7 +127,22 @@ impl OversizedEvents {
             reporter.set_memo(key, None);
         }
 
+        if let Some(memo) = memos.get(BLOCK_BYTES_KEY) {
+            state.block_bytes = memo.parse().ok();
+            reporter.set_memo(BLOCK_BYTES_KEY, None);
+        }
+
         OversizedEvents { reporter, polled: Mutex::default(), state: Mutex::new(state) }
+    }
+
+    /// Returns a builder whose blocks are smaller than those that Kafka has rejected.
+    pub fn block_builder(&self, writes_blocks: bool) -> BlockBuilder {
+        if writes_blocks { BlockBuilder::new(self.block_bytes()) } else { BlockBuilder::default() }
+    }
+
+    /// Returns the size at which a block is full, or 0 if all rows have to be sent as events.
+    fn block_bytes(&self) -> usize {
+        self.state.lock().block_bytes.map_or(BLOCK_BYTES, |bytes| bytes.min(BLOCK_BYTES))
     }
 
     /// Must be called with every batch that the task returns.
@@ -112,7 +153,7 @@ impl OversizedEvents {
         polled.events.drain(..outdated);
         polled.first_number += outdated as u64;
 
-        polled.events.extend(batch.iter().map(|record| (record.topic.clone(), rows_size(record))));
+        polled.events.extend(batch.iter().map(|record| (record.topic.clone(), RecordSize::of(record))));
     }
 
     /// Implements [`SourceTask::avoid_oversized_record`](connect_api::SourceTask::avoid_oversized_record).
@@ -129,15 +170,26 @@ impl OversizedEvents {
     fn learn(&self, number: u64, reason: &str) -> bool {
         let polled = self.polled.lock();
         let event = number.checked_sub(polled.first_number).and_then(|index| polled.events.get(index as usize));
-        let Some((topic, size)) = event.filter(|(_, size)| *size > 0) else { return false };
-
         let mut state = self.state.lock();
-        let rejections = state.topics.entry(topic.to_string()).or_default();
-        if rejections.covers(*size) {
-            return false;
-        }
-        rejections.add(*size, reason);
 
+        match event {
+            None | Some((_, RecordSize::Event(0))) => return false,
+            Some((topic, RecordSize::Event(size))) => {
+                let rejections = state.topics.entry(topic.to_string()).or_default();
+                if rejections.covers(*size) {
+                    return false;
+                }
+                rejections.add(*size, reason);
+            }
+            Some((_, RecordSize::Block(size))) => {
+                let smaller = state.block_bytes.unwrap_or(BLOCK_BYTES).min(*size) / BLOCK_DIVISOR;
+                state.block_bytes = Some(if smaller < BLOCK_BYTES_MIN { 0 } else { smaller });
+            }
+        }
+
+        if let Some(bytes) = state.block_bytes {
+            self.reporter.set_memo(BLOCK_BYTES_KEY, Some(bytes.to_string()));
+        }
         for (topic, rejections) in &state.topics {
             self.reporter.set_memo(&format!("{OVERSIZED_PREFIX}{topic}"), Some(rejections.to_memo()));
         }
@@ -272,6 +324,26 @@ mod tests {
         assert!(events.is_near_limit(&[event("a", Some(9000))]) && !events.is_near_limit(&[event("a", Some(6000))]));
 
         assert!(!withholds(&restart(&events), "a", 6400));
+    }
+
+    #[test]
+    fn rejected_blocks_shrink_until_only_events_are_left() {
+        let mut events = reject(&OversizedEvents::default(), "a", 500);
+        let mut sizes = vec![];
+
+        while events.block_bytes() > 0 {
+            sizes.push(events.block_bytes() >> 10);
+            poll(&events, block::record("b", vec![0; BLOCK_BYTES].into()), 1);
+
+            assert!(events.learn(0, "by far"));
+            events = restart(&events);
+        }
+
+        assert_eq!(sizes, [256, 64, 16, 4, 1]);
+        assert!(withholds(&events, "a", 500) && !events.is_near_limit(&[event("b", Some(2 * BLOCK_BYTES))]));
+
+        let events = reject(&events, "b", 900);
+        assert_eq!((events.block_bytes(), restart(&events).block_bytes()), (0, BLOCK_BYTES));
     }
 
     #[test]

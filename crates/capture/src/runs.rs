@@ -8,6 +8,7 @@ use std::net::IpAddr;
 
 use connect_api::tables::TableReporter;
 use connect_api::{Record, SourceRecord};
+use connect_change_events::block::{self, Layout};
 use connect_change_events::{ChangeEvent, PartialTables, Phase, Position, SourceId, Stamper};
 use connect_copy::memo_keys::RUN_KEY;
 use connect_sql::url::ServerConfig;
@@ -96,6 +97,10 @@ impl RunTracker {
         self.current.lock().as_ref().is_some_and(Run::is_resuming)
     }
 
+    pub(crate) fn phase(&self) -> Option<Phase> {
+        self.current.lock().as_ref().map(|run| run.stamper.phase)
+    }
+
     pub fn become_current(&self) {
         if let Some(run) = &mut *self.current.lock() {
             run.stamper.phase = Phase::Current;
@@ -124,18 +129,29 @@ impl RunTracker {
         }
     }
 
+    pub(crate) fn stamp_block(&self, record: &mut Record, table: &str, rows: usize, phase: Phase) {
+        if let Some(run) = &mut *self.current.lock() {
+            run.stamper.stamp_block(record, table, rows, phase);
+        }
+    }
+
     /// Stamps a complete batch of the initial snapshot, which discards a batch after an error.
     pub fn stamp_snapshot(&self, batch: &mut [SourceRecord]) {
         let Some(run) = &mut *self.current.lock() else { return };
         let mut table = String::new();
 
         for SourceRecord { record, .. } in batch {
-            let Ok(Some(event)) = ChangeEvent::read(record) else { continue };
-
             table.clear();
-            _ = write!(table, "{}", event.table);
 
-            run.stamper.stamp(record, &table, None);
+            if let Some(bytes) = block::of(record)
+                && let Some((layout, rows)) = Layout::of_block(bytes).zip(block::row_count(bytes))
+            {
+                _ = write!(table, "{}", layout.table());
+                run.stamper.stamp_block(record, &table, rows, run.stamper.phase);
+            } else if let Ok(Some(event)) = ChangeEvent::read(record) {
+                _ = write!(table, "{}", event.table);
+                run.stamper.stamp(record, &table, None);
+            }
         }
     }
 }

@@ -3,8 +3,11 @@
 use connect_api::{ConfigValue, ConnectError, ParsedConfig, Props};
 
 use crate::definition::{
-    FIELD_NAME_ADJUSTMENT_MODE, PROVIDE_POSITIONS, PROVIDE_TABLE_DEFINITIONS, PROVIDE_TABLE_SHAPES,
+    BLOCKS, FIELD_NAME_ADJUSTMENT_MODE, PROVIDE_POSITIONS, PROVIDE_TABLE_DEFINITIONS, PROVIDE_TABLE_SHAPES,
+    RECORD_FORMAT,
 };
+
+const BLOCK_CONVERTER: &str = "connect.node.BlockConverter";
 
 /// Adds an error to its setting in the result of a validation.
 pub fn add_error(values: &mut Vec<ConfigValue>, error: &ConnectError) {
@@ -43,6 +46,29 @@ pub fn provides_shapes(config: &ParsedConfig, conflicting: &[&str]) -> Result<bo
         }
     }
     Ok(true)
+}
+
+/// Blocks have no envelopes, so they rule out transformations. The `conflicting` settings must be empty or false.
+pub fn writes_blocks(config: &ParsedConfig, props: &Props, conflicting: &[&str]) -> Result<bool, String> {
+    let setting = |name: &str| props.get(name).map_or("", |value| value.trim());
+
+    if !config.string(RECORD_FORMAT).eq_ignore_ascii_case(BLOCKS) {
+        return Ok(false);
+    }
+    if !config.bool(PROVIDE_POSITIONS) {
+        return Err(format!("{RECORD_FORMAT}: {BLOCKS} requires {PROVIDE_POSITIONS}=true"));
+    }
+    if setting("value.converter") != BLOCK_CONVERTER {
+        return Err(format!("{RECORD_FORMAT}: {BLOCKS} requires value.converter={BLOCK_CONVERTER}"));
+    }
+
+    let is_set = |name: &&str| !setting(name).is_empty() && !setting(name).eq_ignore_ascii_case("false");
+    let transforms = (!setting("transforms").is_empty()).then_some("transforms");
+
+    match transforms.or_else(|| conflicting.iter().copied().find(is_set)) {
+        Some(name) => Err(format!("{RECORD_FORMAT}: {BLOCKS} cannot be combined with {name}; remove one of them")),
+        None => Ok(true),
+    }
 }
 
 /// Returns whether the worker may drop a record, or send it to another topic than the table's other records.

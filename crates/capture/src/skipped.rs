@@ -1,8 +1,9 @@
 //! Implements `skipped.operations`, which suppresses the records for some kinds of change.
 
 use connect_api::{Record, Value};
+use connect_change_events::Operation;
 
-use crate::envelope::{DELETE, TRUNCATE};
+use crate::envelope::{CREATE, DELETE, TRUNCATE, UPDATE};
 
 /// The operations to skip, as the `op` codes used in records.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,6 +19,18 @@ impl SkippedOperations {
 
     pub fn has(&self, code: &str) -> bool {
         self.0.iter().any(|operation| operation == code)
+    }
+
+    /// Reads and definitions are never skipped.
+    #[inline]
+    pub fn has_operation(&self, operation: Operation) -> bool {
+        match operation {
+            Operation::Create => self.has(CREATE),
+            Operation::Update => self.has(UPDATE),
+            Operation::Delete => self.has(DELETE),
+            Operation::Truncate => self.has(TRUNCATE),
+            Operation::Read | Operation::Define => false,
+        }
     }
 
     pub fn has_truncate(&self) -> bool {

@@ -222,16 +222,25 @@ impl Stamper {
 
     /// Stamps a change event or a definition event. Other records, such as tombstones, get no stamp.
     pub fn stamp(&mut self, record: &mut Record, table: &str, position: Option<Position>) {
+        self.attach(record, table, 1, self.phase, position);
+    }
+
+    /// Stamps a block, whose rows each count as an event. `phase` is that of its first row.
+    pub fn stamp_block(&mut self, record: &mut Record, table: &str, rows: usize, phase: Phase) {
+        self.attach(record, table, rows as u64, phase, None);
+    }
+
+    fn attach(&mut self, record: &mut Record, table: &str, events: u64, phase: Phase, position: Option<Position>) {
         let next = match self.sequences.get_mut(table) {
             Some(next) => next,
             None => self.sequences.entry(table.to_owned()).or_default(),
         };
 
-        let Stamper { run, is_filtered, copies_automatically, source_id, phase, .. } = *self;
+        let Stamper { run, is_filtered, copies_automatically, source_id, .. } = *self;
         let is_partial = self.partial_tables.contains(table);
         let stamp =
             Stamp { run, sequence: *next, is_filtered, is_partial, copies_automatically, source_id, phase, position };
-        *next += 1;
+        *next += events;
 
         self.buffer.reserve(STAMP_BYTES_MAX);
         _ = write!(self.buffer, "{stamp}");

@@ -22,6 +22,8 @@ pub const IDENTITY_PREFIX: &str = "__names:identity:";
 pub const PARTITIONS_PREFIX: &str = "__names:partitions:";
 /// Precedes a topic. The memo has the sizes of the events that Kafka has rejected.
 pub const OVERSIZED_PREFIX: &str = "__names:oversized:";
+/// The memo has the size of the blocks that the next run may send, after Kafka has rejected a block.
+pub const BLOCK_BYTES_KEY: &str = "__names:block-bytes";
 /// The memo has the first run of the latest task.
 pub const RUN_KEY: &str = "__names:run";
 /// The memo has the other slots that read the source's publication.
@@ -95,6 +97,7 @@ mod tests {
             ("__names:identity:16391", format!("{IDENTITY_PREFIX}16391"), false),
             ("__names:partitions:16492:0000", format!("{PARTITIONS_PREFIX}16492:0000"), false),
             ("__names:oversized:shop.public.orders", format!("{OVERSIZED_PREFIX}shop.public.orders"), false),
+            ("__names:block-bytes", BLOCK_BYTES_KEY.to_owned(), false),
             ("__names:run", RUN_KEY.to_owned(), false),
             ("__names:readers", READERS_KEY.to_owned(), false),
             ("__names:gap", SKIPPABLE_GAP_KEY.to_owned(), false),

@@ -13,7 +13,7 @@ use connect_api::{ConfigValue, ConnectError, ParsedConfig, Props};
 pub(crate) use connect_capture::definition::*;
 use connect_capture::{
     ColumnRules, NameMode, RuleProblem, SkippedOperations, TopicNames, add_error, may_drop_records, mode, modes,
-    provides_positions, provides_shapes, server_url, unknown_filters,
+    provides_positions, provides_shapes, server_url, unknown_filters, writes_blocks,
 };
 use connect_sql::binlog_check::TLS_SETTINGS;
 use connect_sql::health::HEALTH_CHECKS_ENABLED;
@@ -69,6 +69,7 @@ pub(crate) struct Settings {
     pub provides_definitions: bool,
     pub provides_positions: bool,
     pub provides_shapes: bool,
+    pub writes_blocks: bool,
     /// See [`may_drop_records`].
     pub is_filtered: bool,
     /// Whether repeated copies have markers. A sink would delete the rows whose reads or deletes were skipped.
@@ -139,6 +140,7 @@ impl Settings {
             provides_definitions,
             provides_positions: provides_positions(config)?,
             provides_shapes: provides_shapes(config, &[])?,
+            writes_blocks: writes_blocks(config, props, &[])?,
             is_filtered,
             has_copy_markers: provides_definitions && !is_filtered && !skipped.has_delete(),
             skipped,

@@ -69,7 +69,8 @@ impl SourceTask for MySqlSourceTask {
         let output = Output::new(sender, partition.clone(), offset);
         let commits = output.commits.clone();
 
-        let avoids_oversized_events = settings.provides_definitions && !writes_dead_letters(&props);
+        let avoids_oversized_events =
+            settings.writes_blocks || (settings.provides_definitions && !writes_dead_letters(&props));
         let reader = Engine::new(settings, context.health().clone(), output, memos);
         let oversized = avoids_oversized_events.then(|| reader.oversized_events());
 

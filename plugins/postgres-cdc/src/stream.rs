@@ -170,6 +170,11 @@ impl ChangeStream {
         self.receiver.try_recv()
     }
 
+    /// Returns whether the server sent the latest transaction long after its commit, by its own clock.
+    pub(crate) fn has_backlog(&self) -> bool {
+        self.receiver.has_backlog
+    }
+
     /// Marks everything up to `flushed` as durable. [`Event::Commit`] provides the LSN after a transaction, and
     /// [`Event::Keepalive`] the LSN after WAL without changes. The LSN is sent with the next status update, after which
     /// the server may discard older changes and never resends them. An LSN lower than a previous one is ignored.

@@ -22,6 +22,7 @@ use connect_api::{
     Bytes, Converter, HeaderConverter, PluginKind, Record, SchemaAndValue, TimestampType, Transformation, Value,
 };
 use connect_backend::{ConsumerRecord, Header, embedded};
+use connect_change_events::block::{self, BlockDecoder};
 use connect_config::client_settings::{ClientKind, client_settings};
 use connect_config::connector_file::ConnectorFile;
 use connect_config::{properties, settings_file};
@@ -97,6 +98,7 @@ pub const ALL: &[Decoder] = &[
     Decoder { name: "secrets", decode: secrets, allowance: BASE_ALLOWANCE },
     Decoder { name: "changes", decode: changes, allowance: BASE_ALLOWANCE },
     Decoder { name: "changed_rows", decode: changed_rows, allowance: BASE_ALLOWANCE },
+    Decoder { name: "blocks", decode: |block| _ = blocks(block), allowance: BASE_ALLOWANCE },
     Decoder { name: "row_keys", decode: row_keys, allowance: BASE_ALLOWANCE },
     Decoder { name: "postgres_values", decode: postgres_values, allowance: BASE_ALLOWANCE },
     Decoder { name: "sqlite_values", decode: sqlite_values, allowance: BASE_ALLOWANCE },
@@ -431,4 +433,13 @@ fn parse_date(input: &[u8], strict: &str) -> connect_api::Result<Option<Record>>
 /// Input: an encoded batch of records (a *row*), as the embedded on-disk store keeps it.
 fn stored_rows(input: &[u8]) {
     _ = embedded::decode_row(&Bytes::copy_from_slice(input));
+}
+
+/// Decodes a block and turns its rows into events. Returns their number.
+fn blocks(input: &[u8]) -> usize {
+    let bytes = Bytes::copy_from_slice(input);
+    let Ok(decoded) = BlockDecoder::default().decode(&bytes) else { return 0 };
+    let record = block::record("orders", bytes);
+
+    (0..decoded.row_count()).filter(|index| decoded.to_event(&record, *index).is_ok()).count()
 }

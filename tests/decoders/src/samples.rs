@@ -12,6 +12,8 @@ use connect_api::{
     Bytes, Converter, Decimal, FieldMap, HeaderConverter, SchemaAndValue, SchemaBuilder, SchemaRef, Struct, Value,
 };
 use connect_backend::{ProducerRecord, embedded};
+use connect_change_events::block::{BlockWriter, Layout, RowHeader, SnapshotPart};
+use connect_change_events::{Operation, Position, SourceTable};
 use connect_cluster::{Incarnation, MemberState, NO_SET, Nonce, OwnershipFields};
 use connect_converters::json::{JsonConverter, SCHEMAS_COMPRESS_CONFIG, SCHEMAS_ENABLE_CONFIG};
 use connect_converters::simple_header::SimpleHeaderConverter;
@@ -235,6 +237,7 @@ pub fn for_decoder(name: &str) -> Vec<Vec<u8>> {
         "secrets" => SECRETS.iter().map(|(name, value)| joined(name.as_bytes(), value.as_bytes())).collect(),
         "changes" => vec![changes()],
         "changed_rows" => ROWS.iter().map(|(column, text)| joined(column.as_bytes(), text.as_bytes())).collect(),
+        "blocks" => [true, false].map(|has_key| block(has_key, &order)).into(),
         "row_keys" => ROW_KEYS.iter().map(|key| key.as_bytes().to_vec()).collect(),
         "postgres_values" => POSTGRES_VALUES.iter().map(|value| value.to_vec()).collect(),
         "sqlite_values" => SQLITE_VALUES.iter().map(|value| value.to_vec()).collect(),
@@ -388,6 +391,33 @@ fn changes() -> Vec<u8> {
     let messages = CHANGES.iter().map(|message| frame(b'd', &[&b"w"[..], &[1; 24], message].concat()));
     let keepalive = frame(b'd', &[&b"k"[..], &[1; 17]].concat());
     messages.chain([frame(b'S', b"a\0b\0"), keepalive]).flatten().collect()
+}
+
+/// Returns a block that reads, updates and deletes this row.
+fn block(has_key: bool, row: &SchemaAndValue) -> Vec<u8> {
+    let Value::Struct(row) = &row.value else { panic!("the row is not a struct") };
+    let table = SourceTable { connector: "postgresql", database: "shop", schema: Some("public"), name: "orders" };
+    let key = has_key.then(|| SchemaBuilder::new_struct().field("id", schema::STRING.clone()).build());
+
+    let mut writer = BlockWriter::new(Arc::new(Layout::new(table, key, row.schema().clone())), 0);
+    for (index, operation) in (0..).zip([Operation::Read, Operation::Update, Operation::Delete]) {
+        let position = (operation != Operation::Read).then_some(Position { commit: 900, index, time: 7 });
+        let has_before = !has_key && position.is_some();
+        let header = RowHeader { operation, snapshot: SnapshotPart::None, position, has_before };
+
+        let images = usize::from(has_before) + usize::from(operation != Operation::Delete);
+        let omitted: &[usize] = if operation == Operation::Update { &[0] } else { &[] };
+
+        let pushed = writer.push_row(&header, omitted, |cells| {
+            if has_key {
+                cells.push_text("a");
+            }
+            (0..images).flat_map(|_| row.values()).for_each(|value| cells.push(value));
+            Ok(())
+        });
+        pushed.unwrap();
+    }
+    writer.finish().to_vec()
 }
 
 /// Returns a batch of two records, encoded as the embedded on-disk store keeps it.

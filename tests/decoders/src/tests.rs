@@ -144,6 +144,7 @@ fn samples_are_valid() {
             let (column, text) = super::split_input(input);
             super::rows::records(std::str::from_utf8(column).unwrap(), &text).len() == 2
         }),
+        ("blocks", |input| super::blocks(input) == 3),
         ("row_keys", |input| decode_key(std::str::from_utf8(input).unwrap()).is_some()),
         ("postgres_values", |input| connect_sql::decode_postgres(input).is_some()),
         ("sqlite_values", |input| !connect_sql::decode_sqlite(input).is_empty()),

@@ -27,12 +27,21 @@ const TIMESTAMP: u8 = 17;
 /// Appends the cells of a row.
 pub struct CellWriter<'a> {
     out: &'a mut Vec<u8>,
+    /// The index of the first cell in `out`.
+    start: usize,
     count: usize,
 }
 
 impl<'a> CellWriter<'a> {
+    #[inline]
     pub(super) fn new(out: &'a mut Vec<u8>) -> CellWriter<'a> {
-        CellWriter { out, count: 0 }
+        CellWriter { start: out.len(), out, count: 0 }
+    }
+
+    /// Returns the size of the row's cells so far.
+    #[inline]
+    pub fn byte_count(&self) -> usize {
+        self.out.len() - self.start
     }
 
     pub(super) fn count(&self) -> usize {

@@ -2,9 +2,9 @@
 
 use connect_api::{ByteString, Bytes, Schema, SchemaBuilder, SchemaRef, SchemaType, Value};
 
-use super::DEPTH_MAX;
 use super::cells::{put_value, read_value};
 use super::input::{Fault, Input, put_bytes, put_unsigned};
+use super::{DEPTH_MAX, PREFIX_BYTES};
 use crate::SourceTable;
 
 /// A schema's first byte is an index of this list, or one of the three tags below.
@@ -59,6 +59,14 @@ impl Layout {
             row,
             encoded: encoded.into(),
         }
+    }
+
+    /// Reads the layout of a block that this version has written, but not its rows.
+    pub fn of_block(block: &Bytes) -> Option<Layout> {
+        let mut input = Input::new(block);
+        input.array::<PREFIX_BYTES>().ok()?;
+
+        input.bytes().and_then(Layout::decode).ok()
     }
 
     pub(super) fn decode(encoded: Bytes) -> Result<Layout, Fault> {

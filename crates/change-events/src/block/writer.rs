@@ -122,6 +122,8 @@ impl BlockWriter {
         let count = (self.rows as u32).to_le_bytes();
 
         self.bytes[PREFIX_BYTES - count.len()..PREFIX_BYTES].copy_from_slice(&count);
+        // The producer only counts the length of the records that it holds.
+        self.bytes.shrink_to_fit();
         self.bytes.into()
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use connect_api::tables::TableReporter;
 use connect_api::{Record, Result};
-use connect_capture::{OversizedEvents, RunTracker};
+use connect_capture::{BlockBuilder, OversizedEvents, RunTracker};
 use connect_change_events::{CopyMarker, PartialTables, Phase, Position, ShapeEvent};
 
 use crate::ledger::{Attempt, Entry, Ledger};
@@ -27,6 +27,8 @@ pub(super) struct Emitter {
     pub factory: RecordFactory,
     /// The next batch. Every record must be sent, because it has a stamp.
     pub records: Vec<Record>,
+    /// The rows of the next batch that are not in `records` yet.
+    pub blocks: BlockBuilder,
     settings: Arc<Settings>,
     runs: Option<RunTracker>,
     oversized: Arc<OversizedEvents>,
@@ -59,6 +61,7 @@ impl Emitter {
             ledger,
             factory,
             records: Vec::new(),
+            blocks: oversized.block_builder(settings.writes_blocks),
             settings,
             runs,
             oversized,
@@ -194,7 +197,7 @@ impl Emitter {
         self.push_marker(version, &attempt, CopyMarker::End, origin)
     }
 
-    /// Adds the events of a change. `position` belongs to the last of them.
+    /// Adds a change to its table's block, or else adds its events. `position` belongs to the last of them.
     pub fn push_change(&mut self, version: &Version, change: Change, origin: &Origin, position: Option<Position>) {
         let TableDefinition { name, columns, .. } = &version.definition;
         let is_read = matches!(change, Change::Read(_));
@@ -203,6 +206,13 @@ impl Emitter {
             && let Some(column) = version.records.lossy_column(row)
         {
             self.entry(name).on_lossy_value(&columns[column].name);
+        }
+
+        if self.blocks.is_enabled()
+            && let Some(row) = version.records.block_row(&change, position)
+            && self.blocks.push(&row, self.runs.as_ref(), &mut self.records)
+        {
+            return;
         }
 
         let start = self.records.len();
@@ -223,6 +233,11 @@ impl Emitter {
         }
 
         self.stamp(start, version, position);
+    }
+
+    /// Moves the open blocks to `records`.
+    pub fn end_batch(&mut self) {
+        self.blocks.end_batch(self.runs.as_ref(), &mut self.records);
     }
 
     fn build(&mut self, definition: TableDefinition) -> Result<Arc<Version>> {
@@ -275,6 +290,8 @@ impl Emitter {
 
     fn stamp(&mut self, start: usize, version: &Version, position: Option<Position>) {
         if let Some(runs) = &self.runs {
+            let start = self.blocks.close_before(runs, &mut self.records, start);
+
             runs.stamp(&mut self.records[start..], &version.label, position);
         }
     }

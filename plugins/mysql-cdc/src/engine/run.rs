@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use connect_change_events::Phase;
 use futures_util::FutureExt;
-use tokio::time::{sleep, timeout};
+use tokio::time::{sleep, timeout, timeout_at};
 
 use super::changes::Changes;
 use super::checkpoints::{Checkpoints, RETENTION_INTERVAL};
@@ -101,13 +101,21 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Sends the batch before it waits for the server.
+    /// Sends the batch before it waits for the server. A batch with blocks first waits briefly for more rows.
     async fn next_event(&mut self) -> Result<Option<LogEvent>> {
         if let Some(event) = self.stream.next().now_or_never() {
             return Ok(Some(event?));
         }
 
-        if !self.emitter.records.is_empty() {
+        // A checkpoint stays pending while the stream has a backlog.
+        let has_backlog = self.checkpoints.position().is_some();
+        if let Some(deadline) = self.emitter.blocks.linger_deadline(has_backlog)
+            && let Ok(event) = timeout_at(deadline, self.stream.next()).await
+        {
+            return Ok(Some(event?));
+        }
+
+        if !self.emitter.records.is_empty() || self.emitter.blocks.has_open_blocks() {
             self.send_batch(None).await?;
         }
         Ok(timeout(IDLE_TIMEOUT, self.stream.next()).await.ok().transpose()?)
@@ -121,7 +129,9 @@ impl<'a> Run<'a> {
     }
 
     pub fn is_batch_full(&self) -> bool {
-        self.emitter.records.len() >= self.context.settings.max_batch_size || self.batch_bytes >= BATCH_BYTES_MAX
+        self.emitter.records.len() >= self.context.settings.max_batch_size
+            || self.batch_bytes >= BATCH_BYTES_MAX
+            || self.emitter.blocks.is_batch_full()
     }
 
     pub async fn send_batch(&mut self, read_through: Option<(SystemTime, Duration)>) -> Result<()> {
@@ -151,6 +161,7 @@ impl<'a> Run<'a> {
         }
 
         self.batch_bytes = 0;
+        self.emitter.end_batch();
         self.context.output.send(&mut self.emitter.records, self.offset.clone(), read_through).await;
         Ok(())
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use connect_api::{ByteString, Result, SchemaRef, Struct, Value, schema};
 use connect_capture::envelope::{VERSION, source_schema};
+use connect_change_events::SourceTable;
 use parking_lot::Mutex;
 
 use crate::log::Origin;
@@ -71,6 +72,10 @@ impl SourceBlocks {
             last_read: Mutex::default(),
             last_change: Mutex::default(),
         }
+    }
+
+    pub fn table(&self) -> SourceTable<'_> {
+        SourceTable { connector: self.format.connector, database: &self.database, schema: None, name: &self.table }
     }
 
     /// Tables are read in chunks between changes, which is what Debezium calls an incremental snapshot.

@@ -1,8 +1,12 @@
 //! Builds a table's change events.
 
+mod block_rows;
+
+use std::sync::{Arc, OnceLock};
+
 use connect_api::{ConnectError, Record, Result, SchemaAndValue, SchemaBuilder, SchemaRef, Struct, Value};
 use connect_capture::envelope::{CREATE, DELETE, Envelope, EventParts, READ, TRUNCATE, UPDATE};
-use connect_capture::{SkippedOperations, now_nanos};
+use connect_capture::{BlockTable, SkippedOperations, now_nanos};
 use connect_change_events::shape::ColumnShape;
 use connect_change_events::{EventPart, InvalidDate, TableShape};
 use twox_hash::XxHash3_64;
@@ -27,6 +31,7 @@ pub(crate) struct TableRecords {
     row_schema: SchemaRef,
     envelope: Envelope,
     source: SourceBlocks,
+    block_table: OnceLock<Arc<BlockTable>>,
     skipped: SkippedOperations,
     skips_unchanged: bool,
     lists_invalid_dates: bool,
@@ -74,6 +79,7 @@ impl TableRecords {
             key_schema,
             row_schema,
             source: SourceBlocks::new(factory.source.clone(), &table.name),
+            block_table: OnceLock::new(),
             skipped: factory.skipped.clone(),
             skips_unchanged: settings.skips_unchanged,
             lists_invalid_dates: settings.lists_invalid_dates,

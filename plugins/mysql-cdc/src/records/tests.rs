@@ -1,3 +1,5 @@
+mod blocks;
+
 use connect_api::{Record, Value};
 use connect_change_events::{ChangeEvent, InvalidDate, Operation, SourceColumn};
 

@@ -120,6 +120,7 @@ fn tables() -> Vec<ConfigKey> {
         shared::provide_table_definitions(),
         shared::provide_table_shapes(),
         shared::provide_positions(),
+        shared::record_format(),
         key(
             MARK_INVALID_DATES,
             Type::Boolean,

@@ -36,6 +36,7 @@ fn errors_name_their_setting_and_tell_whether_debezium_is_needed() {
         ("database.ssl.mode", "maybe", false),
         ("database.include.list", "a(", false),
         ("provide.positions", "true", false),
+        ("record.format", "blocks", false),
         ("column.mask.with.x.chars", "a", false),
     ] {
         let props = with(&[(name, value), ("include.schema.changes", "false")]);

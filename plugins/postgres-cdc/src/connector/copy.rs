@@ -1,6 +1,7 @@
 //! Parses the text format of `COPY ... TO STDOUT`, which has one line of tab-separated values per row.
 
 use bytes::Bytes;
+use memchr::{memchr, memchr_iter};
 
 use crate::{Datum, Tuple};
 
@@ -14,12 +15,11 @@ pub(super) fn parse_row(line: &Bytes, columns: usize) -> Result<Tuple, String> {
         return Ok(vec![]);
     }
 
-    let has_escapes = text.contains(&b'\\');
+    let has_escapes = memchr(b'\\', text).is_some();
     let mut values = Vec::with_capacity(columns);
     let mut begin = 0;
-    for part in text.split(|byte| *byte == b'\t') {
-        let end = begin + part.len();
-        values.push(match part {
+    for end in memchr_iter(b'\t', text).chain([text.len()]) {
+        values.push(match &text[begin..end] {
             NULL => Datum::Null,
             part if has_escapes && part.contains(&b'\\') => Datum::Text(unescape(part)),
             _ => Datum::Text(line.slice(begin..end)),

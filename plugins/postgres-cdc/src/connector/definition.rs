@@ -362,6 +362,7 @@ fn tables() -> Vec<ConfigKey> {
         shared::provide_table_definitions(),
         shared::provide_table_shapes(),
         shared::provide_positions(),
+        shared::record_format(),
         key(
             POST_PROCESSORS,
             Type::String,

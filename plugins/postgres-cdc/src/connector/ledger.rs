@@ -31,7 +31,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use connect_api::tables::Difference::{self, ExtraRows, MissingRows, WrongValues};
 use connect_api::tables::{MarkCause, TableReporter, TableState, TableStatus};
 use connect_api::{Condition, HealthReporter};
-use connect_capture::OversizedEvents;
+use connect_capture::{FastMap, OversizedEvents};
 use connect_copy::backfill::{Phase, Progress};
 use connect_copy::memo_keys::is_postgres_ledger_entry;
 use parking_lot::Mutex;
@@ -70,7 +70,7 @@ pub(super) struct TableLedger {
 
 #[derive(Default)]
 struct State {
-    tables: HashMap<String, TableEntry>,
+    tables: FastMap<String, TableEntry>,
     /// Whether a table without a memo is known to be new.
     has_history: bool,
     /// Whether an earlier task has stored memos that are gone.
@@ -82,7 +82,7 @@ struct State {
     /// The table that the server has just described. If a change to another table follows, it is a partition of that.
     described: Option<Arc<Relation>>,
     /// The commit time of the last change to each table that has changed in this batch.
-    last_changes: HashMap<String, i64>,
+    last_changes: FastMap<String, i64>,
     has_reported_placeholder: bool,
     /// Since when each survey has found an altered table locked.
     locked_since: Option<Instant>,

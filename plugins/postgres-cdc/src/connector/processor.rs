@@ -1,15 +1,15 @@
 //! Converts the change stream to source records and tracks the offset after each event.
 
 mod backfill;
+mod blocks;
 mod incremental;
 mod shapes;
 mod stamps;
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use connect_api::{ByteString, Bytes, ConnectError, Record, Result, SourceOffset, SourcePartition, SourceRecord};
-use connect_capture::{NameFilter, RunTracker, SkippedOperations};
+use connect_capture::{BlockBuilder, FastMap, NameFilter, RunTracker, SkippedOperations};
 use connect_change_events::CopyMarker;
 
 use self::shapes::SentShapes;
@@ -48,7 +48,7 @@ pub(super) struct ChangeProcessor {
     events: EventSettings,
     partition: SourcePartition,
     /// Tables by OID. `None` marks a table that is not captured.
-    tables: HashMap<u32, Option<Arc<TableRecordBuilder>>>,
+    tables: FastMap<u32, Option<Arc<TableRecordBuilder>>>,
     shapes: SentShapes,
     ledger: Arc<TableLedger>,
     /// `None` unless events have positions.
@@ -71,6 +71,10 @@ pub(super) struct ChangeProcessor {
     last_commit: Option<u64>,
     /// Buffer for the records of the current event.
     pending: Vec<Record>,
+    /// The rows that `offset` has passed, and that are not in a record yet.
+    blocks: BlockBuilder,
+    /// The number of changes that have got an event or a row in a block.
+    sent_changes: u64,
     /// State of the current incremental snapshot chunk.
     chunks: ChunkScheduler,
     incremental_count: IncrementalCount,
@@ -107,7 +111,7 @@ impl ChangeProcessor {
             records,
             events,
             partition,
-            tables: HashMap::new(),
+            tables: FastMap::default(),
             shapes: SentShapes::default(),
             ledger: Arc::default(),
             runs: None,
@@ -120,6 +124,8 @@ impl ChangeProcessor {
             origin: None,
             last_commit,
             pending: vec![],
+            blocks: BlockBuilder::default(),
+            sent_changes: 0,
             chunks: ChunkScheduler::default(),
             incremental_count: IncrementalCount::default(),
             readable_tables: vec![],
@@ -193,7 +199,12 @@ impl ChangeProcessor {
         }
     }
 
-    /// Processes a message and appends any resulting records to `out`. `now` is in nanoseconds since the Unix epoch.
+    pub fn sent_changes(&self) -> u64 {
+        self.sent_changes
+    }
+
+    /// Processes a message and appends any resulting records to `out`. A row may stay in a block until
+    /// [`ChangeProcessor::end_batch`]. `now` is in nanoseconds since the Unix epoch.
     pub fn process(&mut self, message: Message, now: i64, out: &mut Vec<SourceRecord>) -> Result<()> {
         let Message { lsn, event } = message;
         self.ledger.observe(&event);
@@ -299,6 +310,29 @@ impl ChangeProcessor {
                 )));
             }
         };
+
+        // The table may have been dropped or renamed before the run began.
+        self.announce(records, now)?;
+
+        if !self.append_to_block(records, change, now)? && !self.append_events(lsn, records, change, now)? {
+            return Ok(());
+        }
+
+        self.sent_changes += 1;
+        if !self.is_signal_table(relation) && !self.shapes.is_superseded(relation.id) {
+            self.ledger.on_change(records, change);
+        }
+        Ok(())
+    }
+
+    /// Returns whether the change has any events.
+    fn append_events(
+        &mut self,
+        lsn: Lsn,
+        records: &TableRecordBuilder,
+        change: RowChange<'_>,
+        now: i64,
+    ) -> Result<bool> {
         let name = records.name();
         let position = self.position(lsn);
         let transaction_position = self.offset.counts.as_ref().map(|counts| TransactionPosition {
@@ -307,28 +341,20 @@ impl ChangeProcessor {
         });
         let context = RecordContext { position: &position, transaction: transaction_position.as_ref(), now };
 
-        // The table may have been dropped or renamed before the run began.
-        self.pending.extend(self.announcement(records, now)?);
-
         let mut start = self.pending.len();
         let events = self.ledger.append(records, &mut self.pending, change, &context)?;
         let emitted_events = events - self.events.skipped.remove_from(&mut self.pending);
         if emitted_events > 0 && self.ledger.states_shapes() {
             start = self.state_change(records, start, now)?;
         }
-        if let Some(runs) = &self.runs {
-            runs.stamp(&mut self.pending[start..], name, Some(self.offset.position()));
-        }
+        self.stamp(start, name, Some(self.offset.position()));
 
-        if emitted_events > 0 && !self.is_signal_table(relation) && !self.shapes.is_superseded(relation.id) {
-            self.ledger.on_change(records, change);
-        }
         if let Some(counts) = &mut self.offset.counts
             && emitted_events > 0
         {
             counts.add(name, emitted_events);
         }
-        Ok(())
+        Ok(emitted_events > 0)
     }
 
     fn logical_message(
@@ -397,11 +423,14 @@ impl ChangeProcessor {
     }
 
     /// Moves the buffered records to `out`. Only the last record of an event carries the new offset. If an earlier
-    /// record carried it, a crash after that record would lose the remaining ones.
+    /// record carried it, a crash after that record would lose the remaining ones. For the same reason, any open blocks
+    /// go with them.
     pub fn emit_pending(&mut self, out: &mut Vec<SourceRecord>) {
         if self.pending.is_empty() {
             return;
         }
+        self.blocks.close(self.runs.as_deref(), &mut self.pending);
+
         let offset: SourceOffset = Arc::new(self.offset.fields());
         let last = self.pending.len() - 1;
         for (ordinal, record) in self.pending.drain(..).enumerate() {
@@ -422,7 +451,7 @@ impl ChangeProcessor {
         if matches!(marker, Some(CopyMarker::Begin(_))) {
             self.repeat_shape(records, now)?;
         }
-        self.pending.extend(self.definition(records, now)?);
+        self.append_definition(records, now)?;
 
         if let (Some(marker), Some(record)) = (marker, self.pending.last_mut()) {
             marker.attach(record);
@@ -433,17 +462,16 @@ impl ChangeProcessor {
         Ok(())
     }
 
-    fn definition(&self, records: &TableRecordBuilder, now: i64) -> Result<Vec<Record>> {
+    /// Makes the table's definition event the last buffered record.
+    fn append_definition(&mut self, records: &TableRecordBuilder, now: i64) -> Result<()> {
         let position = SourcePosition { time: now / NANOS_PER_MICRO, ..self.position(self.offset.lsn) };
         let context = RecordContext { position: &position, transaction: None, now };
 
-        let mut definition = vec![];
-        records.append_definition(&mut definition, &self.ledger.generated_columns(records.name()), &context)?;
+        let start = self.pending.len();
+        records.append_definition(&mut self.pending, &self.ledger.generated_columns(records.name()), &context)?;
 
-        if let Some(runs) = &self.runs {
-            runs.stamp(&mut definition, records.name(), None);
-        }
-        Ok(definition)
+        self.stamp(start, records.name(), None);
+        Ok(())
     }
 
     /// Emits a heartbeat record with the offset after the last event.
@@ -455,7 +483,7 @@ impl ChangeProcessor {
 
     /// Returns the current offset if it has advanced without producing a record.
     pub fn take_advanced_offset(&mut self) -> Option<(SourcePartition, SourceOffset)> {
-        if !std::mem::take(&mut self.has_unreported_offset) {
+        if self.blocks.has_open_blocks() || !std::mem::take(&mut self.has_unreported_offset) {
             return None;
         }
         self.last_record_offset = Arc::new(self.offset.fields());

@@ -6,7 +6,7 @@ use std::time::Duration;
 use connect_api::{ConfigValue, ConnectError, ParsedConfig, Props, Result};
 use connect_capture::{
     NamePatterns, RuleProblem, SkippedOperations, add_error, may_drop_records, mode, patterns, provides_positions,
-    provides_shapes, tolerates_errors,
+    provides_shapes, tolerates_errors, writes_blocks,
 };
 use connect_change_events::PartialTables;
 use connect_sql::url::ServerConfig;
@@ -73,6 +73,7 @@ pub(super) struct ConnectorSettings {
     pub provides_definitions: bool,
     pub provides_positions: bool,
     pub provides_shapes: bool,
+    pub writes_blocks: bool,
     /// See [`may_drop_records`].
     pub is_filtered: bool,
     /// Whether repeated copies have markers. A sink would delete the rows whose reads or deletes were skipped.
@@ -82,8 +83,8 @@ pub(super) struct ConnectorSettings {
     pub reselection: Reselection,
     /// See [`NULL_REMEDY`].
     pub null_remedy: Option<String>,
-    /// Set only for a copy that does not tolerate errors. Otherwise the worker skips any record that is too large,
-    /// including a logical message, which the task cannot withhold.
+    /// Set only for a copy that writes blocks or does not tolerate errors. Otherwise the worker skips any record that is
+    /// too large, including a logical message, which the task cannot withhold.
     pub avoids_oversized_events: bool,
     /// Streaming options, except for the start LSN.
     pub stream_options: StreamOptions,
@@ -181,6 +182,7 @@ impl ConnectorSettings {
 
         let provides_positions = provides_positions(config)?;
         let provides_shapes = provides_shapes(config, &[SIGNAL_DATA_COLLECTION])?;
+        let writes_blocks = writes_blocks(config, props, &[PROVIDE_TRANSACTION_METADATA, SIGNAL_DATA_COLLECTION])?;
 
         Ok(ConnectorSettings {
             name: props.get("name").cloned().unwrap_or_default(),
@@ -234,10 +236,12 @@ impl ConnectorSettings {
             provides_positions,
             // The rows of an incremental snapshot would not match the shapes.
             provides_shapes,
+            writes_blocks,
             is_filtered: may_drop_records(props),
             reselection: Reselection::new(config, props)?,
             null_remedy: props.get(NULL_REMEDY).cloned(),
-            avoids_oversized_events: config.bool(PROVIDE_TABLE_DEFINITIONS) && !tolerates_errors(props),
+            avoids_oversized_events: writes_blocks
+                || (config.bool(PROVIDE_TABLE_DEFINITIONS) && !tolerates_errors(props)),
             has_copy_markers,
             sends_all_updates: !skips_updates,
             stream_options,
@@ -342,6 +346,33 @@ mod tests {
         ]);
         all.extend(settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
         all
+    }
+
+    #[test]
+    fn blocks_need_positions_and_their_converter_and_have_no_envelopes() {
+        let blocks = [
+            ("record.format", "blocks"),
+            ("provide.table.definitions", "true"),
+            ("provide.positions", "true"),
+            ("value.converter", "connect.node.BlockConverter"),
+        ];
+        let parse = |setting| ConnectorSettings::parse(&with(&[&blocks[..], &[setting]].concat())).map(|both| both.0);
+
+        for setting in [("errors.tolerance", "all"), ("provide.transaction.metadata", "false"), ("transforms", "")] {
+            let settings = parse(setting).unwrap();
+            assert!(settings.writes_blocks && settings.avoids_oversized_events);
+        }
+
+        for (name, value) in [
+            ("provide.positions", "false"),
+            ("value.converter", "org.apache.kafka.connect.json.JsonConverter"),
+            ("transforms", "route"),
+            ("provide.transaction.metadata", "true"),
+            ("signal.data.collection", "public.signals"),
+        ] {
+            let error = parse((name, value)).err().unwrap();
+            assert!(error.message().starts_with("record.format:") && error.message().contains(name), "{error}");
+        }
     }
 
     fn parsed(settings: &[(&str, &str)]) -> ConnectorSettings {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use connect_api::tables::{self, TableStatus};
 use connect_api::{Condition, ConnectError, Record, Result, SourceOffset, SourcePartition, SourceRecord};
-use connect_capture::now_nanos;
+use connect_capture::{BlockBuilder, now_nanos};
 use connect_change_events::ShapeEvent;
 use connect_sql::{ErrorReason, SqlError};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -74,6 +74,8 @@ pub(super) struct SnapshotReader {
     offsets: SnapshotOffsets,
     /// Buffer for the current row's record.
     record_buffer: Vec<Record>,
+    /// Has at most one open block, with the rows just before the held one.
+    blocks: BlockBuilder,
     progress: SnapshotProgress,
     ledger: Arc<TableLedger>,
     /// Whether each table gets a definition event. `replicate` counts on exactly one.
@@ -152,6 +154,7 @@ impl SnapshotReader {
             offsets,
             point,
             record_buffer: vec![],
+            blocks: BlockBuilder::default(),
             ledger: Arc::default(),
             provides_definitions: false,
             estimated_rows: HashMap::new(),
@@ -175,6 +178,10 @@ impl SnapshotReader {
         SnapshotReader { provides_definitions, ..self }
     }
 
+    pub fn with_blocks(self, blocks: BlockBuilder) -> SnapshotReader {
+        SnapshotReader { blocks, ..self }
+    }
+
     fn close_table(&mut self, out: &mut Vec<SourceRecord>) -> Result<()> {
         let Some(table) = self.current_table.take() else { return Ok(()) };
 
@@ -196,6 +203,8 @@ impl SnapshotReader {
         let position = self.position(SnapshotMarker::Middle);
         let context = RecordContext { position: &position, transaction: None, now: now_nanos() };
 
+        self.blocks.close(None, &mut self.record_buffer);
+
         let generated_columns = self.ledger.generated_columns(records.name());
         records.append_definition(&mut self.record_buffer, &generated_columns, &context)?;
 
@@ -204,9 +213,12 @@ impl SnapshotReader {
         }
 
         // This event overtakes the held row, so its offset must not be past that row.
-        let offset = self.held_row.as_ref().map_or(&self.offsets.in_progress, |row| &row.offset);
-        self.hand_over(offset.clone(), out);
+        self.hand_over(&self.offset_before_held_row(), out);
         Ok(())
+    }
+
+    fn offset_before_held_row(&self) -> SourceOffset {
+        self.held_row.as_ref().map_or(&self.offsets.in_progress, |row| &row.offset).clone()
     }
 
     fn position(&self, snapshot: SnapshotMarker) -> SourcePosition {
@@ -246,7 +258,7 @@ impl SnapshotReader {
         let mut out = vec![];
         let mut bytes = 0;
 
-        while !self.is_finished && out.len() < rows_max && bytes < BATCH_BYTES_MAX {
+        while !self.is_finished && out.len() < rows_max && bytes < BATCH_BYTES_MAX && !self.blocks.is_batch_full() {
             let Some(current_table) = &mut self.current_table else {
                 let can_continue = match self.pending.pop_front() {
                     Some(pending) => self.open_table(pending, &mut out).await?,
@@ -276,6 +288,9 @@ impl SnapshotReader {
                 break;
             }
         }
+
+        self.blocks.end_batch(None, &mut self.record_buffer);
+        self.hand_over(&self.offset_before_held_row(), &mut out);
 
         if let Some(table) = &self.current_table {
             let total = table.estimated_rows.map(|rows| rows.max(table.row_count));
@@ -341,17 +356,21 @@ impl SnapshotReader {
         let Some(current_table) = &mut self.current_table else { return Ok(()) };
         current_table.row_count += 1;
         let is_first_of_table = current_table.row_count == 1;
-        let next = HeldRow {
-            row,
-            offset: self.offsets.in_progress.clone(),
-            records: current_table.scan.records.clone(),
-            is_first: self.held_row.is_none(),
-            is_first_of_table,
-        };
-        let followed_by = if is_first_of_table { FollowedBy::Table } else { FollowedBy::Row };
-        if let Some(held_row) = self.held_row.replace(next) {
-            self.emit(&held_row, followed_by, out)?;
+        let records = is_first_of_table.then(|| current_table.scan.records.clone());
+
+        let previous = self.held_row.take();
+        if let Some(previous) = &previous {
+            self.emit(previous, if is_first_of_table { FollowedBy::Table } else { FollowedBy::Row }, out)?;
         }
+
+        // Most rows take over the table and the offset of the previous one, which spares their reference counts.
+        let is_first = previous.is_none();
+        let (previous_records, previous_offset) = previous.map(|row| (row.records, row.offset)).unzip();
+        let offset = previous_offset.filter(|offset| Arc::ptr_eq(offset, &self.offsets.in_progress));
+        let offset = offset.unwrap_or_else(|| self.offsets.in_progress.clone());
+
+        self.held_row =
+            records.or(previous_records).map(|records| HeldRow { row, offset, records, is_first, is_first_of_table });
 
         self.complete_tables();
         Ok(())
@@ -368,19 +387,40 @@ impl SnapshotReader {
     }
 
     fn emit(&mut self, held_row: &HeldRow, followed_by: FollowedBy, out: &mut Vec<SourceRecord>) -> Result<()> {
-        let position = self.position(held_row.snapshot_marker(followed_by));
-        let context = RecordContext { position: &position, transaction: None, now: now_nanos() };
-        self.ledger.append(&held_row.records, &mut self.record_buffer, RowChange::Read(&held_row.row), &context)?;
-        self.ledger.on_change(&held_row.records, RowChange::Read(&held_row.row));
-        let offset = match followed_by {
-            FollowedBy::Nothing => self.offsets.last_row.clone(),
-            FollowedBy::Row | FollowedBy::Table => held_row.offset.clone(),
-        };
-        self.hand_over(offset, out);
+        let HeldRow { row, offset, records, .. } = held_row;
+        let change = RowChange::Read(row);
+        let marker = held_row.snapshot_marker(followed_by);
+
+        let is_in_block = self.blocks.is_enabled()
+            && records
+                .block_row(change, marker, None)
+                .is_some_and(|row| self.blocks.push(&row, None, &mut self.record_buffer));
+
+        if !is_in_block {
+            self.blocks.close(None, &mut self.record_buffer);
+            self.hand_over(offset, out);
+
+            let position = self.position(marker);
+            let context = RecordContext { position: &position, transaction: None, now: now_nanos() };
+            self.ledger.append(records, &mut self.record_buffer, change, &context)?;
+        }
+        self.ledger.on_change(records, change);
+
+        if followed_by != FollowedBy::Row {
+            self.blocks.close(None, &mut self.record_buffer);
+        }
+        match followed_by {
+            FollowedBy::Nothing => self.hand_over(&self.offsets.last_row.clone(), out),
+            FollowedBy::Row | FollowedBy::Table => self.hand_over(offset, out),
+        }
         Ok(())
     }
 
-    fn hand_over(&mut self, offset: SourceOffset, out: &mut Vec<SourceRecord>) {
+    fn hand_over(&mut self, offset: &SourceOffset, out: &mut Vec<SourceRecord>) {
+        if self.record_buffer.is_empty() {
+            return;
+        }
+
         out.extend(self.record_buffer.drain(..).map(|record| SourceRecord {
             source_partition: self.partition.clone(),
             source_offset: offset.clone(),

@@ -432,7 +432,8 @@ impl SourceOpener {
         let chunk_reader = events.signals.clone().map(|signals| self.chunk_reader(signals));
         let mut processor = ChangeProcessor::new(records, events, self.partition.clone(), offset, slot.wal_end)
             .with_ledger(self.ledger.clone())
-            .with_runs(self.runs.clone());
+            .with_runs(self.runs.clone())
+            .with_blocks(self.ledger.oversized.block_builder(self.settings.writes_blocks));
         if replay.is_none() {
             processor.adopt_lineage(current_lineage.clone());
         }
@@ -518,7 +519,8 @@ impl SourceOpener {
         session.execute(BEFORE_TABLE).await?;
         let (records, partition) = (self.records.clone(), self.partition.clone());
         let snapshot = SnapshotReader::new(sessions, records, partition, point, offsets, tables_to_read)
-            .with_definitions(self.settings.provides_definitions);
+            .with_definitions(self.settings.provides_definitions)
+            .with_blocks(self.ledger.oversized.block_builder(self.settings.writes_blocks));
         Ok(ActiveSource::Snapshot(Box::new(snapshot.reporting_to(self.ledger.clone(), estimated_rows))))
     }
 

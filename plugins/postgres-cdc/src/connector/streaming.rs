@@ -14,7 +14,7 @@ use connect_api::tables::TableStatus;
 use connect_api::{ConnectError, Result, SourceOffset, SourcePartition, SourceRecord};
 use connect_capture::{TaskHealth, now_nanos};
 use connect_sql::ErrorReason;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use self::background::BackgroundQuery;
 pub(super) use self::checks::{BackgroundCheck, Outcome};
@@ -41,6 +41,8 @@ use crate::stream::{ChangeStream, Event, Lsn, Message};
 const POLL_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum number of messages per poll, including those that produce no records.
 const MESSAGES_MAX: usize = 8192;
+/// The same with blocks, whose size normally ends the poll first.
+const BLOCK_MESSAGES_MAX: usize = 65_536;
 /// Maximum total size of the values in one poll. The last message may exceed it.
 const BATCH_BYTES_MAX: usize = 16 << 20;
 /// How often to query the end of the WAL to compute the lag.
@@ -116,6 +118,11 @@ struct PollBudget {
 impl PollBudget {
     fn new(records_max: usize) -> PollBudget {
         PollBudget { records_max, messages_left: MESSAGES_MAX, bytes_left: BATCH_BYTES_MAX }
+    }
+
+    /// Rows in blocks do not count as records.
+    fn for_blocks(records_max: usize) -> PollBudget {
+        PollBudget { messages_left: BLOCK_MESSAGES_MAX, ..PollBudget::new(records_max) }
     }
 
     /// Deducts a message from the budget.
@@ -316,7 +323,15 @@ impl StreamReader {
         {
             self.emit_heartbeat(heartbeat, &mut out).await?;
         }
-        match self.read_messages(settings, &mut out).await {
+
+        let result = self.read_messages(settings, &mut out).await;
+        match &result {
+            Err(error) if !error.is_retriable() => self.processor.end_failed_batch(&mut out),
+            // After a retriable error, the next connection continues at the current offset.
+            _ => self.processor.end_batch(&mut out),
+        }
+
+        match result {
             Err(error) if out.is_empty() => Err(error),
             result => {
                 self.pending_error = result.err();
@@ -329,7 +344,10 @@ impl StreamReader {
     /// remain valid.
     async fn read_messages(&mut self, settings: &ConnectorSettings, out: &mut Vec<SourceRecord>) -> Result<()> {
         let mut next = self.next_message().await?;
-        let mut budget = PollBudget::new(settings.max_batch_size);
+        let new_budget = if settings.writes_blocks { PollBudget::for_blocks } else { PollBudget::new };
+        let mut budget = new_budget(settings.max_batch_size);
+        let mut now = now_nanos();
+
         while let Some(mut message) = next.take() {
             if self.processor.must_wait_for_chunk(&message.event) || self.backfill.holds_back(&message.event) {
                 self.lookahead.push_front(message);
@@ -349,10 +367,20 @@ impl StreamReader {
                 self.apply_survey(commit, settings, out).await?;
             }
 
+            // A row in a block has no time of its own.
+            if !settings.writes_blocks || matches!(message.event, Event::Begin { .. }) {
+                now = now_nanos();
+            }
+
             budget.consume(&message.event);
-            self.process_message(message, out).await?;
-            if budget.has_capacity(out.len()) {
+            self.process_message(message, now, out).await?;
+
+            if budget.has_capacity(out.len()) && !self.processor.blocks().is_batch_full() {
                 next = self.lookahead.pop_front().or_else(|| self.changes.try_recv());
+
+                if next.is_none() {
+                    next = self.linger().await;
+                }
             }
         }
 
@@ -364,6 +392,19 @@ impl StreamReader {
             self.backfill.advance(&self.catalog_session, settings, has_survey, &mut self.processor, out).await?;
         }
         Ok(())
+    }
+
+    /// Waits briefly for another message if the batch has blocks. The next poll gets any error of the stream.
+    async fn linger(&mut self) -> Option<Message> {
+        let has_backlog = self.changes.has_backlog();
+
+        // A backfill only advances between polls.
+        if self.backfill.is_reading() && !has_backlog {
+            return None;
+        }
+
+        let deadline = self.processor.blocks().linger_deadline(has_backlog)?;
+        timeout_at(deadline, self.changes.next()).await.ok()?.ok()
     }
 
     /// Returns the next message, or `None` on timeout or when a snapshot, a backfill or a check can advance.
@@ -402,7 +443,7 @@ impl StreamReader {
         }
     }
 
-    async fn process_message(&mut self, message: Message, out: &mut Vec<SourceRecord>) -> Result<()> {
+    async fn process_message(&mut self, message: Message, now: i64, out: &mut Vec<SourceRecord>) -> Result<()> {
         if self.is_replayed(&message)? {
             return Ok(());
         }
@@ -411,14 +452,13 @@ impl StreamReader {
         {
             self.processor.set_readable_tables(chunk_reader.readable_tables(&self.catalog_session).await?);
         }
-        let now = now_nanos();
         self.lag.observe(&message, now / NANOS_PER_MICRO);
 
         let change = self.backfill.observe(&message.event);
-        let earlier_records = out.len();
+        let earlier_changes = self.processor.sent_changes();
         self.processor.process(message, now, out)?;
 
-        if let Some(change) = change.filter(|_| out.len() > earlier_records) {
+        if let Some(change) = change.filter(|_| self.processor.sent_changes() > earlier_changes) {
             self.backfill.on_emitted(&change);
         }
         Ok(())

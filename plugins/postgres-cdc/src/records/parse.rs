@@ -15,6 +15,7 @@ mod vector;
 use std::str::FromStr;
 
 use connect_api::{ByteString, SchemaRef, Value};
+use connect_change_events::block::CellWriter;
 
 use super::format::ValueFormat;
 pub(super) use outcome::build_struct;
@@ -61,6 +62,24 @@ impl ValueFormat {
             ValueFormat::SparseVector => vector::sparse(schema, text),
             ValueFormat::Array(elements) => array::parse(elements, schema, text),
         }
+    }
+
+    /// Appends the cell for a common type straight from its text. Returns `false` if that needs [`ValueFormat::parse`].
+    #[inline]
+    pub fn write_directly(&self, text: &str, cells: &mut CellWriter<'_>) -> bool {
+        let parsed = match self {
+            ValueFormat::Text | ValueFormat::ServerText { .. } | ValueFormat::NamedString(_) | ValueFormat::Enum(_) => {
+                cells.push_text(text);
+                return true;
+            }
+            ValueFormat::Boolean => boolean(text),
+            ValueFormat::Int16 => parse_number::<i16>(text),
+            ValueFormat::Int32 => parse_number::<i32>(text),
+            ValueFormat::Int64 => parse_number::<i64>(text),
+            _ => return false,
+        };
+
+        parsed.map(|value| cells.push(&value)).is_ok()
     }
 }
 

@@ -1,11 +1,13 @@
-//! Converts rows to structs, using a schema and per-column parsers that are built once.
+//! Converts rows to structs or to the cells of a block, using a schema and column parsers that are built once.
 //!
 //! TOAST is PostgreSQL's storage for large values. The server omits such a value from an update that did not change it.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use connect_api::{ByteString, ConnectError, SchemaBuilder, SchemaRef, SchemaType, Struct, Value};
-use connect_capture::{ColumnName, ColumnSize, ColumnTransform, SOURCE_TYPE};
+use connect_capture::{ColumnName, ColumnSize, ColumnTransform, SOURCE_TYPE, check_cell_size};
+use connect_change_events::Placeholder;
+use connect_change_events::block::CellWriter;
 use connect_change_events::server_text::{array_elements, unescape};
 
 use super::SET_FULL_IDENTITY;
@@ -41,6 +43,8 @@ pub(super) struct ColumnReader {
     pub transform: Option<ColumnTransform>,
     /// The mask that replaces every value, including null.
     mask: Option<Value>,
+    /// Whether the column is neither masked, hashed nor truncated.
+    is_unchanged_by_rules: bool,
     /// How to handle values that cannot be converted.
     failure_mode: FailureMode,
     /// Whether a conversion failure has been logged.
@@ -100,16 +104,57 @@ impl RowReader {
     pub fn read(&self, row: &[Datum], before: Option<&[Datum]>) -> connect_api::Result<Value> {
         let mut values = Vec::with_capacity(self.columns.len());
         for column in &self.columns {
-            let value = column.read(row, before).or_else(|reason| self.handle_failure(column, reason))?;
-            if column.should_warn_unavailable.load(Ordering::Relaxed) && column.is_omitted(row, before) {
-                self.warn_unavailable(column);
-            }
-            values.push(value);
+            values.push(self.read_value(column, row, before)?);
         }
         Struct::from_values(self.schema.clone(), values).map(Value::from).map_err(|error| {
             let table = &self.table;
             ConnectError::data(format!("a row of the table {table} does not match its schema")).caused_by(error)
         })
+    }
+
+    /// Appends the values that [`RowReader::read`] returns to a block.
+    #[inline]
+    pub fn write(
+        &self,
+        row: &[Datum],
+        before: Option<&[Datum]>,
+        cells: &mut CellWriter<'_>,
+    ) -> connect_api::Result<()> {
+        for column in &self.columns {
+            if let Some(Datum::Text(text)) = column.datum(row, before).filter(|_| column.is_unchanged_by_rules) {
+                check_cell_size(text.len())?;
+
+                if str::from_utf8(text).is_ok_and(|text| column.value_format.write_directly(text, cells)) {
+                    continue;
+                }
+            }
+
+            let value = self.read_value(column, row, before)?;
+            if !value.is_null() || column.schema.default_value().is_none() {
+                column.schema.validate(&value)?;
+            }
+            cells.push(&value);
+        }
+        Ok(())
+    }
+
+    /// Returns the fields for which an update has only a placeholder that a sink would recognize in an event.
+    pub fn omitted_fields(&self, row: &[Datum], before: Option<&[Datum]>, placeholder: &Placeholder) -> Vec<usize> {
+        let has_placeholder = |column: &ColumnReader| {
+            column.is_omitted(row, before) && column.read(row, before).is_ok_and(|value| placeholder.matches(&value))
+        };
+
+        (0..self.columns.len()).filter(|field| has_placeholder(&self.columns[*field])).collect()
+    }
+
+    #[inline]
+    fn read_value(&self, column: &ColumnReader, row: &[Datum], before: Option<&[Datum]>) -> connect_api::Result<Value> {
+        let value = column.read(row, before).or_else(|reason| self.handle_failure(column, reason))?;
+
+        if column.should_warn_unavailable.load(Ordering::Relaxed) && column.is_omitted(row, before) {
+            self.warn_unavailable(column);
+        }
+        Ok(value)
     }
 
     #[cold]
@@ -230,6 +275,7 @@ impl ColumnReader {
             value_format,
             size,
             null_value,
+            is_unchanged_by_rules: matches!(transform, None | Some(ColumnTransform::PropagateSourceType)),
             transform,
             mask,
             // A null key column could give different rows the same key.

@@ -3,6 +3,7 @@
 
 use connect_api::{ByteString, SchemaRef, Struct, Value, schema};
 use connect_capture::envelope::{self, VERSION};
+use connect_change_events::block::SnapshotPart;
 
 pub(super) const CONNECTOR: &str = "postgresql";
 
@@ -49,6 +50,16 @@ pub enum SnapshotMarker {
 }
 
 impl SnapshotMarker {
+    pub(super) fn to_part(self) -> SnapshotPart {
+        match self {
+            SnapshotMarker::Streamed => SnapshotPart::None,
+            SnapshotMarker::First | SnapshotMarker::FirstOfTable => SnapshotPart::First,
+            SnapshotMarker::Middle => SnapshotPart::Middle,
+            SnapshotMarker::LastOfTable | SnapshotMarker::Last => SnapshotPart::Last,
+            SnapshotMarker::Incremental => SnapshotPart::Incremental,
+        }
+    }
+
     fn as_str(self) -> Option<&'static str> {
         match self {
             // Null selects the schema default, `false`.
@@ -83,6 +94,10 @@ impl SourceBlockBuilder {
 
     pub fn schema(&self) -> &SchemaRef {
         &self.schema
+    }
+
+    pub fn database(&self) -> &str {
+        &self.database
     }
 
     /// Builds the block for a change. Both names are empty if the event belongs to no table.

@@ -1,10 +1,12 @@
 //! Builds a table's change events, each with the row before and after the change.
 
-use std::sync::Arc;
+mod block_rows;
+
+use std::sync::{Arc, OnceLock};
 
 use connect_api::{ByteString, Header, Record, SchemaAndValue, SchemaBuilder, Value};
-use connect_capture::ColumnName;
 use connect_capture::envelope::{CREATE, DELETE, Envelope, EventParts, READ, TRUNCATE, UPDATE};
+use connect_capture::{BlockTable, ColumnName};
 use connect_change_events::generated_columns_header;
 use parking_lot::Mutex;
 
@@ -48,6 +50,7 @@ pub struct TableRecordBuilder {
     key: Option<RowReader>,
     value: RowReader,
     envelope: Envelope,
+    block_table: OnceLock<Arc<BlockTable>>,
     /// The `source` block of the last row that a snapshot has read.
     snapshot_source: Mutex<Option<(SourcePosition, Value)>>,
     /// Whether the server sends all key columns of the old row.
@@ -137,6 +140,7 @@ impl TableRecordBuilder {
             key,
             value,
             envelope,
+            block_table: OnceLock::new(),
             snapshot_source: Mutex::default(),
             has_full_old_keys,
             has_named_key,

@@ -1,5 +1,6 @@
 //! Tests that PostgreSQL's text values produce the same records as in Debezium.
 
+mod blocks;
 mod recorded;
 
 use connect_api::testing::props;

@@ -11,13 +11,16 @@ use super::error::{ProtocolPhase, Result, StreamError, StreamErrorKind};
 use super::error_response::ErrorResponse;
 use super::event::{Event, Message};
 use super::frame::{FRAME_BYTES_MAX, Frame};
-use super::pgoutput::PgOutputDecoder;
+use super::pgoutput::{EPOCH_MICROS, PgOutputDecoder};
 use super::queue::Batch;
 use crate::table::Datum;
 
 /// The types of CopyData messages from the server.
 const WAL_DATA: u8 = b'w';
 const KEEPALIVE: u8 = b'k';
+
+/// A server that sends a transaction this long after its commit has a backlog.
+const BACKLOG_MICROS: i64 = 100_000;
 
 /// Incremental parser for a replication stream.
 #[derive(Default)]
@@ -28,6 +31,7 @@ pub(super) struct StreamParser {
     last_keepalive_lsn: Lsn,
     /// Whether the server has requested a status update.
     pub is_reply_requested: bool,
+    has_backlog: bool,
 }
 
 impl StreamParser {
@@ -40,6 +44,7 @@ impl StreamParser {
                     if let Some(message) = self.message(frame.body)? {
                         let values = message.event.value_count();
                         batch.bytes += bytes + size_of::<Message>() + values * size_of::<Datum>();
+                        batch.has_backlog = self.has_backlog;
                         batch.messages.push(message);
                     }
                 }
@@ -62,10 +67,14 @@ impl StreamParser {
         match cursor.u8()? {
             WAL_DATA => {
                 let lsn = cursor.lsn()?;
-                // Skip the end of WAL, which equals `lsn` in logical replication, and the server time.
+                // Skip the end of WAL, which equals `lsn` in logical replication.
                 cursor.lsn()?;
-                cursor.i64()?;
+                let sent_at = cursor.i64()?.saturating_add(EPOCH_MICROS);
+
                 let event = self.decoder.decode(cursor)?;
+                if let Event::Begin { committed_at, .. } = event {
+                    self.has_backlog = sent_at.saturating_sub(committed_at) >= BACKLOG_MICROS;
+                }
                 Ok(Some(Message { lsn, event }))
             }
             KEEPALIVE => {
@@ -127,6 +136,20 @@ mod tests {
         }
         assert_eq!((batch.messages.len(), incoming.len()), (1, 0));
         assert!(batch.bytes > sent.len());
+    }
+
+    #[test]
+    fn late_transaction_shows_a_backlog() {
+        let mut parser = StreamParser::default();
+
+        for (sent_at, has_backlog) in [(2 * BACKLOG_MICROS, true), (BACKLOG_MICROS / 2, false)] {
+            let head = [0x100, 0x100, sent_at].map(i64::to_be_bytes).concat();
+            let sent = frame(b'd', &[&b"w"[..], &head, BEGIN].concat());
+
+            let mut batch = Batch::default();
+            parser.read(&mut BytesMut::from(&sent[..]), &mut batch).unwrap();
+            assert_eq!(batch.has_backlog, has_backlog);
+        }
     }
 
     #[test]

@@ -3,8 +3,9 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashMap;
 use std::sync::Arc;
+
+use connect_capture::FastMap;
 
 use super::cursor::{Cursor, DecodeResult, Malformed};
 use super::event::{Event, OldTuple};
@@ -28,7 +29,7 @@ const TRANSACTIONAL: u8 = 1;
 /// Decodes messages and caches the tables described by earlier Relation messages.
 #[derive(Default)]
 pub(super) struct PgOutputDecoder {
-    relations: HashMap<u32, Arc<Relation>>,
+    relations: FastMap<u32, Arc<Relation>>,
 }
 
 impl PgOutputDecoder {

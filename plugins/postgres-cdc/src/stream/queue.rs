@@ -15,6 +15,8 @@ pub(super) struct Batch {
     pub messages: Vec<Message>,
     /// The total memory size of the messages.
     pub bytes: usize,
+    /// Whether the server sent the latest transaction long after its commit.
+    pub has_backlog: bool,
 }
 
 /// Queue limits. The batch that reaches a limit is still accepted.
@@ -32,6 +34,8 @@ pub(super) struct QueueReceiver {
     queue: Arc<Queue>,
     /// Messages that were dequeued as a batch but not returned yet.
     dequeued: vec::IntoIter<Message>,
+    /// That of the last dequeued batch.
+    pub has_backlog: bool,
 }
 
 struct Queue {
@@ -51,7 +55,7 @@ struct QueueState {
 pub(super) fn queue(limits: QueueLimits) -> (QueueSender, QueueReceiver) {
     let queue = Queue { limits, state: Mutex::default(), on_push: Notify::new(), on_dequeue: Notify::new() };
     let queue = Arc::new(queue);
-    (QueueSender(queue.clone()), QueueReceiver { queue, dequeued: Vec::new().into_iter() })
+    (QueueSender(queue.clone()), QueueReceiver { queue, dequeued: Vec::new().into_iter(), has_backlog: false })
 }
 
 impl Queue {
@@ -67,6 +71,7 @@ impl QueueSender {
         }
         let mut state = self.0.state();
         state.batch.bytes += batch.bytes;
+        state.batch.has_backlog = batch.has_backlog;
         if state.batch.messages.is_empty() {
             state.batch.messages = batch.messages;
         } else {
@@ -125,6 +130,7 @@ impl QueueReceiver {
             return None;
         }
         self.queue.on_dequeue.notify_one();
+        self.has_backlog = batch.has_backlog;
         self.dequeued = batch.messages.into_iter();
         self.dequeued.next()
     }
@@ -144,7 +150,11 @@ mod tests {
     const LIMITS: QueueLimits = QueueLimits { messages: 3, bytes: 100 };
 
     fn batch(lsns: std::ops::Range<u64>, bytes: usize) -> Batch {
-        Batch { messages: lsns.map(|lsn| Message { lsn: Lsn(lsn), event: Event::Keepalive }).collect(), bytes }
+        Batch {
+            messages: lsns.map(|lsn| Message { lsn: Lsn(lsn), event: Event::Keepalive }).collect(),
+            bytes,
+            has_backlog: false,
+        }
     }
 
     #[tokio::test]

@@ -343,7 +343,9 @@ impl TableCopy {
             self.begin(processor, out)?;
         }
 
-        self.append_rows(processor, records_max.saturating_sub(out.len()))?;
+        // Only their size limits the rows of blocks.
+        let rows_max = if processor.blocks().is_enabled() { usize::MAX } else { records_max.saturating_sub(out.len()) };
+        self.append_rows(processor, rows_max)?;
 
         if let Some(range) = self.ranges.front().filter(|range| range.rows.is_finished()) {
             self.cursor.next = range.end;

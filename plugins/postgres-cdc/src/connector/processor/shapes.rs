@@ -1,8 +1,7 @@
 //! Sends the shapes, renames and drops of tables between their rows. The ledger decides what they say.
 
-use std::collections::HashMap;
-
 use connect_api::{Result, SourceRecord};
+use connect_capture::FastMap;
 use connect_change_events::ShapeEvent;
 use connect_change_events::shape::QualifiedName;
 
@@ -15,10 +14,10 @@ use crate::{Relation, ReplicaIdentity};
 /// The shapes of one connection, by table OID.
 #[derive(Default)]
 pub(super) struct SentShapes {
-    last: HashMap<u32, Statement>,
+    last: FastMap<u32, Statement>,
     /// The tables whose next change needs no lookup. Unless its shape is settled, each has its structure, and the
     /// position from which a statement is due.
-    streamed: HashMap<u32, Option<(Structure, StreamPosition)>>,
+    streamed: FastMap<u32, Option<(Structure, StreamPosition)>>,
 }
 
 impl SentShapes {
@@ -121,10 +120,10 @@ impl ChangeProcessor {
 
     fn append_shape_event(&mut self, records: &TableRecordBuilder, event: &ShapeEvent, now: i64) -> Result<()> {
         self.announce(records, now)?;
+        self.append_definition(records, now)?;
 
-        for mut definition in self.definition(records, now)? {
-            event.attach(&mut definition);
-            self.pending.push(definition);
+        if let Some(definition) = self.pending.last_mut() {
+            event.attach(definition);
         }
         Ok(())
     }

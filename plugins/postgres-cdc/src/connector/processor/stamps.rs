@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use connect_api::{Record, Result};
+use connect_api::Result;
 use connect_capture::RunTracker;
+use connect_change_events::Position;
 
 use super::ChangeProcessor;
 use crate::records::{RecordContext, RowChange, TableRecordBuilder};
@@ -22,17 +23,21 @@ impl ChangeProcessor {
         self.runs().is_some_and(RunTracker::is_resuming)
     }
 
-    /// Buffers the first event of a table in a resumed run, until [`ChangeProcessor::emit_pending`].
+    /// Buffers the first event of a table in a resumed run if it is due, until [`ChangeProcessor::emit_pending`]. Sinks
+    /// ignore its columns, so the ledger does too.
     pub fn announce(&mut self, records: &TableRecordBuilder, now: i64) -> Result<()> {
-        self.pending.extend(self.announcement(records, now)?);
-        Ok(())
-    }
-
-    /// Returns the table's announcement if it is due. Sinks ignore its columns, so the ledger does too.
-    pub(super) fn announcement(&self, records: &TableRecordBuilder, now: i64) -> Result<Vec<Record>> {
         let is_due = self.runs().is_some_and(|runs| runs.take_announcement(records.name()));
 
-        if is_due { self.definition(records, now) } else { Ok(vec![]) }
+        if is_due { self.append_definition(records, now) } else { Ok(()) }
+    }
+
+    /// Stamps the records that are buffered from `start`. `last` is the position of a change's last event.
+    pub(super) fn stamp(&mut self, start: usize, table: &str, last: Option<Position>) {
+        if let Some(runs) = &self.runs {
+            let start = self.blocks.close_before(runs, &mut self.pending, start);
+
+            runs.stamp(&mut self.pending[start..], table, last);
+        }
     }
 
     /// Buffers the records for the result of a query, which has no position.
@@ -42,12 +47,13 @@ impl ChangeProcessor {
         change: RowChange<'_>,
         context: &RecordContext<'_>,
     ) -> Result<()> {
-        let start = self.pending.len();
-        self.ledger.append(records, &mut self.pending, change, context)?;
+        if !self.append_queried_row_to_block(records, change, context.position.snapshot) {
+            let start = self.pending.len();
 
-        if let Some(runs) = &self.runs {
-            runs.stamp(&mut self.pending[start..], records.name(), None);
+            self.ledger.append(records, &mut self.pending, change, context)?;
+            self.stamp(start, records.name(), None);
         }
+
         if matches!(change, RowChange::Read(_)) {
             self.ledger.on_change(records, change);
         }

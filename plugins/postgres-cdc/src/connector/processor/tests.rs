@@ -1,6 +1,8 @@
 //! Tests for converting changes of two tables to records, including restarts at every offset.
 
-use std::collections::BTreeMap;
+mod blocks;
+
+use std::collections::{BTreeMap, HashMap};
 
 use connect_api::tables::TableReporter;
 use connect_api::testing::props;

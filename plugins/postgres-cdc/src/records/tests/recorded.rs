@@ -235,3 +235,16 @@ fn records_match_debezium_recording() {
     }
     assert_eq!(recorded.next(), None, "all recorded events were compared");
 }
+
+#[test]
+fn blocks_have_the_same_values_of_every_type() {
+    let (full, sparse) = (first_row(&[]), sparse_row(&[("id", "1"), ("c_serial", "1")]));
+
+    for setting in [("exact.values", "false"), ("exact.values", "true"), ("time.precision.mode", "connect")] {
+        let table = records([setting]).table(&relation(), &TypeCatalog::default()).unwrap();
+
+        for change in [RowChange::Read(&full), RowChange::Update { old: Some(&full), new: &sparse }] {
+            assert!(blocks::is_same_in_block(&table, change), "{setting:?}");
+        }
+    }
+}
