@@ -313,8 +313,8 @@ impl Registry {
     /// 1. Native plugins under their primary class names, without header converters derived from converters.
     /// 2. All native plugins.
     /// 3. Native plugins, programs and Java plugins.
-    /// 4. The built-in classes that give way to JARs, the expressions, the MySQL source and the Iceberg sink, which the
-    ///    others exclude.
+    /// 4. The built-in classes that give way to JARs, the expressions, the MySQL source, the Iceberg sink and the
+    ///    block converter, which the others exclude.
     ///
     /// A later group therefore cannot shadow a name or make it ambiguous, and adding a JAR affects only the plugins
     /// of the last group.
@@ -434,7 +434,7 @@ fn gives_way_to_jar(class: &str) -> bool {
 fn is_searched_last(class: &str) -> bool {
     let mut plugins = connect_expressions::PLUGINS.iter().chain(MYSQL_CDC_PLUGINS).chain(ICEBERG_PLUGINS);
 
-    gives_way_to_jar(class) || plugins.any(|plugin| plugin.class == class)
+    gives_way_to_jar(class) || class == connect_converters::block::CLASS || plugins.any(|plugin| plugin.class == class)
 }
 
 /// Returns `found`, or searches `plugins` if the name was unknown.

@@ -32,7 +32,7 @@ pub fn hint(
 /// Returns the setting that a known converter lacks to keep null.
 fn missing_setting(class: &str, settings: &Props) -> Option<String> {
     let (name, wanted) = match class.trim().rsplit('.').next()?.trim_end_matches("Converter") {
-        "Json" => ("replace.null.with.default", "false"),
+        "Json" | "Block" => ("replace.null.with.default", "false"),
         "Avro" | "JsonSchema" | "Protobuf" => ("ignore.default.for.nullables", "true"),
         _ => return None,
     };
@@ -53,6 +53,7 @@ mod tests {
 
         assert_eq!(missing_setting("org.apache.kafka.connect.json.JsonConverter", &settings), None);
         assert_eq!(missing_setting("Json", &Props::new()).unwrap(), "replace.null.with.default=false");
+        assert_eq!(missing_setting("BlockConverter", &Props::new()).unwrap(), "replace.null.with.default=false");
         assert_eq!(missing_setting("AvroConverter", &settings).unwrap(), "ignore.default.for.nullables=true");
         assert_eq!(missing_setting("StringConverter", &Props::new()), None);
     }

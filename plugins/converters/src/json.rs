@@ -16,6 +16,7 @@ use super::json_repeats::StructWriteCache;
 use super::json_schema::SchemaReader;
 use super::json_writer::{self, SchemaWriter};
 use super::{json_reader, json_strict, settings};
+use connect_change_events::block;
 use connect_json::writer::write_value_cached;
 use connect_json::{Json, NameCache, Parser, ReadError};
 
@@ -163,6 +164,10 @@ impl JsonConverter {
         if schema.is_none() && value.is_null() {
             return Ok(None);
         }
+        if block::of_value(schema, value).is_some() {
+            return Err(block_write_error());
+        }
+
         let options = self.options;
         let mut out = std::mem::take(&mut self.scratch);
         out.reserve(SCRATCH_BYTES);
@@ -193,6 +198,10 @@ impl JsonConverter {
 
     fn read(&mut self, bytes: Option<&Bytes>) -> Result<SchemaAndValue> {
         let Some(bytes) = bytes else { return Ok(SchemaAndValue::NULL) };
+        if block::row_count(bytes).is_some() {
+            return Err(block_read_error());
+        }
+
         let text = to_utf8(bytes)?;
 
         if !self.schemas_enable && !self.options.strict {
@@ -310,6 +319,22 @@ fn invalid_json_error(error: ReadError) -> ConnectError {
     }
 
     ConnectError::data("the record is not valid JSON").caused_by(error)
+}
+
+#[cold]
+fn block_write_error() -> ConnectError {
+    ConnectError::config(format!(
+        "a block of rows cannot be written as JSON; set value.converter={}",
+        super::block::CLASS
+    ))
+}
+
+#[cold]
+fn block_read_error() -> ConnectError {
+    ConnectError::config(
+        "the record is a block of rows, not JSON: its topic belongs to `connect-node copy`, and is only for the sink of \
+         that copy. For change events that other programs can read, use `connect-node replicate`",
+    )
 }
 
 fn invalid_envelope_error() -> ConnectError {

@@ -1,6 +1,8 @@
 //! Provides the built-in converters, which translate between Connect data and the bytes stored in a topic. Each
-//! converter has its own module. The only workspace dependencies are [`connect_api`] and [`connect_json`].
+//! converter has its own module. The only workspace dependencies are [`connect_api`], [`connect_json`] and
+//! [`connect_change_events`].
 
+pub mod block;
 pub mod byte_array;
 pub mod headers;
 pub mod java_text;
@@ -22,6 +24,7 @@ use connect_api::Plugin;
 
 /// All built-in converter plugins.
 pub const PLUGINS: &[Plugin] = &[
+    block::PLUGIN,
     byte_array::PLUGIN,
     json::PLUGIN,
     numbers::BooleanConverter::PLUGIN,

@@ -203,7 +203,8 @@ fn null_replacing_setting(config: &ParsedConfig, props: &Props) -> Option<&'stat
         return Some(REPLACE_NULL_WITH_DEFAULT);
     }
 
-    let is_json = props.get("value.converter").is_none_or(|class| class.trim().ends_with("JsonConverter"));
+    let writes_json = |class: &str| class.ends_with("JsonConverter") || class.ends_with("BlockConverter");
+    let is_json = props.get("value.converter").is_none_or(|class| writes_json(class.trim()));
     let keeps_null = props.get(CONVERTER_REPLACES_NULL).is_some_and(|value| value.trim().eq_ignore_ascii_case("false"));
     (is_json && !keeps_null).then_some(CONVERTER_REPLACES_NULL)
 }
