@@ -35,6 +35,11 @@ impl SourceId {
         self.address == other.address && self.is_related_to(other)
     }
 
+    /// Returns the hash of the address, followed by those of the servers.
+    pub(crate) fn hashes(&self) -> impl Iterator<Item = u32> {
+        [self.address].into_iter().chain(self.servers.into_iter().flatten())
+    }
+
     pub(crate) fn parse(text: &[u8]) -> Option<SourceId> {
         let mut hashes = text.split(|byte| *byte == b'.').map(|digits| u32::try_from(crate::stamp::hex(digits)?).ok());
 

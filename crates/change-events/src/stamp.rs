@@ -1,12 +1,15 @@
 //! Writes and reads the header that places an event in its source's log. See `docs/internals/copies.md`.
 
+mod text;
+
 use std::collections::{HashMap, HashSet};
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::str::FromStr;
 
 use bytes::BytesMut;
 use connect_api::{ByteString, Header, Record, SchemaAndValue, SchemaBuilder, SchemaRef, SchemaType};
 
+use self::text::StampText;
 use crate::definition::text_header;
 use crate::source_id::SourceId;
 
@@ -141,25 +144,7 @@ impl Stamp {
 
 impl fmt::Display for Stamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let version = if self.is_filtered { "v1f" } else { "v1" };
-        write!(f, "{version}/{:x}/{:x}/", self.run, self.sequence)?;
-
-        match self.phase {
-            Phase::Snapshot => f.write_str("s/")?,
-            Phase::Resumed(position) => write!(f, "{position}/")?,
-            Phase::Current => f.write_str("/")?,
-        }
-
-        if let Some(position) = self.position {
-            position.fmt(f)?;
-        }
-
-        f.write_str(if self.is_partial { "/p" } else { "/" })?;
-        if self.copies_automatically {
-            f.write_str("a")?;
-        }
-
-        self.source_id.map_or(Ok(()), |id| write!(f, "/{id}"))
+        f.write_str(&String::from_utf8_lossy(StampText::of(self).as_bytes()))
     }
 }
 
@@ -243,7 +228,7 @@ impl Stamper {
         *next += events;
 
         self.buffer.reserve(STAMP_BYTES_MAX);
-        _ = write!(self.buffer, "{stamp}");
+        self.buffer.extend_from_slice(StampText::of(&stamp).as_bytes());
 
         let text = ByteString::try_from(self.buffer.split()).expect("a stamp is ASCII");
         let value = SchemaAndValue::new(self.schema.clone(), text);
