@@ -136,16 +136,20 @@ impl RequestContext {
     pub(super) async fn await_new_tasks(&self, name: &str) {
         let is_finished = |statuses: &StatusState| {
             let state = self.stores.config.snapshot();
-            let running = state.connector(name).filter(|_| state.target_state(name) == TargetState::Started);
+            let is_running = state.connector(name).is_some() && state.target_state(name) == TargetState::Started;
 
-            let Some(entry) = running else { return true };
-            let Some(tasks) = state.task_set(name).filter(|it| it.commit_offset > entry.offset) else { return false };
-
-            let mut units = (0..tasks.count).map(|task| UnitId::Task(name.to_owned(), task));
-            units.all(|unit| matches!(progress_of(&unit, statuses, tasks.commit_offset), RestartProgress::Finished(_)))
+            !is_running || current_tasks_outcome(&state, statuses, name).is_some()
         };
 
         self.await_statuses(Instant::now() + START_TIMEOUT, is_finished).await;
+    }
+
+    /// Returns whether all tasks have started with the connector's stored configuration within the time.
+    pub(super) async fn await_current_tasks(&self, name: &str, timeout: Duration) -> bool {
+        let outcome = |statuses: &StatusState| current_tasks_outcome(&self.stores.config.snapshot(), statuses, name);
+        let statuses = self.await_statuses(Instant::now() + timeout, |statuses| outcome(statuses).is_some()).await;
+
+        outcome(&statuses).is_some_and(|outcome| outcome.is_ok())
     }
 
     /// Returns the statuses as soon as `condition` holds, or at the deadline.
@@ -197,6 +201,21 @@ fn progress_of(unit: &UnitId, statuses: &StatusState, request_offset: i64) -> Re
             start_outcome(unit, &status.reported).map_or(RestartProgress::InProgress, RestartProgress::Finished)
         }
     }
+}
+
+/// Returns the result of starting the tasks of a connector's stored configuration, or `None` until all have finished.
+fn current_tasks_outcome(state: &ClusterState, statuses: &StatusState, name: &str) -> Option<HerderResult<()>> {
+    let entry = state.connector(name)?;
+    let tasks = state.task_set(name).filter(|it| it.commit_offset > entry.offset)?;
+
+    let mut outcome = Ok(());
+    for task in 0..tasks.count {
+        let unit = UnitId::Task(name.to_owned(), task);
+        let RestartProgress::Finished(result) = progress_of(&unit, statuses, tasks.commit_offset) else { return None };
+
+        outcome = outcome.and(result);
+    }
+    Some(outcome)
 }
 
 /// Returns the result of starting a unit, or `None` if the start has not finished.

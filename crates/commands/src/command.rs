@@ -5,6 +5,7 @@ use anyhow::Result;
 use crate::Console;
 use crate::lifecycle::{self, Action};
 use crate::placement::{drain, rebalance, workers};
+use crate::replicate::Topics;
 use crate::{apply, completions, describe, export, history, list, logs, offsets, rollback, status, tap, token, top};
 use crate::{connection, connection_test, contexts, edit, log_level, replicate, set, snapshot, tables};
 
@@ -52,6 +53,14 @@ pub enum Command {
     /// Create and change connectors to match files. Writes nothing unless all changes are valid.
     Apply(apply::Arguments),
     /// Copy a database and keep the copy up to date. Exits with 3 if a check fails or a table is not copied.
+    ///
+    /// The copy is managed, and its topics have blocks of rows. These topics and the settings that this command chooses
+    /// are private, and may change between releases. To read or transform the change events, use `replicate`. With
+    /// --update, this command converts a copy from `replicate` without reading its tables again.
+    Copy(replicate::Arguments),
+    /// Like `copy`, but slower, and with change events in its topics that other programs can read too.
+    ///
+    /// Exits with 3 if a check fails or a table is not copied.
     Replicate(replicate::Arguments),
     /// Hand the target of a copy over to the application, and stop the copy. Exits with 3 if it cannot move yet.
     Promote(crate::promote::Arguments),
@@ -114,7 +123,8 @@ impl Command {
             Command::Delete(arguments) => lifecycle::run_delete(&arguments, console),
             Command::Diff(arguments) => apply::run_diff(&arguments, console),
             Command::Apply(arguments) => apply::run(&arguments, console),
-            Command::Replicate(arguments) => replicate::run(&arguments, console),
+            Command::Copy(arguments) => replicate::run(Topics::Private, &arguments, console),
+            Command::Replicate(arguments) => replicate::run(Topics::ChangeEvents, &arguments, console),
             Command::Promote(arguments) => crate::promote::run(&arguments, console),
             Command::Snapshot(arguments) => snapshot::run(&arguments, console),
             Command::Set(arguments) => set::run(&arguments, console),

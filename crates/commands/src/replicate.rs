@@ -1,4 +1,5 @@
-//! `connect-node replicate`: has a worker plan and create the copy of a database, and waits until it has caught up.
+//! `connect-node copy` and `replicate`: have a worker plan and create the copy of a database, and wait until it has
+//! caught up.
 
 mod environment;
 mod report;
@@ -9,10 +10,12 @@ mod watch;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow, bail};
 use connect_access::secrets::HIDDEN;
 use connect_client::{Client, Error, Request};
-use connect_rest_model::{NOTE_HEADER, PlannedConnector, ReplicationDatabase, ReplicationPlan, ReplicationRequest};
+use connect_rest_model::{
+    CopyPlugins, NOTE_HEADER, PlannedConnector, ReplicationDatabase, ReplicationPlan, ReplicationRequest,
+};
 use serde_json::json;
 
 use crate::format::{parse_duration, shell_word};
@@ -27,7 +30,14 @@ const TARGET_PASSWORD: &str = "CONNECT_NODE_TARGET_PASSWORD";
 const MANAGED_BENEFITS: &str =
     "follows schema changes, takes tables without a key, bounds its topics and repairs itself";
 
-/// Options of `connect-node replicate`.
+/// What a copy has in its topics, which is all that the two commands differ in.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Topics {
+    Private,
+    ChangeEvents,
+}
+
+/// Options of `connect-node copy` and `replicate`.
 #[derive(clap::Args)]
 #[group(skip)]
 pub struct Arguments {
@@ -41,8 +51,8 @@ pub struct Arguments {
     /// CLIENT_ID@ before its host.
     #[arg(value_name = "TARGET_URL", required = true)]
     target: Option<String>,
-    /// Let the copy keep itself equal: it sets replica identities, alters and drops its tables in the target, bounds
-    /// its topics, and verifies and repairs itself. A new managed copy never uses a JAR.
+    /// Let the copy keep itself equal, as `copy` always does: it sets replica identities, alters and drops its tables
+    /// in the target, bounds its topics, and verifies and repairs itself. A new managed copy never uses a JAR.
     #[arg(long)]
     managed: bool,
     /// Change the existing copy that has these URLs. Options that you omit stay. A list replaces the
@@ -93,11 +103,12 @@ pub struct Arguments {
     connection: Connection,
 }
 
-pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
+pub fn run(topics: Topics, arguments: &Arguments, console: &Console) -> Result<()> {
     let client = arguments.connection.client()?;
     let mut request = ReplicationRequest {
         name: arguments.name.clone(),
         managed: arguments.managed,
+        private_topics: topics == Topics::Private,
         update: arguments.update,
         tables: arguments.tables.clone(),
         exclude_tables: arguments.exclude_tables.clone(),
@@ -177,10 +188,19 @@ fn database(url: &str, password_variable: &str, settings: &[String], console: &C
 fn send(client: &Client, console: &Console, body: &ReplicationRequest, is_dry_run: bool) -> Result<ReplicationPlan> {
     let _progress = console.progress(if is_dry_run { "Testing both databases" } else { "Creating the connectors" });
 
-    fetch_plan(client, Request::post(&["replications"]).json(body), "replicate", is_dry_run)
+    fetch_plan(client, Request::post(&["replications"]).json(body), body, is_dry_run)
 }
 
-fn fetch_plan(client: &Client, request: Request, command: &str, is_dry_run: bool) -> Result<ReplicationPlan> {
+/// Sends a request that was made from `wanted`.
+fn fetch_plan(
+    client: &Client,
+    request: Request,
+    wanted: &ReplicationRequest,
+    is_dry_run: bool,
+) -> Result<ReplicationPlan> {
+    let name = if wanted.private_topics { "copy" } else { "replicate" };
+    let command = &if wanted.update { format!("{name} --update") } else { name.to_owned() };
+
     let request = request.timeout(PLAN_TIMEOUT);
     let request = match is_dry_run {
         true => request.query("dryRun", true).repeatable(),
@@ -188,9 +208,21 @@ fn fetch_plan(client: &Client, request: Request, command: &str, is_dry_run: bool
     };
 
     client.fetch(&request).map_err(|error| match error {
+        // Such a worker rejects the request for its unknown field.
+        Error::Status { .. } if wanted.private_topics && predates_private_topics(client) => anyhow!(
+            "`copy` needs connect-node 0.6.0 or later, and the worker at {} is older; upgrade it, or use `connect-node \
+             replicate`",
+            client.url()
+        ),
         Error::Status { status: 400, message, .. } if is_dry_run => UsageError(message).into(),
         error => cluster::explain_missing_extension(client, command, error),
     })
+}
+
+fn predates_private_topics(client: &Client) -> bool {
+    let plugins = client.get::<CopyPlugins>(&["replications", "plugins"]);
+
+    plugins.is_ok_and(|plugins| !plugins.supports_private_topics)
 }
 
 /// Returns whether the user has typed a password.

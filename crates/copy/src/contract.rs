@@ -7,6 +7,7 @@ use connect_api::{CapturedTables, Props};
 use connect_rest_model::{ConnectionCheck, PlannedConnector, ReplicationDatabase};
 
 use crate::moving::OpenMover;
+use crate::preset::Preset;
 use crate::settings::{ManagedSettings, Recommended};
 use crate::{Endpoint, Source, Target, Unapplied, UrlForm};
 
@@ -45,6 +46,11 @@ pub trait CopyConnector: Send + Sync {
 
     /// Returns `None` if it cannot be part of a managed copy. `is_same_product` compares the copy's two databases.
     fn managed_settings(&self, _is_same_product: bool) -> Option<ManagedSettings> {
+        None
+    }
+
+    /// Returns what `connect-node copy` adds to the managed settings, or `None` if it does not support blocks of rows.
+    fn preset(&self) -> Option<Preset> {
         None
     }
 
@@ -97,6 +103,11 @@ pub trait CopySource: CopyConnector {
 
     /// Adjusts a new source to the checks of its connection test. `requested` has the user's settings.
     fn fit_to_checks(&self, _source: &mut PlannedConnector, _requested: &Props) {}
+
+    /// Returns the managed settings that have tables copied again if a running source gains them.
+    fn settings_that_copy_again(&self) -> &'static [&'static str] {
+        &[]
+    }
 
     /// Says in whole sentences what its copies lack, and how to get that.
     fn limitations(&self) -> Option<&'static str> {

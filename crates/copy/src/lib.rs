@@ -31,6 +31,7 @@ pub mod name_format;
 mod normal_form;
 mod plan;
 pub mod postgres;
+pub mod preset;
 mod reader;
 mod rows;
 mod run;

@@ -14,7 +14,7 @@ pub const MARK_INVALID_DATES: &str = "mark.invalid.dates";
 /// The size limit of a change event, 64 MiB. Brokers accept requests of 100 MiB by default.
 const RECORD_BYTES_MAX: &str = "67108864";
 
-const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
+pub(crate) const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
 
 const CONVERTERS: Settings = &[
     ("key.converter", JSON_CONVERTER),

@@ -14,6 +14,9 @@ pub struct CopySummary {
     /// The name of the sink connector.
     pub sink: String,
     pub is_managed: bool,
+    /// Whether it has the preset of `connect-node copy`.
+    #[serde(default)]
+    pub has_private_topics: bool,
     /// The connector that does not exist, if the copy is half created or half deleted.
     pub missing_connector: Option<String>,
 }

@@ -20,6 +20,10 @@ pub struct ReplicationRequest {
     /// Lets the copy do what the plan lists under `permits`, so that it stays equal without help.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub managed: bool,
+    /// Applies the preset of `connect-node copy`: the copy is managed, and its topics have blocks of rows, which other
+    /// programs cannot read.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub private_topics: bool,
     /// The tables to omit, with the syntax of `tables`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exclude_tables: Option<String>,
@@ -41,9 +45,14 @@ pub struct ReplicationRequest {
 }
 
 impl ReplicationRequest {
+    pub fn is_managed(&self) -> bool {
+        self.managed || self.private_topics
+    }
+
     pub fn options(&self) -> CopyOptions {
         CopyOptions {
-            managed: self.managed.then_some(true),
+            managed: self.is_managed().then_some(true),
+            private_topics: self.private_topics.then_some(true),
             tables: self.tables.clone(),
             exclude_tables: self.exclude_tables.clone(),
             exclude_columns: self.exclude_columns.clone(),
@@ -64,6 +73,10 @@ pub struct CopyOptions {
     /// It cannot be turned off.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub managed: Option<bool>,
+    /// Converts the copy to the preset of `connect-node copy`, which makes it managed too. It cannot be turned off. A
+    /// response has `has_private_topics` beside the options instead.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub private_topics: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tables: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -144,6 +157,9 @@ pub struct PlannedConnector {
 pub struct CopyPlugins {
     pub sources: Vec<CopyPlugin>,
     pub targets: Vec<CopyPlugin>,
+    /// Whether the worker knows the option `private_topics`.
+    #[serde(default)]
+    pub supports_private_topics: bool,
 }
 
 /// A connector that can be the source or the sink of a copy. Its JAR may not be installed yet.

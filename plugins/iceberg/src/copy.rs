@@ -5,6 +5,7 @@ mod target_url;
 use std::time::Duration;
 
 use connect_api::Props;
+use connect_copy::preset::Preset;
 use connect_copy::settings::{ManagedSettings, Recommended, is_enabled};
 use connect_copy::sink_settings::{self, FOLLOW_SCHEMA};
 use connect_copy::{
@@ -45,6 +46,10 @@ impl CopyConnector for IcebergTarget {
 
     fn managed_settings(&self, _is_same_product: bool) -> Option<ManagedSettings> {
         Some(sink_settings::managed(&[(FOLLOW_SCHEMA, "true")]))
+    }
+
+    fn preset(&self) -> Option<Preset> {
+        Some(Preset::sink())
     }
 
     fn is_managed(&self, config: &Props) -> bool {

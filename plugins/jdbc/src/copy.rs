@@ -1,6 +1,7 @@
 //! Makes the sink the target of a database copy.
 
 use connect_api::{CapturedTables, Props};
+use connect_copy::preset::Preset;
 use connect_copy::settings::{ManagedSettings, Recommended, Settings, is_enabled};
 use connect_copy::sink_settings::{self, FOLLOW_SCHEMA};
 use connect_copy::{
@@ -64,6 +65,10 @@ impl CopyConnector for JdbcTarget {
 
     fn managed_settings(&self, _is_same_product: bool) -> Option<ManagedSettings> {
         Some(sink_settings::managed(&[("positions.enable", "true"), (FOLLOW_SCHEMA, "true")]))
+    }
+
+    fn preset(&self) -> Option<Preset> {
+        Some(Preset::sink().with_defaults(&[("key.after.snapshot", "true")]))
     }
 
     fn is_managed(&self, config: &Props) -> bool {

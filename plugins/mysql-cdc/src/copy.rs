@@ -2,6 +2,7 @@
 
 use connect_api::Props;
 use connect_copy::moving::OpenMover;
+use connect_copy::preset::Preset;
 use connect_copy::settings::{
     AUTOMATIC_COPIES, DEFINITIONS, ManagedSettings, POSITIONS, Recommended, SHAPES, is_enabled, set,
 };
@@ -48,6 +49,10 @@ impl CopyConnector for MySqlSource {
 
     fn managed_settings(&self, _is_same_product: bool) -> Option<ManagedSettings> {
         Some(ManagedSettings::built_in_source().with_defaults(&[(SNAPSHOT_MODE, WHEN_NEEDED)]))
+    }
+
+    fn preset(&self) -> Option<Preset> {
+        Some(Preset::source())
     }
 
     fn is_managed(&self, config: &Props) -> bool {

@@ -3,6 +3,7 @@
 use connect_api::Props;
 use connect_copy::memo_keys::IDENTITY_PREFIX;
 use connect_copy::moving::OpenMover;
+use connect_copy::preset::Preset;
 use connect_copy::settings::{
     AUTOMATIC_COPIES, DEFINITIONS, ManagedSettings, POSITIONS, Recommended, SHAPES, Settings, is_enabled,
 };
@@ -16,6 +17,7 @@ use crate::connector::{NULL_REMEDY, PLUGIN, open_mover, split_publication_names,
 
 const SOCKET: &str = "database.unix.socket";
 const AUTOMATIC_IDENTITIES: &str = "replica.identity.automatic";
+const EXACT_VALUES: &str = "exact.values";
 const REPLACE_SLOT: &str = "slot.replace.automatic";
 pub(crate) const SKIP_NULLABLE_KEYS: &str = "message.key.skip.nullable.indexes";
 
@@ -49,7 +51,11 @@ impl CopyConnector for PostgresSource {
         let defaults = [AUTOMATIC_IDENTITIES, REPLACE_SLOT, SKIP_NULLABLE_KEYS].map(|setting| (setting, "true"));
         let settings = ManagedSettings::built_in_source().with_defaults(&defaults);
 
-        Some(if is_same_product { settings.with_defaults(&[("exact.values", "true")]) } else { settings })
+        Some(if is_same_product { settings.with_defaults(&[(EXACT_VALUES, "true")]) } else { settings })
+    }
+
+    fn preset(&self) -> Option<Preset> {
+        Some(Preset::source())
     }
 
     fn is_managed(&self, config: &Props) -> bool {
@@ -116,6 +122,10 @@ impl CopySource for PostgresSource {
 
         source.checks.remove(warning);
         source.config.insert(SKIP_NULLABLE_KEYS.to_owned(), "true".to_owned());
+    }
+
+    fn settings_that_copy_again(&self) -> &'static [&'static str] {
+        &[EXACT_VALUES]
     }
 
     fn checks_rules(&self) -> bool {

@@ -28,6 +28,7 @@ const GROUPS: &[(&str, &[&str])] = &[
         "Change",
         &[
             "apply",
+            "copy",
             "replicate",
             "promote",
             "snapshot",

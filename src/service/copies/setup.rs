@@ -2,6 +2,7 @@
 //! and nothing else is stored.
 
 pub(in crate::service) mod connectors;
+mod conversion;
 mod ending;
 mod explain;
 mod merged_tables;
@@ -11,6 +12,7 @@ mod options;
 mod own_topics;
 mod plan;
 mod prepare;
+mod private_topics;
 mod promotion;
 mod repeated;
 mod retention;
@@ -34,6 +36,7 @@ use crate::service::{HerderError, HerderResult, TrialConfig};
 use connectors::{source_for, source_of_class, sources_for};
 use options::{CopyConfigs, TABLE_LIST, has_rules};
 use plan::{Planner, is_same_connector};
+use stored::StoredCopy;
 
 impl CopyContext {
     /// Creates the connectors that are missing, unless this is a dry run or a check fails.
@@ -54,6 +57,9 @@ impl CopyContext {
         };
         self.require_same_options(&planner, &plan)?;
         self.adopt_both(&planner, &mut plan)?;
+        if request.private_topics && !plan.source.exists {
+            self.require_block_support(&planner.mapper(), &plan)?;
+        }
         planner.mapper().explain(&mut plan, self.deps.config.topic_creation_enable);
 
         let versions = self.state.members().map(|(_, member)| member.record.node_version.as_str());
@@ -136,6 +142,19 @@ impl CopyContext {
         let stored = CopyConfigs { source, sink };
         let planned = explain::configs_of(plan);
 
+        let has_private_topics = planner.mapper().has_private_topics(&stored);
+        if planner.request.private_topics && !has_private_topics {
+            let name = &plan.name;
+            let remedy = match self.missing_connector(&StoredCopy::named(name)) {
+                None => format!("convert it with `copy --update --copy {name}`"),
+                Some(_) => format!("end it with `delete {name}`"),
+            };
+
+            return Err(HerderError::Conflict(format!(
+                "this copy exists already, but with change events in its topics; keep using `replicate`, or {remedy}"
+            )));
+        }
+
         let difference = if planned.source.get(TABLE_LIST) != stored.source.get(TABLE_LIST) {
             format!("{} has another {TABLE_LIST}", plan.source.name)
         } else if let Some(option) = planner.mapper().difference(&planner.request.options(), [&planned, &stored]) {
@@ -144,8 +163,9 @@ impl CopyContext {
             return Ok(());
         };
 
+        let command = if has_private_topics { "copy" } else { "replicate" };
         Err(HerderError::Conflict(format!(
-            "this copy exists already, but {difference}; change the copy with `replicate --update`"
+            "this copy exists already, but {difference}; change the copy with `{command} --update`"
         )))
     }
 

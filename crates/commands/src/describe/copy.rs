@@ -67,6 +67,7 @@ impl CopyDescription {
             ("Source:", Some(source_database.as_str())),
             ("Target:", Some(target_database.as_str())),
             ("Managed:", Some(if summary.is_managed { "yes" } else { "no" })),
+            ("Topics:", Some(if summary.has_private_topics { "private, with blocks of rows" } else { "" })),
             ("Promoted:", Some(if *is_promoted { "yes; end the copy with `delete --drop-resources`" } else { "" })),
             ("Tables:", tables),
             ("Excluded tables:", options.exclude_tables.as_deref()),

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 use connect_api::TableState;
 use connect_client::{Client, Request};
+use connect_copy::preset::writes_blocks;
 use connect_rest_model::{ActiveTopics, Health, MissingWorker, ReplicationPlan};
 use serde_json::Value;
 
@@ -221,8 +222,12 @@ fn positions(response: &Value) -> Positions {
     response["offsets"].as_array().into_iter().flatten().filter_map(position).collect()
 }
 
-/// Counts the snapshot's rows and definition events by topic.
+/// Counts the snapshot's rows and definition events by topic. The number of blocks cannot be predicted.
 fn snapshot_records(plan: &ReplicationPlan, source: &Report) -> Option<BTreeMap<String, u64>> {
+    if writes_blocks(&plan.source.config) {
+        return None;
+    }
+
     let setting = plan.source.config.get("provide.table.definitions");
     let definitions = u64::from(setting.is_some_and(|value| value.trim().eq_ignore_ascii_case("true")));
 

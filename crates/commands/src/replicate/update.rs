@@ -1,4 +1,4 @@
-//! `connect-node replicate --update`: shows what would change in a copy, and changes it.
+//! `--update`: shows what would change in a copy, and changes it.
 
 use anyhow::Result;
 use connect_client::{Client, Request};
@@ -17,7 +17,7 @@ pub(super) fn run(
         let _progress = console.progress(if is_dry_run { "Testing the change" } else { "Changing the connectors" });
         let patch = Request::patch(&["replications", name]).json(&request.options());
 
-        fetch_plan(client, patch, "replicate --update", is_dry_run)
+        fetch_plan(client, patch, request, is_dry_run)
     };
 
     let mut plan = match &arguments.copy {
@@ -26,7 +26,7 @@ pub(super) fn run(
     };
 
     // The user is asked for the permissions only once.
-    if !arguments.managed {
+    if !request.is_managed() {
         plan.source.permits.clear();
         plan.sink.permits.clear();
     }

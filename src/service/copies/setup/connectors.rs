@@ -37,7 +37,7 @@ pub(super) fn source_for(registry: &Registry, request: &ReplicationRequest) -> R
 
     let can_serve = |source: &&dyn CopySource| {
         let is_installed = registry.installed().any(|plugin| source.classes().contains(&&*plugin.class));
-        let has_options = !request.managed || source.managed_settings(false).is_some();
+        let has_options = !request.is_managed() || source.managed_settings(false).is_some();
 
         source.jar().is_none() || (is_installed && has_options)
     };
@@ -117,7 +117,7 @@ pub(in crate::service) fn describe_all(registry: &Registry, worker: &WorkerConfi
     });
     let targets = registry.copy_targets.iter().map(|target| describe(*target, worker));
 
-    CopyPlugins { sources: sources.collect(), targets: targets.collect() }
+    CopyPlugins { sources: sources.collect(), targets: targets.collect(), supports_private_topics: true }
 }
 
 fn describe(connector: &dyn CopyConnector, worker: &WorkerConfig) -> CopyPlugin {

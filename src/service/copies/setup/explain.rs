@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 
 use connect_api::{CapturedTables, Props};
+use connect_copy::preset::writes_blocks;
 use connect_copy::{ChainStep, check, may_leave_stale_rows};
 use connect_pipeline::StepSettings;
 use connect_rest_model::{CheckOutcome, PlannedConnector, ReplicationPlan};
 
 use super::options::{CopyConfigs, LISTS, OptionMapper, TABLE_LIST};
+use super::private_topics::PRIVATE_TOPICS;
 use super::retention;
 
 /// The number of tables or columns that a sentence names.
@@ -47,6 +49,9 @@ impl OptionMapper<'_> {
         warn_about_filters(sink);
 
         plan.notes.extend(self.source.limitations().map(str::to_owned));
+        if writes_blocks(&plan.source.config) {
+            plan.notes.push(PRIVATE_TOPICS.to_owned());
+        }
         if retention::fills_store(self.topics, &plan.source.config) {
             plan.notes.push(GROWING_STORE.to_owned());
         }

@@ -33,7 +33,7 @@ impl CopyContext {
 
         let is_only_name = copies[1..].iter().all(|copy| self.require_on_copy(Role::Edit, copy).is_err());
 
-        match (self.first_unused(planner, &copies).await?, planner.request.managed) {
+        match (self.first_unused(planner, &copies).await?, planner.request.is_managed()) {
             (Some(copy), false) => Ok(planner.plan(&copy.name)),
             (Some(copy), true) => self.plan_with_removals(planner, copy, &[]).await,
             (None, true) if is_only_name => {
@@ -43,8 +43,9 @@ impl CopyContext {
             (None, _) => Err(HerderError::Conflict(format!(
                 "the name {name} is taken by other connectors, or by the topics or offsets of an earlier copy; choose \
                  another name. To reuse it, end that copy with `delete {name}`. If its connectors are gone, \
-                 `--managed --name {name}` deletes its topics and offsets",
-                name = preferred.name
+                 `{managed}--name {name}` deletes its topics and offsets",
+                name = preferred.name,
+                managed = if planner.request.private_topics { "" } else { "--managed " }
             ))),
         }
     }

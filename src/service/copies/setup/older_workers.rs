@@ -7,6 +7,13 @@ use connect_rest_model::ReplicationPlan;
 /// The first release whose sinks store or report the invalid dates of MySQL, as its major and minor version.
 const INVALID_DATES_RELEASE: (u32, u32) = (0, 6);
 
+/// The first release that writes and reads blocks of rows.
+const BLOCKS_RELEASE: (u32, u32) = (0, 6);
+
+pub(super) fn supports_blocks(version: &str) -> bool {
+    release(version) >= Some(BLOCKS_RELEASE)
+}
+
 /// `requested` has the user's own settings of the source, and `versions` the version of each worker.
 pub(super) fn fit_plan<'a>(plan: &mut ReplicationPlan, requested: &Props, mut versions: impl Iterator<Item = &'a str>) {
     if plan.source.exists || requested.contains_key(MARK_INVALID_DATES) {

@@ -86,7 +86,10 @@ impl OptionMapper<'_> {
         let target_schema = self.target.schema(&configs.sink);
         let managed = Some(self.is_managed(configs));
 
-        CopyOptions { managed, tables, exclude_tables, exclude_columns, mask_columns, target_schema }
+        // Clients before 0.6.0 reject an unknown option in a response.
+        let private_topics = None;
+
+        CopyOptions { managed, private_topics, tables, exclude_tables, exclude_columns, mask_columns, target_schema }
     }
 
     pub fn is_managed(&self, configs: &CopyConfigs) -> bool {
@@ -132,7 +135,7 @@ impl OptionMapper<'_> {
         }
     }
 
-    fn manage(&self, configs: &mut CopyConfigs) -> Result<(), String> {
+    pub fn manage(&self, configs: &mut CopyConfigs) -> Result<(), String> {
         let mut of_source = self.managed_settings(self.source).map_err(|error| self.with_limitations(error))?;
         of_source.defaults.extend(retention::source_settings(self.topics));
 

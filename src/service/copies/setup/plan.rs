@@ -14,6 +14,7 @@ use twox_hash::XxHash3_64;
 
 use super::connectors::target_for;
 use super::options::{CopyConfigs, LISTS, OptionMapper, TABLE_LIST};
+use super::private_topics;
 use crate::plugins::Registry;
 
 const TOPIC_PREFIX: &str = "topic.prefix";
@@ -27,7 +28,7 @@ const DEFAULT_NAMES_MAX: usize = 100;
 
 /// librdkafka sends a request for each table's batch. With the default of 5 ms, a backlog of small transactions over
 /// 100 tables costs the broker more than twice the CPU time.
-const MANAGED_LINGER: (&str, &str) = ("producer.override.linger.ms", "50");
+pub(super) const MANAGED_LINGER: (&str, &str) = ("producer.override.linger.ms", "50");
 
 /// A valid request.
 pub(super) struct Planner<'a> {
@@ -84,6 +85,11 @@ impl<'a> Planner<'a> {
 
         if request.update && request.prepare_schema {
             return Err("only a new copy can prepare the target's schema".to_owned());
+        }
+
+        if request.private_topics {
+            private_topics::check_requested(self.source, &request.source.settings)?;
+            private_topics::check_requested(self.target, &request.target.settings)?;
         }
 
         // An empty list, as from an unset variable, must not make a new copy take all tables.
@@ -149,7 +155,7 @@ impl<'a> Planner<'a> {
 
         let requested = &self.request.source.settings;
         let omits_definitions = requested.contains_key(DEFINITIONS) && !is_enabled(requested, DEFINITIONS);
-        if omits_definitions && !self.request.managed && source.config.remove(POSITIONS).is_some() {
+        if omits_definitions && !self.request.is_managed() && source.config.remove(POSITIONS).is_some() {
             let message =
                 format!("without {DEFINITIONS}, the source sends no positions, so a change can be applied twice");
             source.checks.push(check(CheckOutcome::Warning, "positions", &message, "Omit that source setting."));
@@ -159,7 +165,9 @@ impl<'a> Planner<'a> {
             set(&mut source.config, &[(topic_name::HASH_SETTING, "true")]);
         }
 
-        if self.request.managed {
+        if self.request.private_topics {
+            private_topics::apply_preset(self.source, &mut source.config);
+        } else if self.request.managed {
             set(&mut source.config, &[MANAGED_LINGER]);
         }
 
@@ -187,6 +195,9 @@ impl<'a> Planner<'a> {
 
         set(&mut sink.config, &[(TOPICS_REGEX, &format!(r"{name}\..+"))]);
         sink.config.extend(self.chosen.sink.clone());
+        if self.request.private_topics {
+            private_topics::apply_preset(self.target, &mut sink.config);
+        }
 
         let when = if self.source.states_definitions(source_config) { "" } else { ", when its first row arrives" };
         sink.creates.push(format!("{}{when}", self.target.new_tables()));

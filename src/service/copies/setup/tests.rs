@@ -1,3 +1,5 @@
+mod private_topics;
+
 use connect_api::testing::props;
 use connect_config::WorkerConfig;
 use connect_copy::table_list::ListKind::{Columns, Tables};
@@ -22,7 +24,7 @@ fn request(source: &str, target: &str) -> ReplicationRequest {
     request
 }
 
-fn plan_request(request: &ReplicationRequest, worker_settings: &[(&str, &str)]) -> Result<ReplicationPlan, String> {
+fn worker(worker_settings: &[(&str, &str)]) -> WorkerConfig {
     let mut settings = props([
         ("bootstrap.servers", "kafka:9092"),
         ("group.id", "connect"),
@@ -33,7 +35,11 @@ fn plan_request(request: &ReplicationRequest, worker_settings: &[(&str, &str)]) 
         ("value.converter", "StringConverter"),
     ]);
     settings.extend(worker_settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
-    let worker = WorkerConfig::from_props(settings).unwrap();
+    WorkerConfig::from_props(settings).unwrap()
+}
+
+fn plan_request(request: &ReplicationRequest, worker_settings: &[(&str, &str)]) -> Result<ReplicationPlan, String> {
+    let worker = worker(worker_settings);
 
     // For MySQL, this is Debezium's connector.
     let registry = Registry::built_in();

@@ -2,7 +2,9 @@
 
 use connect_access::Role;
 use connect_api::{CapturedTables, ConnectionTest, Props};
+use connect_config::WorkerConfig;
 use connect_copy::CopyConnector;
+use connect_copy::preset::writes_blocks;
 use connect_rest_model::{CopyOptions, PlannedConnector, ReplicationPlan};
 use connect_storage::records::RawConfig;
 use futures_util::FutureExt;
@@ -33,19 +35,39 @@ impl CopyContext {
         let copy = self.stored_copy(name, Role::Edit)?;
         let (mapper, stored) = self.stored_configs(&copy).ok_or_else(|| no_copy(&format!("named {name}")))?;
 
-        let mut plan = plan_update(&copy, &mapper, &stored, options).map_err(HerderError::BadRequest)?;
+        let worker = &self.deps.config;
+        let mut plan = plan_update(&copy, &mapper, &stored, options, worker).map_err(HerderError::BadRequest)?;
+
+        let begins_blocks = writes_blocks(&plan.source.config) && !writes_blocks(&stored.source);
+        if begins_blocks {
+            self.require_block_support(&mapper, &plan)?;
+        }
+
         if plan.source.config != stored.source || plan.sink.config != stored.sink {
             self.test_update(&mapper, &stored, &mut plan, test_slots).boxed().await?;
         }
-        mapper.explain(&mut plan, self.deps.config.topic_creation_enable);
+        if begins_blocks {
+            self.warn_about_other_readers(&copy, &mut plan.source).boxed().await?;
+        }
+        mapper.explain(&mut plan, worker.topic_creation_enable);
+
+        // The user is asked for the permissions only once.
+        let is_private = options.private_topics == Some(true);
+        if is_private && mapper.is_managed(&stored) {
+            plan.source.permits.clear();
+            plan.sink.permits.clear();
+        }
 
         if !is_dry_run && !plan.has_failure() {
             // The sink has to understand the source's new events before they arrive.
             self.reconfigure(&plan.sink, &stored.sink).boxed().await?;
+            if begins_blocks {
+                self.await_converted_sink(&copy).boxed().await?;
+            }
             self.reconfigure(&plan.source, &stored.source).boxed().await?;
         }
 
-        if options.managed == Some(true) && !plan.has_failure() {
+        if (is_private || options.managed == Some(true)) && !plan.has_failure() {
             self.bound_topics(&copy, &mut plan.source, is_dry_run).boxed().await?;
         }
 
@@ -72,7 +94,7 @@ impl CopyContext {
         Ok(plan)
     }
 
-    fn stored_configs(&self, copy: &StoredCopy) -> Option<(OptionMapper<'_>, CopyConfigs)> {
+    pub(super) fn stored_configs(&self, copy: &StoredCopy) -> Option<(OptionMapper<'_>, CopyConfigs)> {
         let configs =
             CopyConfigs { source: self.stored_settings(&copy.source)?, sink: self.stored_settings(&copy.sink)? };
         let source = self.copy_source(&copy.source)?;
@@ -156,26 +178,40 @@ impl CopyContext {
     }
 }
 
-fn plan_update(
+pub(super) fn plan_update(
     copy: &StoredCopy,
     mapper: &OptionMapper<'_>,
     stored: &CopyConfigs,
     options: &CopyOptions,
+    worker: &WorkerConfig,
 ) -> Result<ReplicationPlan, String> {
     let mut configs = stored.clone();
-    mapper.apply(&CopyOptions { managed: options.managed, ..CopyOptions::default() }, &mut configs)?;
+    let mut notes = Vec::new();
+
+    match (options.private_topics, options.managed) {
+        (Some(true), Some(false)) => return Err("a copy with private topics is always managed".to_owned()),
+        (Some(true), _) => notes = mapper.manage_in_place(&copy.source, &mut configs)?,
+        (Some(false), _) if mapper.has_private_topics(stored) => {
+            return Err("private topics stay private; end the copy, and create another".to_owned());
+        }
+        (_, managed) => mapper.apply(&CopyOptions { managed, ..CopyOptions::default() }, &mut configs)?,
+    }
 
     let source_change = managed_change(&stored.source, &configs.source);
     let sink_change = managed_change(&stored.sink, &configs.sink);
-    mapper.apply(options, &mut configs)?;
+    mapper.apply(&CopyOptions { managed: None, ..options.clone() }, &mut configs)?;
 
     let mut plan = ReplicationPlan {
         name: copy.name.clone(),
         source: existing(&copy.source, mapper.source, configs.source, source_change),
         sink: existing(&copy.sink, mapper.target, configs.sink, sink_change),
+        notes,
         ..ReplicationPlan::default()
     };
 
+    if options.private_topics == Some(true) {
+        mapper.convert(&mut plan, worker)?;
+    }
     mapper.explain_options(&mut plan, stored);
     Ok(plan)
 }

@@ -37,9 +37,17 @@ impl CopyContext {
 
     fn copy_summary(&self, copy: StoredCopy) -> CopySummary {
         let is_managed = self.copy_options(&copy).managed == Some(true);
+        let has_private_topics = self.stored_configs(&copy).is_some_and(|(mapper, it)| mapper.has_private_topics(&it));
         let missing_connector = self.missing_connector(&copy);
 
-        CopySummary { name: copy.name, source: copy.source, sink: copy.sink, is_managed, missing_connector }
+        CopySummary {
+            name: copy.name,
+            source: copy.source,
+            sink: copy.sink,
+            is_managed,
+            has_private_topics,
+            missing_connector,
+        }
     }
 
     pub(in crate::service) async fn tables_of_copy(&self, name: &str) -> HerderResult<TableList> {

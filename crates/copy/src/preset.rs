@@ -1,0 +1,151 @@
+//! Holds the settings that `connect-node copy` adds to a managed copy. They make its topics private, so a release may
+//! change them.
+
+use connect_api::Props;
+
+use crate::settings::{JSON_CONVERTER, Settings, set};
+
+pub const RECORD_FORMAT: &str = "record.format";
+pub const BLOCK_CONVERTER: &str = "connect.node.BlockConverter";
+
+const BLOCKS: &str = "blocks";
+const VALUE_CONVERTER: &str = "value.converter";
+
+const SOURCE: Settings = &[(VALUE_CONVERTER, BLOCK_CONVERTER), (RECORD_FORMAT, BLOCKS)];
+const SINK: Settings = &[(VALUE_CONVERTER, BLOCK_CONVERTER)];
+
+const PRODUCER: Settings = &[
+    // The source has already gathered a block's rows.
+    ("producer.override.linger.ms", "0"),
+    // Both the task and the client hold the unacknowledged blocks.
+    ("producer.override.buffer.memory", "16777216"),
+];
+
+/// A partition's share of a fetch must hold several blocks, and leave room for the other tables.
+const CONSUMER: Settings = &[("consumer.override.max.partition.fetch.bytes", "2097152")];
+
+/// What a connector of a copy with private topics gets besides the recommended and the managed settings.
+pub struct Preset {
+    /// The settings without which it neither writes nor reads blocks.
+    required: Settings<'static>,
+    /// The settings that keep a value which a user has chosen.
+    defaults: Props,
+}
+
+impl Preset {
+    /// Returns what the built-in CDC connectors have in common.
+    pub fn source() -> Preset {
+        Preset { required: SOURCE, defaults: Props::new() }.with_defaults(PRODUCER)
+    }
+
+    /// Returns what the built-in sinks have in common.
+    pub fn sink() -> Preset {
+        Preset { required: SINK, defaults: Props::new() }.with_defaults(CONSUMER)
+    }
+
+    #[must_use]
+    pub fn with_defaults(mut self, settings: Settings<'_>) -> Preset {
+        set(&mut self.defaults, settings);
+        self
+    }
+
+    /// `standard` has the values that the connector gets without the preset. Any other value is the user's choice, and
+    /// so is every value of a connector that has the preset already.
+    pub fn apply(self, config: &mut Props, standard: &Props) {
+        if !self.is_applied(config) {
+            config.retain(|name, value| !self.defaults.contains_key(name) || standard.get(name) != Some(value));
+            set(config, self.required);
+        }
+
+        for (name, value) in self.defaults {
+            config.entry(name).or_insert(value);
+        }
+    }
+
+    pub fn is_applied(&self, config: &Props) -> bool {
+        self.required.iter().all(|(name, value)| has_value(config, name, value))
+    }
+
+    /// Returns the first of a user's settings that would override a required one.
+    pub fn overridden_setting(&self, requested: &Props) -> Option<&'static str> {
+        let is_overridden =
+            |name: &str, value: &str| requested.contains_key(name) && !has_value(requested, name, value);
+
+        self.required.iter().find(|(name, value)| is_overridden(name, value)).map(|(name, _)| *name)
+    }
+}
+
+pub fn writes_blocks(source: &Props) -> bool {
+    has_value(source, RECORD_FORMAT, BLOCKS)
+}
+
+pub fn reads_blocks(sink: &Props) -> bool {
+    has_value(sink, VALUE_CONVERTER, BLOCK_CONVERTER)
+}
+
+/// Returns the first setting that needs a record for each row: a transformation, or a converter of the user's choice.
+pub fn per_record_setting(config: &Props) -> Option<&'static str> {
+    let compatible_values: [(&'static str, &[&str]); 4] = [
+        ("transforms", &[""]),
+        ("key.converter", &[JSON_CONVERTER]),
+        (VALUE_CONVERTER, &[JSON_CONVERTER, BLOCK_CONVERTER]),
+        ("header.converter", &[]),
+    ];
+    let is_incompatible = |name: &str, values: &[&str]| config.get(name).is_some_and(|it| !values.contains(&it.trim()));
+
+    compatible_values.into_iter().find(|(name, values)| is_incompatible(name, values)).map(|(name, _)| name)
+}
+
+fn has_value(config: &Props, setting: &str, expected: &str) -> bool {
+    config.get(setting).is_some_and(|value| value.trim().eq_ignore_ascii_case(expected))
+}
+
+#[cfg(test)]
+mod tests {
+    use connect_api::testing::props;
+
+    use super::*;
+
+    const LINGER: &str = "producer.override.linger.ms";
+
+    fn applied(mut config: Props) -> Props {
+        let standard = props([(LINGER, "50"), ("size", "1")]);
+
+        Preset::source().with_defaults(&[("size", "2")]).apply(&mut config, &standard);
+        config
+    }
+
+    #[test]
+    fn preset_replaces_standard_values_and_keeps_chosen_ones() {
+        let standard = applied(props([(LINGER, "50"), ("size", "1"), (VALUE_CONVERTER, JSON_CONVERTER)]));
+        assert_eq!([&standard[LINGER], &standard["size"], &standard[VALUE_CONVERTER]], ["0", "2", BLOCK_CONVERTER]);
+
+        let chosen = applied(props([(LINGER, "7"), ("size", "7"), (RECORD_FORMAT, "events")]));
+        assert_eq!([&chosen[LINGER], &chosen["size"], &chosen[RECORD_FORMAT]], ["7", "7", BLOCKS]);
+    }
+
+    #[test]
+    fn connector_with_the_preset_only_gains_missing_defaults() {
+        let mut config = applied(Props::new());
+        config.insert(LINGER.to_owned(), "50".to_owned());
+        config.remove("size");
+
+        let config = applied(config);
+        assert_eq!([&config[LINGER], &config["size"]], ["50", "2"]);
+    }
+
+    #[test]
+    fn transformations_and_other_converters_need_single_records() {
+        for (name, value, is_named) in [
+            ("transforms", "route", true),
+            ("transforms", " ", false),
+            ("key.converter", "StringConverter", true),
+            (VALUE_CONVERTER, "AvroConverter", true),
+            (VALUE_CONVERTER, JSON_CONVERTER, false),
+            ("header.converter", JSON_CONVERTER, true),
+            ("column.mask.with.8.chars", "public.people.mail", false),
+        ] {
+            assert_eq!(per_record_setting(&props([(name, value)])), is_named.then_some(name), "{name}={value}");
+        }
+    }
+}

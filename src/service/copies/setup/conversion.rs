@@ -1,0 +1,93 @@
+//! Checks the group before a source writes its first block of rows.
+
+use std::time::Duration;
+
+use connect_access::Role;
+use connect_copy::check;
+use connect_copy::preset::reads_blocks;
+use connect_health::checks::list;
+use connect_rest_model::{CheckOutcome, PlannedConnector, ReplicationPlan};
+use connect_storage::config_records::TargetState;
+
+use super::older_workers::supports_blocks;
+use super::options::OptionMapper;
+use super::private_topics::check_implementation;
+use super::stored::StoredCopy;
+use crate::runtime::sink_groups::may_be_sink;
+use crate::service::copies::CopyContext;
+use crate::service::{HerderError, HerderResult};
+
+/// How long the old tasks of a sink may take to finish their last writes, and the new ones to start.
+const SINK_RESTART_TIMEOUT: Duration = Duration::from_secs(30);
+
+impl CopyContext {
+    /// Fails unless both planned connectors can use blocks, on whichever worker they run.
+    pub(super) fn require_block_support(&self, mapper: &OptionMapper<'_>, plan: &ReplicationPlan) -> HerderResult<()> {
+        let registry = self.deps.registry();
+        check_implementation(&registry, mapper.source, &plan.source.config).map_err(HerderError::BadRequest)?;
+        check_implementation(&registry, mapper.target, &plan.sink.config).map_err(HerderError::BadRequest)?;
+
+        if self.state.members().all(|(_, member)| supports_blocks(&member.record.node_version)) {
+            return Ok(());
+        }
+        Err(HerderError::Conflict(
+            "`copy` sends rows in blocks, which a worker before 0.6.0 cannot read; upgrade the older ones that \
+             `connect-node workers` lists, or use `connect-node replicate` until then"
+                .to_owned(),
+        ))
+    }
+
+    /// Names the other sinks that subscribe to the copy's topics, as far as the caller may see them.
+    pub(super) async fn warn_about_other_readers(
+        &self,
+        copy: &StoredCopy,
+        source: &mut PlannedConnector,
+    ) -> HerderResult<()> {
+        let mut topics = self.read_topic("the list of topics", self.deps.backend.admin().list_topics()).await?;
+        topics.retain(|topic, _| copy.has_prefix_of(topic));
+
+        let names: Vec<String> = self.state.connectors().map(|(name, _)| name.to_owned()).collect();
+        let mut readers = Vec::new();
+
+        for name in names.into_iter().filter(|name| *name != copy.sink) {
+            let config = self.stored_settings(&name).unwrap_or_default();
+            if !may_be_sink(&self.deps.registry(), &config) || reads_blocks(&config) {
+                continue;
+            }
+
+            if self.sink_topics(&name).await.is_ok_and(|read| topics.keys().any(|topic| read.includes(topic))) {
+                readers.push(name);
+            }
+        }
+
+        let count = readers.len();
+        readers.retain(|name| self.author.caller.can(Role::View, name));
+        if readers.len() < count {
+            readers.push(format!("{} that you may not view", count - readers.len()));
+        }
+
+        if !readers.is_empty() {
+            let message = format!("other connectors read these topics, and cannot read blocks: {}", list(&readers));
+            let remedy = "Give them a copy of their own with `connect-node replicate`, or do not convert this one.";
+            source.checks.push(check(CheckOutcome::Warning, "other consumers", &message, remedy));
+        }
+        Ok(())
+    }
+
+    /// Fails unless the sink's tasks have its stored settings, which an earlier request may have written.
+    pub(super) async fn await_converted_sink(&self, copy: &StoredCopy) -> HerderResult<()> {
+        let StoredCopy { name, sink, .. } = copy;
+
+        // A stopped sink has no tasks.
+        let is_stopped = self.state.target_state(sink) == TargetState::Stopped;
+        let is_current = is_stopped || self.await_current_tasks(sink, SINK_RESTART_TIMEOUT).await;
+
+        if is_current && self.with_latest_config().stored_settings(sink).is_some_and(|config| reads_blocks(&config)) {
+            return Ok(());
+        }
+        Err(HerderError::Conflict(format!(
+            "{sink} does not run with its new converter yet, so the source still writes change events; check it with \
+             `connect-node describe {name}`, and repeat the update"
+        )))
+    }
+}
