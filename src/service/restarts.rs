@@ -206,7 +206,12 @@ fn progress_of(unit: &UnitId, statuses: &StatusState, request_offset: i64) -> Re
 /// Returns the result of starting the tasks of a connector's stored configuration, or `None` until all have finished.
 fn current_tasks_outcome(state: &ClusterState, statuses: &StatusState, name: &str) -> Option<HerderResult<()>> {
     let entry = state.connector(name)?;
-    let tasks = state.task_set(name).filter(|it| it.commit_offset > entry.offset)?;
+    let tasks = state.task_set(name)?;
+
+    // Writing the same configuration again commits no new task set.
+    if tasks.commit_offset < entry.offset && tasks.applied != Some(entry.fingerprint) {
+        return None;
+    }
 
     let mut outcome = Ok(());
     for task in 0..tasks.count {

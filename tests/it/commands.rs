@@ -1,6 +1,7 @@
 //! Tests the commands that operate a cluster over REST, by running the binary against real workers.
 
 mod copies;
+mod copy_command;
 #[cfg(feature = "slow-tests")]
 mod copy_faults;
 #[cfg(feature = "slow-tests")]

@@ -130,10 +130,15 @@ async fn rolling_upgrade_keeps_every_record_and_row() {
         wait_for_progress(&group).await;
     }
 
+    copy.check_that_conversion_is_refused(&group.workers[0], &group.workers[1]).await;
+
     for index in 1..WORKERS {
         replace_worker(&mut group, index).await;
         wait_for_progress(&group).await;
     }
+
+    copy.convert(&group).await;
+    wait_for_progress(&group).await;
 
     records.check(&group).await;
     copy.check(&group).await;

@@ -1,4 +1,4 @@
-//! A managed copy between PostgreSQL databases, whose backfill lasts for the whole upgrade.
+//! A managed copy between PostgreSQL databases, whose backfill lasts for the whole upgrade and a conversion to blocks.
 
 use std::fs;
 use std::process::Stdio;
@@ -7,10 +7,11 @@ use serde_json::Value;
 use tokio::process::{Child, Command};
 
 use super::wait_until;
-use crate::commands::run;
+use crate::commands::{Finished, run};
 use crate::kills::oracle::{TopicTail, backend};
 use crate::support::group::WorkerGroup;
 use crate::support::postgres::{Postgres, dedicated_postgres};
+use crate::support::process::Worker;
 use crate::support::unique;
 
 const SOURCE: &str = "shop";
@@ -103,6 +104,26 @@ impl DatabaseCopy {
         wait_until(group, "the backfill advances, and is unfinished", has_advanced).await;
     }
 
+    pub async fn check_that_conversion_is_refused(&self, upgraded: &Worker, older: &Worker) {
+        self.update(upgraded).await.expect(1, &["a worker before 0.6.0", "`connect-node replicate`"]);
+        self.update(older).await.expect(1, &["is older", "`connect-node replicate`"]);
+    }
+
+    /// Converts the copy to blocks. These have no keys, so a changed row in the target reveals a repeated backfill.
+    pub async fn convert(&self, group: &WorkerGroup) {
+        let worker = &group.workers[0];
+        let sink = format!("{}-sink", self.name);
+
+        run(worker.url(), &["set", &sink, "verify.interval.ms=0", "--yes"]).await.expect(0, &[]);
+        self.server.run_in(TARGET, "UPDATE accounts SET balance = -1 WHERE id = 1");
+
+        self.update(worker).await.expect(0, &["record.format=blocks", "Changed the copy"]);
+    }
+
+    async fn update(&self, worker: &Worker) -> Finished {
+        run(worker.url(), &["copy", "--update", "--copy", &self.name, "--yes", "--wait=0"]).await
+    }
+
     /// Lets the backfill finish, and checks that the copy is equal and healthy, and that nothing was copied again.
     pub async fn check(mut self, group: &WorkerGroup) {
         let url = group.workers[0].url();
@@ -112,6 +133,13 @@ impl DatabaseCopy {
         self.wait_for_new_change(group).await;
         assert!(self.application.try_wait().unwrap().is_none(), "a statement of the application has failed");
         self.application.kill().await.unwrap();
+
+        let has_all_accounts = async || self.copied_accounts() == self.number(SOURCE, "SELECT count(*) FROM accounts");
+        wait_until(group, "the backfill ends", has_all_accounts).await;
+
+        let balance = self.server.run_in(TARGET, "SELECT balance FROM accounts WHERE id = 1");
+        assert_eq!(balance, "-1", "the conversion has read the table again");
+        self.server.run_in(TARGET, "UPDATE accounts SET balance = 0 WHERE id = 1");
 
         for table in TABLES {
             let is_equal = async || self.checksum(TARGET, table) == Ok(self.checksum(SOURCE, table).unwrap());

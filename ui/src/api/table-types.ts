@@ -5,6 +5,7 @@ import type { Config, ConnectionCheck, MissingWorker } from './types';
 /** In a request, an absent option stays as it is. In a response, it stands for a setting that was written by hand. */
 export interface CopyOptions {
   managed?: boolean;
+  private_topics?: boolean;
   tables?: string;
   exclude_tables?: string;
   exclude_columns?: string;
@@ -17,6 +18,7 @@ export interface CopySummary {
   source: string;
   sink: string;
   is_managed: boolean;
+  has_private_topics: boolean;
   missing_connector: string | null;
 }
 
@@ -64,6 +66,7 @@ export interface PlannedConnector {
 export interface CopyPlugins {
   sources: CopyPlugin[];
   targets: CopyPlugin[];
+  supports_private_topics: boolean;
 }
 
 export interface CopyPlugin {

@@ -28,6 +28,7 @@ const copies = {
       copy_effects: ['Send markers.'],
     }),
   ],
+  supports_private_topics: true,
   targets: [
     served('io.confluent.connect.jdbc.JdbcSinkConnector', { copy_settings: { 'positions.enable': 'true' } }),
     served('example.LakeSink', { copy_settings: { merge: 'true' } }),

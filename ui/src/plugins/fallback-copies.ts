@@ -53,4 +53,5 @@ export const FALLBACK_COPY_PLUGINS: CopyPlugins = {
     plugin(['io.debezium.connector.mariadb.MariaDbConnector'], ['MariaDB'], BINLOG),
   ],
   targets: [plugin(JDBC_SINKS, ['PostgreSQL', 'MySQL', 'MariaDB', 'SQLite'])],
+  supports_private_topics: false,
 };

@@ -5,7 +5,7 @@ import type { ReplicationPlan } from '../api/types';
 import { Button, Dialog, ErrorMessage, NoteInput, toast } from '../components';
 import { loadCopyPlugins } from '../form/requests';
 import type { CopyDialogProps } from './copy';
-import { ManagedField, RuleFields } from './fields';
+import { ManagedField, PrivateTopicsField, RuleFields } from './fields';
 import { canBeManaged, changedOptions, type OptionValues, toValues } from './options';
 import { hasChanges, Plan } from './Plan';
 import { hasFailure, usePlan } from './use-plan';
@@ -45,11 +45,11 @@ function useChange({ copy, onClose }: CopyDialogProps, body: object, note: strin
 
 /** Edits the options of a copy. They can be applied only after the user has seen the difference. */
 export function ChangeCopyDialog({ copy, onClose }: CopyDialogProps) {
-  const { options, source_database, target_database } = copy.details;
+  const { options, has_private_topics, source_database, target_database } = copy.details;
   const { data: plugins } = useLoad(loadCopyPlugins, []);
   const isManageable = !plugins || canBeManaged(plugins, source_database, target_database);
 
-  const [original] = useState(() => toValues(options));
+  const [original] = useState(() => toValues({ ...options, private_topics: has_private_topics }));
   const [values, setValues] = useState(original);
   const [note, setNote] = useState('');
   const change = (changes: Partial<OptionValues>) => setValues((former) => ({ ...former, ...changes }));
@@ -79,6 +79,9 @@ export function ChangeCopyDialog({ copy, onClose }: CopyDialogProps) {
     <Dialog title={`Change the copy ${copy.name}`} wide onClose={onClose} footer={footer}>
       <form class="fields copy-fields" onSubmit={test}>
         {!original.managed && <ManagedField values={values} isSupported={isManageable} onChange={change} />}
+        {!original.private_topics && (
+          <PrivateTopicsField values={values} isSupported={isManageable} onChange={change} />
+        )}
         <RuleFields values={values} stored={options} onChange={change} />
         {/* Enter submits only a form that has such a button. */}
         <button type="submit" hidden />

@@ -8,7 +8,7 @@ import { Button, Card, Empty, ErrorMessage, Loaded, PageHeader, toast } from '..
 import { loadCopyPlugins } from '../form/requests';
 import { href, navigateLater, useTitle } from '../router';
 import { useSession } from '../session/session';
-import { Checkbox, Input, ManagedField, RuleFields } from './fields';
+import { Checkbox, Input, ManagedField, PrivateTopicsField, RuleFields } from './fields';
 import { canBeManaged, changedOptions, passwordHelp, toValues } from './options';
 import { Plan } from './Plan';
 import { hasFailure, usePlan } from './use-plan';
@@ -17,7 +17,13 @@ import './replicate.css';
 const NO_LOGIN = { url: '', password: '' };
 type Login = typeof NO_LOGIN;
 
-const INITIAL = { ...toValues({ managed: true }), source: NO_LOGIN, target: NO_LOGIN, name: '', preparesSchema: false };
+const INITIAL = {
+  ...toValues({ managed: true, private_topics: true }),
+  source: NO_LOGIN,
+  target: NO_LOGIN,
+  name: '',
+  preparesSchema: false,
+};
 type Values = typeof INITIAL;
 
 const PREPARE_HELP =
@@ -26,11 +32,10 @@ const PREPARE_HELP =
 
 function toRequest(values: Values, isManageable: boolean): ReplicationRequest {
   return {
-    ...changedOptions(toValues({}), values),
+    ...changedOptions(toValues({}), { ...values, managed: values.managed && isManageable }),
     source: values.source,
     target: values.target,
     name: values.name.trim() || undefined,
-    managed: (values.managed && isManageable) || undefined,
     prepare_schema: values.preparesSchema || undefined,
   };
 }
@@ -97,6 +102,7 @@ function Form({ plugins }: { plugins: CopyPlugins }) {
       <Card title="Options">
         <div class="fields copy-fields">
           <ManagedField values={values} isSupported={isManageable} onChange={change} />
+          <PrivateTopicsField values={values} isSupported={isManageable} onChange={change} />
           <Checkbox
             label="Prepare the schema"
             help={PREPARE_HELP}

@@ -19,6 +19,10 @@ const MANAGED_HELP =
   'The copy follows schema changes, sets replica identities in PostgreSQL, and verifies and repairs itself. ' +
   'The plan lists what this permits.';
 
+const PRIVATE_HELP =
+  'Much faster, but other programs cannot read the topics, and their format may change between releases. Turn this ' +
+  'off to read the change events too. Only for a managed copy.';
+
 interface FieldProps<T> {
   label: string;
   help: string;
@@ -104,6 +108,20 @@ export function ManagedField({ values, isSupported, onChange }: OptionProps & { 
       value={values.managed && isSupported}
       disabled={!isSupported}
       onInput={(managed) => onChange({ managed })}
+    />
+  );
+}
+
+export function PrivateTopicsField({ values, isSupported, onChange }: OptionProps & { isSupported: boolean }) {
+  const isAvailable = isSupported && values.managed;
+
+  return (
+    <Checkbox
+      label="Private topics"
+      help={PRIVATE_HELP}
+      value={values.private_topics && isAvailable}
+      disabled={!isAvailable}
+      onInput={(private_topics) => onChange({ private_topics })}
     />
   );
 }

@@ -34,6 +34,15 @@ test('an update omits unchanged options and custom settings, and sends an emptie
   assert.deepEqual(changedOptions(original, edited), { managed: true, exclude_columns: '', mask_columns: 'a.c' });
 });
 
+test('only a managed copy asks for private topics, and only once', () => {
+  const original = toValues({});
+  const converted = toValues({ managed: true, private_topics: true });
+
+  assert.deepEqual(changedOptions(original, converted), { managed: true, private_topics: true });
+  assert.deepEqual(changedOptions(original, { ...converted, managed: false }), {});
+  assert.deepEqual(changedOptions(converted, converted), {});
+});
+
 test('the help says what the password means for the URL', () => {
   assert.match(passwordHelp('postgres://app@db/shop'), /^A password/);
   assert.match(passwordHelp('iceberg:/data/a@b'), /need none/);
