@@ -1,10 +1,12 @@
 //! Reads the envelope and the headers of a change event.
 
+use std::borrow::Cow;
 use std::fmt;
 
 use connect_api::{ConnectError, Record, Result, SchemaRef, Struct, Value};
 
-use crate::Stamp;
+use crate::block::{Block, SnapshotPart};
+use crate::{Placeholder, Stamp};
 
 /// How the schema names of heartbeats, schema changes, transaction markers and logical messages start.
 const METADATA_PREFIX: &str = "io.debezium.";
@@ -56,18 +58,59 @@ pub fn is_own_table(name: &str) -> bool {
     name == "__connect_positions" || name.starts_with("__connect_copy_")
 }
 
+/// The fields of a key or a row, which are in a struct or in a block.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Fields<'a> {
+    schema: &'a SchemaRef,
+    values: &'a [Value],
+}
+
+impl<'a> Fields<'a> {
+    #[inline]
+    pub fn schema(self) -> &'a SchemaRef {
+        self.schema
+    }
+
+    #[inline]
+    pub fn values(self) -> &'a [Value] {
+        self.values
+    }
+
+    pub fn get(self, name: &str) -> Option<&'a Value> {
+        self.schema.field(name).map(|(index, _)| &self.values[index])
+    }
+
+    pub fn to_struct(self) -> Result<Struct> {
+        Struct::from_values(self.schema.clone(), self.values.to_vec())
+    }
+}
+
+impl<'a> From<&'a Struct> for Fields<'a> {
+    #[inline]
+    fn from(fields: &'a Struct) -> Fields<'a> {
+        Fields { schema: fields.schema(), values: fields.values() }
+    }
+}
+
 /// A change of one row, a truncation, or the definition of a table.
 #[derive(Debug, Clone, Copy)]
 pub struct ChangeEvent<'a> {
     pub operation: Operation,
     pub table: SourceTable<'a>,
-    /// The old row. If the table has a key, the other fields may be made up.
-    pub before: Option<&'a Struct>,
+    /// `None` unless the key is a struct.
+    pub key: Option<Fields<'a>>,
+    /// The old row. If the table has a key, the other fields may be made up, and a block has none.
+    pub before: Option<Fields<'a>>,
     /// The row that was read, created or updated.
-    pub after: Option<&'a Struct>,
+    pub after: Option<Fields<'a>>,
     record: &'a Record,
-    envelope: &'a Struct,
-    source: &'a Struct,
+    encoding: Encoding<'a>,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Encoding<'a> {
+    Envelope { envelope: &'a Struct, source: &'a Struct },
+    Block { row_schema: &'a SchemaRef, snapshot: SnapshotPart, omitted: &'a [usize] },
 }
 
 impl<'a> ChangeEvent<'a> {
@@ -110,27 +153,83 @@ impl<'a> ChangeEvent<'a> {
             name: text(source, "table")?,
         };
 
-        Some(ChangeEvent { operation, table, before: nested(envelope, "before"), after, record, envelope, source })
+        Some(ChangeEvent {
+            operation,
+            table,
+            key: if let Value::Struct(key) = &record.key.value { Some(Fields::from(&**key)) } else { None },
+            before: nested(envelope, "before").map(Fields::from),
+            after: after.map(Fields::from),
+            record,
+            encoding: Encoding::Envelope { envelope, source },
+        })
+    }
+
+    #[inline]
+    pub(crate) fn from_block(record: &'a Record, block: &'a Block, index: usize) -> ChangeEvent<'a> {
+        let layout = block.layout();
+        let row = block.row(index);
+
+        let row_schema = layout.row_schema();
+        let image = |values| Fields { schema: row_schema, values };
+
+        ChangeEvent {
+            operation: row.header.operation,
+            table: layout.table(),
+            key: layout.key_schema().map(|schema| Fields { schema, values: row.key }),
+            before: row.before.map(image),
+            after: row.after.map(image),
+            record,
+            encoding: Encoding::Block { row_schema, snapshot: row.header.snapshot, omitted: row.omitted },
+        }
     }
 
     /// Returns the schema of the table's rows, even if the event has no row.
     pub fn row_schema(&self) -> Option<&'a SchemaRef> {
-        self.envelope.schema().field("after").map(|(_, field)| &field.schema)
+        match self.encoding {
+            Encoding::Envelope { envelope, .. } => envelope.schema().field("after").map(|(_, field)| &field.schema),
+            Encoding::Block { row_schema, .. } => Some(row_schema),
+        }
+    }
+
+    /// Returns the schema of the old row, also if a block has left that row out.
+    pub fn old_row_schema(&self) -> Option<&'a SchemaRef> {
+        match self.encoding {
+            Encoding::Envelope { .. } => self.before.map(Fields::schema),
+            Encoding::Block { row_schema, .. } => Some(row_schema),
+        }
+    }
+
+    /// Returns the positions of the omitted values in the new row. A block lists them, and so needs no placeholder.
+    #[inline]
+    pub fn omitted(&self, placeholder: &Placeholder) -> Cow<'a, [usize]> {
+        match self.encoding {
+            Encoding::Envelope { envelope, .. } => {
+                nested(envelope, "after").map(|row| placeholder.omitted(self.record, row)).unwrap_or_default().into()
+            }
+            Encoding::Block { omitted, .. } => omitted.into(),
+        }
+    }
+
+    fn snapshot(&self) -> SnapshotPart {
+        match self.encoding {
+            Encoding::Envelope { source, .. } => SnapshotPart::from_label(text(source, "snapshot").unwrap_or_default()),
+            Encoding::Block { snapshot, .. } => snapshot,
+        }
     }
 
     /// Returns whether more rows of the table's snapshot are known to follow.
     pub fn is_within_snapshot(&self) -> bool {
-        text(self.source, "snapshot") == Some("true")
+        self.snapshot() == SnapshotPart::Middle
     }
 
     /// Returns whether the row was read outside the table's first copy.
     pub fn is_incremental(&self) -> bool {
-        text(self.source, "snapshot") == Some("incremental")
+        self.snapshot() == SnapshotPart::Incremental
     }
 
     /// Returns whether this is known to be the last row of the table's snapshot.
     pub fn ends_snapshot(&self) -> bool {
-        matches!(text(self.source, "snapshot"), Some("last" | "last_in_data_collection"))
+        self.snapshot() == SnapshotPart::Last
     }
 
     /// Returns whether a target that cannot hold the row may skip it. That requires a source that can send the row
@@ -145,7 +244,7 @@ fn text<'a>(parent: &'a Struct, field: &str) -> Option<&'a str> {
     parent.get(field)?.as_str()
 }
 
-fn nested<'a>(parent: &'a Struct, field: &str) -> Option<&'a Struct> {
+pub(crate) fn nested<'a>(parent: &'a Struct, field: &str) -> Option<&'a Struct> {
     if let Value::Struct(child) = parent.get(field)? { Some(child) } else { None }
 }
 

@@ -6,9 +6,11 @@
 //! * [`CopyMarker`], [`InvalidDate`], [`ShapeEvent`] and [`Stamp`] are our additions. Sources write them with this crate
 //!   too.
 //! * [`block`] has many rows in one record, for the topics of `connect-node copy`.
+//! * [`Entry`] is an ordinary record or a row of a block, so that a sink has one write path for both.
 
 pub mod block;
 mod definition;
+mod entry;
 mod event;
 mod field_type;
 mod geometry;
@@ -25,7 +27,8 @@ mod temporal;
 mod tests;
 
 pub use definition::{CopyMarker, generated_columns, generated_columns_header, key_columns, key_columns_header};
-pub use event::{ChangeEvent, KeyChange, Operation, SourceTable, is_change_record, is_own_table};
+pub use entry::{DecodedRecord, Entry, expand_blocks};
+pub use event::{ChangeEvent, Fields, KeyChange, Operation, SourceTable, is_change_record, is_own_table};
 pub use field_type::{FieldType, SourceColumn};
 pub use invalid_dates::{EventPart, InvalidDate};
 pub use losses::{encoding_loss, has_computed_default, new_column_loss};

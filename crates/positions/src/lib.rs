@@ -6,6 +6,8 @@
 //! * `state` is what the target stores for a partition, and `progress` adds what only the task knows.
 //! * `stream` recognizes repeated events, lost events and a forked source.
 //! * `step` turns records into the [`Work`] of one transaction.
+//!
+//! Each row of a block counts as a record of its own here. See [`Entry`](connect_change_events::Entry).
 
 mod alteration;
 mod claim;
@@ -15,6 +17,7 @@ mod offset_change;
 mod offset_set;
 mod progress;
 mod replica;
+mod row_offset;
 mod rule;
 #[cfg(test)]
 mod simulation;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use connect_api::{ConnectError, SinkRecord, Struct, Value, async_trait};
-use connect_change_events::{ChangeEvent, Operation, SourceTable};
+use connect_api::{ConnectError, Struct, Value, async_trait};
+use connect_change_events::{ChangeEvent, Entry, Operation, SourceTable};
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::rule::Rule;
@@ -46,8 +46,8 @@ impl MemoryStore {
 
 impl MemoryTable {
     /// Returns whether it had the old row.
-    fn apply(&mut self, record: &SinkRecord, event: ChangeEvent<'_>) -> bool {
-        let key = &record.key.value;
+    fn apply(&mut self, record: &Entry<'_>, event: ChangeEvent<'_>) -> Result<bool, Failure> {
+        let key = &key_of(record)?;
         let is_old_row = |row: &(Value, Struct)| match key {
             Value::Null => event.before.is_some_and(|before| before.values() == row.1.values()),
             key => row.0 == *key,
@@ -60,8 +60,10 @@ impl MemoryTable {
             self.rows.remove(index);
         }
 
-        self.rows.extend(event.after.map(|row| (key.clone(), row.clone())));
-        found.is_some()
+        if let Some(row) = event.after {
+            self.rows.push((key.clone(), row.to_struct()?));
+        }
+        Ok(found.is_some())
     }
 
     fn has_duplicate(&self, column: &str) -> bool {
@@ -96,7 +98,7 @@ impl Contents {
 
         for record in work.writes.iter().map(|index| &work.records[*index]) {
             let event = read(record)?;
-            let had_row = self.tables.entry(event.table.name.to_owned()).or_default().apply(record, event);
+            let had_row = self.tables.entry(event.table.name.to_owned()).or_default().apply(record, event)?;
 
             if event.before.is_some() && !had_row && work.checked.iter().any(|table| table.name == event.table.name) {
                 return Err(failure(FailureKind::MissingRow, "a change has found no row"));
@@ -105,7 +107,7 @@ impl Contents {
 
         for (recopy, indexes) in &work.copied {
             for record in indexes.iter().map(|index| &work.records[*index]) {
-                self.work_table(&recopy.work_table)?.apply(record, read(record)?);
+                self.work_table(&recopy.work_table)?.apply(record, read(record)?)?;
             }
         }
 
@@ -197,7 +199,7 @@ impl Store for MemoryStore {
         &mut self,
         table: &TargetName,
         work_table: &TargetName,
-        _record: &SinkRecord,
+        _record: &Entry<'_>,
     ) -> Result<(), Failure> {
         let mut contents = self.lock();
         let listed = contents.tables.get(&table.name).cloned().unwrap_or_default();
@@ -209,19 +211,29 @@ impl Store for MemoryStore {
     async fn match_keys(
         &mut self,
         work_table: &TargetName,
-        records: &[SinkRecord],
+        records: &[Entry<'_>],
         indexes: &[usize],
     ) -> Result<bool, Failure> {
         let mut contents = self.lock();
         let rows = &mut contents.work_table(work_table)?.rows;
 
-        rows.retain(|(key, _)| indexes.iter().all(|index| records[*index].key.value != *key));
+        for index in indexes {
+            let sent = key_of(&records[*index])?;
+            rows.retain(|(key, _)| *key != sent);
+        }
         Ok(rows.is_empty())
     }
 }
 
-fn read(record: &SinkRecord) -> Result<ChangeEvent<'_>, Failure> {
-    let event = ChangeEvent::read(record).ok().flatten();
+fn key_of(record: &Entry<'_>) -> Result<Value, Failure> {
+    match read(record)?.key {
+        Some(key) => Ok(key.to_struct()?.into()),
+        None => Ok(record.key.value.clone()),
+    }
+}
+
+fn read<'a>(record: &'a Entry<'_>) -> Result<ChangeEvent<'a>, Failure> {
+    let event = record.event().ok().flatten();
 
     event.ok_or_else(|| failure(FailureKind::BadRecord, "the record is not a change event"))
 }

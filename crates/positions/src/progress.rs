@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use connect_api::SinkRecord;
 use connect_api::tables::{Difference, MarkCause};
-use connect_change_events::{ChangeEvent, CopyMarker, SourceTable, Stamp, is_own_table};
+use connect_change_events::{CopyMarker, Entry, SourceTable, is_own_table};
 
 use crate::alteration::AppliedShape;
 use crate::offset_set::OffsetSet;
+use crate::row_offset::RowOffset;
 use crate::rule::Rule;
 use crate::state::{EarlierRows, Facts, History, SourceName, State, Table, TargetName};
 use crate::store::Row;
@@ -33,7 +33,7 @@ pub(crate) struct Mark {
     pub message: String,
     pub wish: Wish,
     /// Distinguishes two marks that have the same cause.
-    pub offset: i64,
+    pub offset: RowOffset,
 }
 
 /// What the source should copy again.
@@ -69,9 +69,9 @@ pub(crate) struct Progress {
     pub row: Row,
     pub state: State,
     /// The offset to read next. It is below the row's while unwritten records are read again.
-    pub cursor: i64,
+    pub cursor: RowOffset,
     /// The unwritten records that are set aside, in order.
-    pub conflicts: Vec<SinkRecord>,
+    pub conflicts: Vec<Entry<'static>>,
     /// Whether there were too many of those, so that all further records stay unwritten.
     pub is_deferring: bool,
     pub marks: Vec<Mark>,
@@ -88,7 +88,7 @@ impl Progress {
         let mut progress = Progress {
             row: Row { state: String::new(), ..row.clone() },
             state,
-            cursor: row.next_offset,
+            cursor: RowOffset::default(),
             conflicts: Vec::new(),
             is_deferring: false,
             marks: Vec::new(),
@@ -97,19 +97,31 @@ impl Progress {
             had_earlier_rows: false,
         };
 
-        if Rule::StoreUnwritten.applies() {
-            progress.cursor = progress.written_until();
-        }
+        progress.cursor = if Rule::StoreUnwritten.applies() { progress.written_until() } else { progress.next() };
         progress
     }
 
-    pub fn first_unwritten(&self) -> Option<i64> {
+    /// Returns the offset of the first row that the state does not cover.
+    #[inline]
+    pub fn next(&self) -> RowOffset {
+        let offset = self.row.next_offset;
+
+        self.state.next_row.filter(|next| next.offset == offset).unwrap_or(RowOffset::start_of(offset))
+    }
+
+    #[inline]
+    pub fn set_next(&mut self, next: RowOffset) {
+        self.row.next_offset = next.offset;
+        self.state.next_row = next.is_inside_block().then_some(next);
+    }
+
+    pub fn first_unwritten(&self) -> Option<RowOffset> {
         self.state.tables.iter().filter_map(|table| table.unwritten.first()).min()
     }
 
-    /// Returns the offset before which every record is in the target.
-    pub fn written_until(&self) -> i64 {
-        self.first_unwritten().unwrap_or(self.row.next_offset)
+    /// Returns the offset before which every row is in the target.
+    pub fn written_until(&self) -> RowOffset {
+        self.first_unwritten().unwrap_or(self.next())
     }
 
     pub fn is_recopying(&self) -> bool {
@@ -123,12 +135,12 @@ impl Progress {
         !tables.is_empty() && tables.iter().all(|table| table.shaped_run.is_some() || table.is_absent)
     }
 
-    pub fn find(&self, record: &SinkRecord, source: SourceTable<'_>) -> Option<usize> {
+    pub fn find(&self, record: &Entry<'_>, source: SourceTable<'_>) -> Option<usize> {
         self.state.tables.iter().position(|table| table.source.as_table() == source && table.route == *record.topic)
     }
 
-    pub fn table_of(&self, record: &SinkRecord) -> Option<usize> {
-        self.find(record, ChangeEvent::read(record).ok()??.table)
+    pub fn table_of(&self, record: &Entry<'_>) -> Option<usize> {
+        self.find(record, record.event().ok()??.table)
     }
 
     /// Returns whether the state has the stamps or the times that [`Progress::is_unseen`] compares.
@@ -137,11 +149,11 @@ impl Progress {
     }
 
     /// Returns whether a record is a change event that is later than all those which the state covers.
-    pub fn is_unseen(&self, record: &SinkRecord, is_ordered: bool) -> bool {
-        let Ok(Some(event)) = ChangeEvent::read(record) else { return false };
+    pub fn is_unseen(&self, record: &Entry<'_>, is_ordered: bool) -> bool {
+        let Ok(Some(event)) = record.event() else { return false };
         let mut tables = self.state.tables.iter().filter(|table| table.source.as_table() == event.table);
 
-        match Stamp::of(record).filter(|_| is_ordered) {
+        match record.stamp().filter(|_| is_ordered) {
             _ if is_own_table(event.table.name) => false,
             Some(stamp) => !tables.any(|table| table.stream.has_passed(&stamp)),
             None => self.state.max_timestamp.is_some() && record.timestamp > self.state.max_timestamp,
@@ -334,7 +346,7 @@ impl Progress {
     fn forget_unwritten(&mut self, index: usize) {
         let unwritten = std::mem::take(&mut self.state.tables[index].unwritten);
 
-        self.conflicts.retain(|record| !unwritten.contains(record.original_offset));
+        self.conflicts.retain(|record| !unwritten.contains(RowOffset::of(record)));
         self.is_deferring &= self.first_unwritten().is_some();
     }
 
@@ -351,7 +363,8 @@ impl Progress {
     /// Continues at `offset`, because the topic no longer has the cursor.
     pub fn on_reset(&mut self, offset: i64) {
         // Retention also deletes the transaction marker after the last record.
-        let is_marker = self.state.is_transactional && offset == self.cursor + 1 && offset > self.row.next_offset;
+        let skips_one_offset = self.cursor == self.next() && self.cursor == RowOffset::start_of(offset - 1);
+        let is_marker = self.state.is_transactional && skips_one_offset;
 
         self.move_to(offset);
 
@@ -367,8 +380,8 @@ impl Progress {
     }
 
     fn move_to(&mut self, offset: i64) {
-        self.cursor = offset;
-        self.row.next_offset = offset;
+        self.cursor = RowOffset::start_of(offset);
+        self.set_next(self.cursor);
         self.is_dirty = true;
     }
 
@@ -397,7 +410,7 @@ impl Progress {
     }
 
     /// Adds the table of a record.
-    pub fn add_table(&mut self, record: &SinkRecord, source: SourceTable<'_>, found: Found) {
+    pub fn add_table(&mut self, record: &Entry<'_>, source: SourceTable<'_>, found: Found) {
         let Found { target, facts, has_rows, is_merged, inherited_offsets, shape, shape_precedes, matches_keys } =
             found;
         let is_inherited = inherited_offsets.is_some();
@@ -413,7 +426,7 @@ impl Progress {
         let mut table = Table { source: SourceName::new(source), route, target, exists, facts, ..Table::default() };
         table.stream.expects_gap = is_known_source || !matches!(history, History::New | History::Replayed);
         table.is_rewound = *history == History::Rewound && exists;
-        table.source_id = Stamp::of(record).and_then(|stamp| stamp.source_id);
+        table.source_id = record.stamp().and_then(|stamp| stamp.source_id);
         table.other_offsets = inherited_offsets;
         table.shape = shape;
         table.shape_precedes = shape_precedes;
@@ -501,7 +514,7 @@ impl Progress {
 
 #[cfg(test)]
 mod tests {
-    use connect_api::{Record, SchemaAndValue, TimestampType, TopicPartition};
+    use connect_api::{Record, SchemaAndValue, SinkRecord, TimestampType, TopicPartition};
     use connect_copy::marks::cause_of;
 
     use super::*;
@@ -525,7 +538,11 @@ mod tests {
             matches_keys: false,
         };
 
-        progress.add_table(&record, SourceTable { connector: "mysql", database: "shop", schema: None, name }, found);
+        progress.add_table(
+            &Entry::from(&record),
+            SourceTable { connector: "mysql", database: "shop", schema: None, name },
+            found,
+        );
     }
 
     #[test]

@@ -11,14 +11,14 @@ mod predecessor;
 mod shape_memos;
 mod write;
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use connect_api::sink::Offsets;
 use connect_api::tables::{Difference, TableReporter};
 use connect_api::{Result, SinkRecord, SinkTaskContext, TopicPartition};
-use connect_change_events::Placeholder;
+use connect_change_events::block::BlockDecoder;
+use connect_change_events::{DecodedRecord, Entry, Placeholder};
 use connect_copy::memo_keys::{EARLIER_ROWS_SUFFIX, POSITION_PREFIX, UNCHECKED_SUFFIX};
 use tokio::time::Instant;
 
@@ -73,13 +73,14 @@ impl Settings {
 }
 
 /// The records of a `put` by partition.
-type Groups<'a> = BTreeMap<TopicPartition, Cow<'a, [SinkRecord]>>;
+type Groups<'a> = BTreeMap<TopicPartition, Vec<Entry<'a>>>;
 
 /// Keeps the tables of a store equal to their sources. Its methods match the callbacks of a sink task.
 pub struct Replica<S> {
     context: SinkTaskContext,
     settings: Settings,
     store: S,
+    decoder: BlockDecoder,
     partitions: BTreeMap<TopicPartition, Partition>,
     checked_at: Instant,
     /// Whether the check before the last offset commit has failed.
@@ -96,6 +97,7 @@ impl<S: Store> Replica<S> {
             context,
             settings,
             store,
+            decoder: BlockDecoder::default(),
             partitions: BTreeMap::new(),
             checked_at: Instant::now(),
             is_check_overdue: false,
@@ -159,11 +161,8 @@ impl<S: Store> Replica<S> {
     }
 
     async fn run(&mut self, records: &[SinkRecord], checks_all: bool) -> Result<()> {
-        let mut groups = Groups::new();
-        for run in records.chunk_by(|one, next| one.original == next.original) {
-            let group = groups.entry(run[0].original.clone());
-            group.and_modify(|earlier| earlier.to_mut().extend_from_slice(run)).or_insert(Cow::Borrowed(run));
-        }
+        let decoded: Vec<_> = records.iter().map(|record| DecodedRecord::new(record, &mut self.decoder)).collect();
+        let groups = group_by_partition(&decoded);
 
         self.apply_resets();
         self.partitions.values_mut().for_each(Partition::end_deferral_if_due);
@@ -200,7 +199,7 @@ impl<S: Store> Replica<S> {
     fn pause(
         &mut self,
         name: &TopicPartition,
-        record: Option<&SinkRecord>,
+        record: Option<&Entry<'_>>,
         failure: &Failure,
         started: Instant,
     ) -> Result<()> {
@@ -214,7 +213,7 @@ impl<S: Store> Replica<S> {
         Ok(())
     }
 
-    fn begin_wait(&mut self, name: &TopicPartition, record: Option<&SinkRecord>, failure: &Failure, started: Instant) {
+    fn begin_wait(&mut self, name: &TopicPartition, record: Option<&Entry<'_>>, failure: &Failure, started: Instant) {
         // All tables share one attempt to connect.
         let attempts = match failure.kind {
             FailureKind::Unreachable => 1,
@@ -240,6 +239,16 @@ impl<S: Store> Replica<S> {
     fn tables(&self) -> TableReporter {
         self.context.health().tables()
     }
+}
+
+fn group_by_partition<'a>(records: &'a [DecodedRecord<'a>]) -> Groups<'a> {
+    let mut groups = Groups::new();
+
+    for run in records.chunk_by(|one, next| one.record().original == next.record().original) {
+        let group = groups.entry(run[0].record().original.clone()).or_default();
+        run.iter().for_each(|record| group.extend(record.entries()));
+    }
+    groups
 }
 
 /// Returns a delay with which the retries of all waiting tables leave most of the time to the others.

@@ -343,7 +343,7 @@ impl World {
 
         for cells in self.database.rows(KEYED).into_iter().chain(has_other_row.then_some(SECOND_COPY_ROW)) {
             let record = source::event(KEYED, "r", None, Some(cells));
-            let row = ChangeEvent::read(&record).unwrap().unwrap().after.unwrap().clone();
+            let row = ChangeEvent::read(&record).unwrap().unwrap().after.unwrap().to_struct().unwrap();
 
             rows.push((record.key.value.clone(), row));
         }

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::alteration::AppliedShape;
 use crate::offset_set::OffsetSet;
+use crate::row_offset::RowOffset;
 use crate::stream::Stream;
 
 const VERSION: u32 = 1;
@@ -36,6 +37,9 @@ pub(crate) struct State {
     /// Identifies the store that has the topic, if that is an embedded one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub embedded_store: Option<u32>,
+    /// Where reading continues, if a transaction has ended inside a block. It only counts at the stored row's offset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_row: Option<RowOffset>,
 }
 
 impl State {
@@ -50,6 +54,7 @@ impl State {
             repaired: BTreeMap::new(),
             max_timestamp: None,
             embedded_store: None,
+            next_row: None,
         }
     }
 
@@ -93,7 +98,7 @@ pub(crate) struct Table {
     pub facts: Option<Facts>,
     pub stream: Stream,
     /// The offset after its last record.
-    pub next_offset: i64,
+    pub next_offset: RowOffset,
     /// Its records at these offsets were accepted, but are not in the table yet.
     pub unwritten: OffsetSet,
     /// Whether it was marked, and no repeated copy has begun since.
@@ -274,6 +279,20 @@ pub struct Recopy {
     pub has_key: bool,
     /// The differences for which the table was marked since the begin marker.
     pub(crate) marks: BTreeSet<String>,
+    /// The number of its rows that have no offset of their own, because they follow the first row of a block.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(crate) further_rows: i64,
+}
+
+impl Recopy {
+    /// Estimates the number of events between the begin marker and this offset.
+    pub fn event_count(&self, offset: i64) -> i64 {
+        offset - self.begin + self.further_rows
+    }
+}
+
+fn is_zero(number: &i64) -> bool {
+    *number == 0
 }
 
 #[cfg(test)]

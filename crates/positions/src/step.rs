@@ -5,16 +5,17 @@ mod shapes;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::ops::Range;
 
-use connect_api::SinkRecord;
 use connect_api::tables::Difference;
-use connect_change_events::{ChangeEvent, CopyMarker, Operation, ShapeEvent, Stamp, is_own_table, key_columns};
+use connect_change_events::{ChangeEvent, CopyMarker, Entry, Operation, ShapeEvent, is_own_table, key_columns};
 use twox_hash::XxHash3_64;
 
 pub(crate) use self::shapes::Handover;
-use crate::conflicts::supersede;
+use crate::conflicts::supersedes;
 use crate::progress::{Progress, REPLAYED, SHARED, Wish};
 use crate::replica::Settings;
+use crate::row_offset::RowOffset;
 use crate::rule::Rule;
 use crate::state::{Coverage, Recopy, Table, TargetName};
 use crate::store::{Marker, Row, Work};
@@ -35,7 +36,8 @@ pub(crate) struct Step<'a> {
     /// The progress once the work is committed.
     pub progress: Progress,
     pub work: Work<'a>,
-    /// The number of records that the step covers. It ends before the first record of an unknown table.
+    /// The number of records that the step covers. It ends before the first record of an unknown table, and
+    /// before a block that cannot be decoded.
     pub count: usize,
     /// Whether it is a marker, a truncation or a new shape, which gets a transaction of its own.
     pub is_alone: bool,
@@ -43,6 +45,8 @@ pub(crate) struct Step<'a> {
     pub has_reads: bool,
     /// Replaces the step. The number is the index of the table.
     pub handover: Option<(usize, Handover)>,
+    /// The offset of the last change event and the index of its table, which all rows of a block share.
+    last_table: Option<(i64, usize)>,
 }
 
 pub(crate) struct Planner<'s> {
@@ -55,14 +59,14 @@ pub(crate) struct Planner<'s> {
 /// A change event with its index among the records, and the index of its table.
 #[derive(Clone, Copy)]
 struct Event<'a> {
-    record: &'a SinkRecord,
-    change: ChangeEvent<'a>,
+    record: &'a Entry<'a>,
+    change: &'a ChangeEvent<'a>,
     index: usize,
     table: usize,
 }
 
 impl Planner<'_> {
-    pub fn plan<'a>(&self, progress: &Progress, records: &'a [SinkRecord]) -> Step<'a> {
+    pub fn plan<'a>(&self, progress: &Progress, records: &'a [Entry<'a>]) -> Step<'a> {
         let existing = progress.state.tables.iter().filter(|table| table.exists).map(|table| table.target.clone());
         let work = Work {
             expected_token: progress.row.token,
@@ -71,8 +75,15 @@ impl Planner<'_> {
             ..Work::default()
         };
 
-        let mut step =
-            Step { progress: progress.clone(), work, count: 0, is_alone: false, has_reads: false, handover: None };
+        let mut step = Step {
+            progress: progress.clone(),
+            work,
+            count: 0,
+            is_alone: false,
+            has_reads: false,
+            handover: None,
+            last_table: None,
+        };
         for record in records {
             if step.is_alone || !self.add(&mut step, record) {
                 break;
@@ -95,14 +106,22 @@ impl Planner<'_> {
     }
 
     /// Returns false if the record belongs to a later step.
-    fn add(&self, step: &mut Step<'_>, record: &SinkRecord) -> bool {
-        let index = step.count;
-        let offset = record.original_offset;
-        let is_new = offset >= step.progress.row.next_offset;
+    fn add(&self, step: &mut Step<'_>, record: &Entry<'_>) -> bool {
+        if record.block_error().is_some() {
+            return false;
+        }
 
-        let event = match ChangeEvent::read(record) {
+        let index = step.count;
+        let span = RowOffset::span(record);
+        let is_new = span.start >= step.progress.next();
+
+        let change = record.event();
+        let event = match &change {
             Ok(Some(change)) if !is_own_table(change.table.name) => {
-                let Some(table) = step.progress.find(record, change.table) else { return false };
+                let known = step.last_table.filter(|(offset, _)| *offset == span.start.offset).map(|(_, table)| table);
+                let Some(table) = known.or_else(|| step.progress.find(record, change.table)) else { return false };
+
+                step.last_table = Some((span.start.offset, table));
                 Some(Event { record, change, index, table })
             }
             // The store explains what is wrong with it.
@@ -130,15 +149,15 @@ impl Planner<'_> {
         }
 
         step.is_alone = is_alone;
-        let follows_gap = offset > step.progress.row.next_offset;
-        advance(&mut step.progress, record);
+        let follows_gap = span.start > step.progress.next();
+        advance(&mut step.progress, record, &span);
 
         match event {
             Some(event) if is_new => {
                 self.add_new(step, event, follows_gap);
-                step.progress.state.tables[event.table].next_offset = offset + 1;
+                step.progress.state.tables[event.table].next_offset = span.end;
             }
-            Some(event) if step.progress.state.tables[event.table].unwritten.contains(offset) => {
+            Some(event) if step.progress.state.tables[event.table].unwritten.contains(span.start) => {
                 self.apply(step, event)
             }
             _ => self.check_gap(&mut step.progress, follows_gap),
@@ -148,7 +167,7 @@ impl Planner<'_> {
         if !is_new {
             let tables = step.progress.state.tables.iter_mut().enumerate();
             let others = tables.filter(|(table, _)| event.is_none_or(|event| event.table != *table));
-            others.for_each(|(_, table)| table.unwritten.remove(offset..offset + 1));
+            others.for_each(|(_, table)| table.unwritten.remove(span.clone()));
         }
         true
     }
@@ -168,7 +187,7 @@ impl Planner<'_> {
 
     fn add_new(&self, step: &mut Step<'_>, event: Event<'_>, follows_gap: bool) {
         let progress = &mut step.progress;
-        let stamp = Stamp::of(event.record).filter(|_| self.partitions == 1);
+        let stamp = event.record.stamp().filter(|_| self.partitions == 1);
         step.work.may_repeat |= stamp.is_none();
 
         if stamp.is_none() {
@@ -199,7 +218,7 @@ impl Planner<'_> {
 
         let progress = &mut step.progress;
         match event.change.operation {
-            Operation::Define if Stamp::of(event.record).is_some_and(|stamp| stamp.is_announcement()) => {}
+            Operation::Define if event.record.stamp().is_some_and(|stamp| stamp.is_announcement()) => {}
             Operation::Define => match ShapeEvent::of(event.record) {
                 Ok(Some(subject)) => {
                     progress.state.tables[event.table].forget_later_shape(stamp);
@@ -236,12 +255,12 @@ impl Planner<'_> {
         }
 
         // Without a key, a repeated change duplicates its row.
-        let is_keyless = event.record.key.value.is_null() && event.change.operation != Operation::Truncate;
+        let is_keyless = !event.record.has_key() && event.change.operation != Operation::Truncate;
         if is_keyless && std::mem::take(&mut step.progress.state.tables[event.table].is_rewound) {
             step.progress.doubt(event.table, REPLAYED);
         }
 
-        let table = &step.progress.state.tables[event.table];
+        let table = &mut step.progress.state.tables[event.table];
         let is_read = event.change.operation == Operation::Read;
         step.has_reads |= is_read;
 
@@ -249,13 +268,15 @@ impl Planner<'_> {
             return self.apply(step, event);
         }
 
-        let Some(recopy) = &table.recopy else {
+        let Some(recopy) = &mut table.recopy else {
             // Without a key, the rest of an abandoned copy would duplicate rows.
-            if !(table.is_abandoned && is_read && event.record.key.value.is_null()) {
+            if !(table.is_abandoned && is_read && !event.record.has_key()) {
                 self.apply(step, event);
             }
             return;
         };
+
+        recopy.further_rows += i64::from(event.record.row_index() > 0);
 
         match step.work.copied.iter_mut().find(|(known, _)| known.begin == recopy.begin) {
             Some((_, indexes)) => indexes.push(event.index),
@@ -269,16 +290,16 @@ impl Planner<'_> {
 
     /// Writes a record to its table, or notes that it is unwritten.
     fn apply(&self, step: &mut Step<'_>, event: Event<'_>) {
-        let offset = event.record.original_offset;
+        let span = RowOffset::span(event.record);
         let stays_unwritten = step.progress.is_deferring || self.treatment == Treatment::SetAside;
 
         let table = &mut step.progress.state.tables[event.table];
         if !stays_unwritten {
-            table.unwritten.remove(offset..offset + 1);
-        } else if !table.unwritten.contains(offset) {
+            table.unwritten.remove(span);
+        } else if !table.unwritten.contains(span.start) {
             // Spanning the gaps keeps the number of ranges small.
-            let continues = step.progress.is_deferring && table.unwritten.contains(table.next_offset - 1);
-            table.unwritten.append(if continues { table.next_offset } else { offset }..offset + 1);
+            let continues = step.progress.is_deferring && table.unwritten.reaches(table.next_offset);
+            table.unwritten.append(if continues { table.next_offset } else { span.start }..span.end);
         }
 
         match self.treatment {
@@ -294,12 +315,11 @@ impl Planner<'_> {
             }
             Treatment::SetAside => {
                 // An earlier record may have the only copy of a value that this one omits.
-                let values = event.change.after.map_or(&[][..], |row| row.values());
-                if !values.iter().any(|value| self.settings.placeholder.matches(value)) {
+                if event.change.omitted(&self.settings.placeholder).is_empty() {
                     self.resolve_conflicts(step, event);
                 }
 
-                step.progress.conflicts.push(event.record.clone());
+                step.progress.conflicts.push(event.record.detach());
             }
             Treatment::Skip => step.progress.mark(event.table, Difference::MissingRows, skipped(event.record)),
             Treatment::Discard | Treatment::Omit => {}
@@ -309,18 +329,18 @@ impl Planner<'_> {
     /// Drops the records that an event supersedes. The latest of them is the first to supply omitted values.
     fn resolve_conflicts(&self, step: &mut Step<'_>, event: Event<'_>) {
         let Progress { conflicts, state, .. } = &mut step.progress;
-        let key = &event.record.key.value;
 
         for index in (0..conflicts.len()).rev() {
             let old = &conflicts[index];
-            if old.topic != event.record.topic || (old.key.value != *key && !key.is_null()) {
+            if !supersedes(event.record, old) || old.topic != event.record.topic {
                 continue;
             }
 
-            if supersede(old, &mut step.work.records.to_mut()[event.index..=event.index], &self.settings.placeholder) {
-                let offset = conflicts.remove(index).original_offset;
-                state.tables[event.table].unwritten.remove(offset..offset + 1);
+            if let Some(completed) = step.work.records[event.index].with_omitted_values(old, &self.settings.placeholder)
+            {
+                step.work.records.to_mut()[event.index] = completed;
             }
+            state.tables[event.table].unwritten.remove(RowOffset::span(&conflicts.remove(index)));
         }
     }
 
@@ -377,9 +397,9 @@ impl Planner<'_> {
         }
 
         let mut recopy = table.recopy.clone()?;
-        let is_merged = |other: &Table| {
-            other.target == table.target && other.source != table.source && other.next_offset > recopy.begin
-        };
+        let begin = RowOffset::start_of(recopy.begin);
+        let is_merged =
+            |other: &Table| other.target == table.target && other.source != table.source && other.next_offset > begin;
 
         if !self.settings.deletes_stale_rows {
             recopy.marks.insert(Difference::ExtraRows.name().to_owned());
@@ -391,7 +411,7 @@ impl Planner<'_> {
             progress.abandon_recopy(event.table, cause);
             return None;
         } else {
-            progress.state.tables[event.table].unwritten.remove(0..recopy.begin);
+            progress.state.tables[event.table].unwritten.remove(RowOffset::default()..begin);
             progress.state.tables[event.table].is_foreign = false;
             progress.state.tables[event.table].coverage = (!recopy.has_key).then_some(Coverage::Always);
             progress.set_earlier_rows(event.table, None);
@@ -406,20 +426,18 @@ impl Planner<'_> {
     }
 }
 
-fn skipped(record: &SinkRecord) -> String {
+fn skipped(record: &Entry<'_>) -> String {
     format!("the change at offset {} of {} was skipped", record.original_offset, record.original)
 }
 
 /// Moves past a record. The offsets before it that have no record need not be written.
-fn advance(progress: &mut Progress, record: &SinkRecord) {
-    let offset = record.original_offset;
-
-    if offset > progress.cursor {
-        progress.state.tables.iter_mut().for_each(|table| table.unwritten.remove(progress.cursor..offset));
+fn advance(progress: &mut Progress, record: &Entry<'_>, span: &Range<RowOffset>) {
+    if span.start > progress.cursor {
+        progress.state.tables.iter_mut().for_each(|table| table.unwritten.remove(progress.cursor..span.start));
     }
 
-    progress.cursor = progress.cursor.max(offset + 1);
-    progress.row.next_offset = progress.row.next_offset.max(offset + 1);
+    progress.cursor = progress.cursor.max(span.end);
+    progress.set_next(progress.next().max(span.end));
 
     // The record's table now has a mark of its own, or the topic has no table.
     if progress.state.is_topic_marked && !record.value.value.is_null() {
@@ -451,6 +469,13 @@ fn begin_recopy(progress: &mut Progress, event: Event<'_>, id: String) -> Option
     table.is_abandoned = false;
     table.coverage = None;
     table.last_copy = Some(id);
-    table.recopy = Some(Recopy { begin, table: table.target.clone(), work_table, has_key, marks: BTreeSet::new() });
+    table.recopy = Some(Recopy {
+        begin,
+        table: table.target.clone(),
+        work_table,
+        has_key,
+        marks: BTreeSet::new(),
+        further_rows: 0,
+    });
     table.recopy.clone()
 }

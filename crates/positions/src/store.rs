@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use connect_api::tables::{Difference, TableState, TableStatus};
-use connect_api::{ConnectError, SinkRecord, TopicPartition, async_trait};
-use connect_change_events::SourceTable;
+use connect_api::{ConnectError, TopicPartition, async_trait};
+use connect_change_events::{Entry, SourceTable};
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
 
@@ -37,6 +37,7 @@ pub struct Row {
     pub topic: String,
     /// Each transaction replaces it.
     pub token: i64,
+    /// The offset of the first record that the state does not cover completely.
     pub next_offset: i64,
     /// JSON. If it is empty, the sink continues at the offset of its consumer group.
     pub state: String,
@@ -47,7 +48,7 @@ impl Row {
     pub fn written_until(&self) -> i64 {
         let tables = State::decode(&self.state).into_iter().flat_map(|state| state.tables);
 
-        tables.filter_map(|table| table.unwritten.first()).min().unwrap_or(self.next_offset)
+        tables.filter_map(|table| table.unwritten.first()).min().map_or(self.next_offset, |first| first.offset)
     }
 }
 
@@ -57,7 +58,7 @@ pub struct Work<'a> {
     /// The token that the stored row must have.
     pub expected_token: i64,
     pub row: Row,
-    pub records: Cow<'a, [SinkRecord]>,
+    pub records: Cow<'a, [Entry<'a>]>,
     /// The records to apply to their tables, in order. A truncation or a marker is alone in its transaction.
     pub writes: Vec<usize>,
     /// The records whose keys or rows go to the work table of a repeated copy.
@@ -187,7 +188,7 @@ pub trait Store: Send {
         &mut self,
         _table: &TargetName,
         _work_table: &TargetName,
-        _record: &SinkRecord,
+        _record: &Entry<'_>,
     ) -> Result<(), Failure> {
         Ok(())
     }
@@ -196,7 +197,7 @@ pub trait Store: Send {
     async fn match_keys(
         &mut self,
         _work_table: &TargetName,
-        _records: &[SinkRecord],
+        _records: &[Entry<'_>],
         _indexes: &[usize],
     ) -> Result<bool, Failure> {
         Ok(false)

@@ -6,8 +6,8 @@ mod text;
 use std::sync::Arc;
 
 use arrow_schema::DataType;
-use connect_api::{ConnectError, Props, Result, SinkRecord, Struct, Value, async_trait};
-use connect_change_events::{ChangeEvent, FieldType, SourceTable};
+use connect_api::{ConnectError, Props, Result, SinkRecord, Value, async_trait};
+use connect_change_events::{ChangeEvent, FieldType, Fields, SourceTable};
 use connect_copy::sink_settings::DELETE_STALE_ROWS;
 use connect_copy::{
     ColumnRule, ColumnType, ComparedField, Form, Key, RowStream, SourceColumn, Target, TargetLayout, TargetTable,
@@ -40,7 +40,7 @@ struct SinkCatalog {
 /// The row of a change event.
 struct EventRow<'a> {
     table: SourceTable<'a>,
-    row: &'a Struct,
+    row: Fields<'a>,
     /// The positions of its fields, starting with the key fields.
     order: Vec<usize>,
     key_count: usize,

@@ -71,6 +71,7 @@ use connect_api::{
     ConfigDef, ConfigValue, ConnectError, ConnectionTest, Connector, ConnectorContext, ErrorKind, Plugin, Props,
     Result, SinkConnector, SinkRecord, SinkTask, SinkTaskContext, TopicPartition, async_trait,
 };
+use connect_change_events::{Entry, block};
 use connect_sql::health::{outage, waiting_for_response};
 use connect_sql::login::explain_denial;
 use connect_sql::{ErrorReason, JdbcUrl, SqlError};
@@ -288,8 +289,15 @@ impl RunningTask {
     fn build_rows(&mut self, records: &[SinkRecord]) -> Result<PendingPut> {
         let mut rows = BatchRows::with_capacity(records.len());
         for (index, record) in records.iter().enumerate() {
+            // Skipping a block would lose all of its rows.
+            if block::of(record).is_some() {
+                let message =
+                    format!("the topic {} has blocks, which need insert.mode=replicate", record.original.topic);
+                return Err(ConnectError::config(message));
+            }
+
             match self.targets.target_for(record) {
-                Ok(target) => rows.push(index, record, target),
+                Ok(target) => rows.push(index, record, &target),
                 Err(error) => self.skip_record(record, error)?,
             }
         }
@@ -300,7 +308,8 @@ impl RunningTask {
     /// Writes the remaining rows. A rejected row does not prevent the others from being written.
     async fn write_remaining(&mut self, pending: &mut PendingPut, records: &[SinkRecord]) -> Result<()> {
         let PendingPut { rows, splitter } = pending;
-        let batch = Batch { rows, records };
+        let entries = Entry::all(records);
+        let batch = Batch { rows, records: &entries };
         while let Some(chunk) = splitter.next() {
             let row = chunk.start;
             let result = self.writer.write(batch, chunk.clone()).await;

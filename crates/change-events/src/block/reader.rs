@@ -71,6 +71,24 @@ impl Block {
         }
     }
 
+    /// Returns a block with only this row. `fill` may supply the value for the position of an omitted field.
+    pub(crate) fn extract(&self, index: usize, fill: impl Fn(usize) -> Option<Value>) -> Block {
+        let row = self.row(index);
+        let mut values = [row.key, row.before.unwrap_or_default()].concat();
+        let mut omitted = Vec::new();
+
+        for (position, value) in row.after.unwrap_or_default().iter().enumerate() {
+            let is_omitted = row.omitted.contains(&position);
+            let supplied = if is_omitted { fill(position) } else { None };
+
+            omitted.extend((is_omitted && supplied.is_none()).then_some(position));
+            values.push(supplied.unwrap_or_else(|| value.clone()));
+        }
+
+        let rows = vec![Entry { header: *row.header, start: 0, omitted: 0..omitted.len() as u32 }];
+        Block { layout: self.layout.clone(), rows, values, omitted }
+    }
+
     fn read_row(&mut self, input: &mut Input<'_>, last_position: &mut Position) -> Result<(), Fault> {
         let bits = input.byte()?;
         let snapshot = SnapshotPart::ALL.get(usize::from(bits >> flags::SNAPSHOT_SHIFT));

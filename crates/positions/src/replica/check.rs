@@ -223,7 +223,7 @@ impl<S: Store> Replica<S> {
         let mut sums = BTreeMap::new();
         for table in others.values().filter_map(|row| State::decode(&row.state)).flat_map(|state| state.tables) {
             if let Some(facts) = table.facts {
-                *sums.entry(facts).or_default() += table.next_offset;
+                *sums.entry(facts).or_default() += table.next_offset.rounded_up();
             }
         }
         sums

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use connect_api::{SinkRecord, TopicPartition};
-use connect_change_events::{ChangeEvent, Operation};
+use connect_api::TopicPartition;
+use connect_change_events::{Entry, Operation};
 use tokio::time::Instant;
 use twox_hash::XxHash3_64;
 
@@ -29,7 +29,7 @@ impl<S: Store> Replica<S> {
     pub(super) async fn match_earlier_rows(
         &mut self,
         name: &TopicPartition,
-        records: &[SinkRecord],
+        records: &[Entry<'_>],
     ) -> Result<(), Failure> {
         let table_count = self.progress(name).state.tables.len();
 
@@ -51,17 +51,12 @@ impl<S: Store> Replica<S> {
         Ok(())
     }
 
-    async fn match_table(
-        &mut self,
-        name: &TopicPartition,
-        index: usize,
-        records: &[SinkRecord],
-    ) -> Result<(), Failure> {
+    async fn match_table(&mut self, name: &TopicPartition, index: usize, records: &[Entry<'_>]) -> Result<(), Failure> {
         let rows = row_events(self.progress(name), index, records);
         let Some(first) = rows.first().map(|row| &records[*row]) else { return Ok(()) };
 
         // Without a key, a row is added to the earlier ones instead of replacing one.
-        if rows.iter().any(|row| records[*row].key.value.is_null()) {
+        if rows.iter().any(|row| !records[*row].has_key()) {
             self.progress(name).keep_earlier_rows(index);
             return Ok(());
         }
@@ -82,7 +77,7 @@ impl<S: Store> Replica<S> {
         &mut self,
         name: &TopicPartition,
         index: usize,
-        record: &SinkRecord,
+        record: &Entry<'_>,
     ) -> Result<TargetName, Failure> {
         // A deposed task would list the keys that its successor has matched already.
         self.confirm_position(name).await?;
@@ -105,7 +100,7 @@ impl<S: Store> Replica<S> {
         schema: Option<String>,
         name: &TopicPartition,
         index: usize,
-        record: &SinkRecord,
+        record: &Entry<'_>,
     ) -> Result<TargetName, Failure> {
         let progress = self.progress(name);
         let target = progress.state.tables[index].target.clone();
@@ -131,9 +126,9 @@ impl<S: Store> Replica<S> {
 }
 
 /// Returns the indexes of the records that read, write or delete a row of a table.
-fn row_events(progress: &Progress, table: usize, records: &[SinkRecord]) -> Vec<usize> {
-    let is_row_event = |record: &SinkRecord| {
-        let Ok(Some(event)) = ChangeEvent::read(record) else { return false };
+fn row_events(progress: &Progress, table: usize, records: &[Entry<'_>]) -> Vec<usize> {
+    let is_row_event = |record: &Entry<'_>| {
+        let Ok(Some(event)) = record.event() else { return false };
 
         !matches!(event.operation, Operation::Define | Operation::Truncate)
             && progress.find(record, event.table) == Some(table)

@@ -103,7 +103,7 @@ impl<S: Store> Replica<S> {
 
     /// Fails while the source may still state that another table has taken the name. The retry reads further.
     fn await_reuse(&mut self, name: &TopicPartition) -> Result<(), Failure> {
-        let offset = self.progress(name).cursor;
+        let offset = self.progress(name).cursor.offset;
 
         if self.partition(name).handover_waited(offset) < REUSE_WAIT {
             let reason = ConnectError::retriable("another table may take its name");
@@ -254,7 +254,7 @@ impl<S: Store> Replica<S> {
 
         let may_arrive = may_remove && self.store.can_rename();
         if may_arrive && parked.is_none() && !former.iter().any(|table| table.renames.contains(&rename.id)) {
-            self.await_departure(name, &rename, former.iter().map(|table| table.next_offset).sum())?;
+            self.await_departure(name, &rename, former.iter().map(|table| table.next_offset.rounded_up()).sum())?;
         }
         self.partition(name).handover_wait = None;
 

@@ -1,20 +1,20 @@
 //! Pauses and moves one partition, and reports on its tables.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::slice;
 use std::time::Duration;
 
 use connect_api::sink::Offsets;
 use connect_api::tables::{TableReporter, TableState};
-use connect_api::{SinkRecord, SinkTaskContext, TopicPartition};
-use connect_change_events::ChangeEvent;
+use connect_api::{SinkTaskContext, TopicPartition};
+use connect_change_events::Entry;
 use connect_copy::memo_keys::{EARLIER_ROWS_SUFFIX, POSITION_PREFIX, SHAPES_INFIX, UNCHECKED_SUFFIX};
 use tokio::time::Instant;
 
 use super::Settings;
 use super::shape_memos::ShapeMemos;
 use crate::progress::{Mark, Progress, Wish};
+use crate::row_offset::RowOffset;
 use crate::rule::Rule;
 use crate::store::{self, Failure, Store};
 
@@ -38,7 +38,7 @@ pub(super) struct Partition {
     ///
     /// An embedded store that is restored from a backup assigns the later offsets again. Its consumer group's offset
     /// comes from the same backup, so the task starts there, and checks the records up to its stored position.
-    checked_until: i64,
+    checked_until: RowOffset,
     /// The position in the memo that exists while it is beyond that offset.
     unchecked_position: Option<i64>,
     pub shapes: ShapeMemos,
@@ -68,7 +68,7 @@ pub(super) struct Partition {
 struct Wait {
     table: String,
     /// The wait ends once the records before this offset are written.
-    until: i64,
+    until: RowOffset,
 }
 
 pub(super) fn row_id(context: &SinkTaskContext, settings: &Settings, name: &TopicPartition) -> String {
@@ -91,7 +91,7 @@ impl Partition {
             id: row_id(context, settings, name),
             fallback_offset: group_offset,
             embedded_store: context.topic_id(&name.topic).and_then(embedded_store),
-            checked_until: group_offset,
+            checked_until: RowOffset::start_of(group_offset),
             unchecked_position: None,
             shapes: ShapeMemos::default(),
             progress: None,
@@ -135,7 +135,7 @@ impl Partition {
 
     fn update_unchecked_memo(&mut self) {
         let Some(progress) = &self.progress else { return };
-        let position = Some(progress.row.next_offset).filter(|position| self.checked_until < *position);
+        let position = Some(progress.next()).filter(|next| self.checked_until < *next).map(RowOffset::rounded_up);
 
         if std::mem::replace(&mut self.unchecked_position, position) != position {
             self.tables().set_memo(&self.unchecked_key(), position.map(|position| position.to_string()));
@@ -186,7 +186,10 @@ impl Partition {
     /// Takes the offset that the worker has reached, which also covers the records that it has dropped.
     pub fn committable(&self, reached: i64) -> Option<i64> {
         let limit = match &self.progress {
-            Some(progress) => progress.first_unwritten().unwrap_or(reached),
+            Some(progress) => {
+                let unfinished_block = Some(progress.next()).filter(|next| next.is_inside_block());
+                progress.first_unwritten().or(unfinished_block).map_or(reached, |first| first.offset)
+            }
             None => self.limit?,
         };
 
@@ -195,7 +198,7 @@ impl Partition {
 
     pub fn pause(&mut self) {
         if let Some(progress) = self.progress.take() {
-            let limit = progress.written_until().min(self.checked_until);
+            let limit = progress.written_until().min(self.checked_until).offset;
 
             self.limit = Some(limit);
             self.seek(limit);
@@ -208,7 +211,8 @@ impl Partition {
     pub fn forget(&mut self, stored: i64) {
         tracing::warn!(partition = %self.name, stored, "the target has another position than this task has written");
 
-        self.limit = self.progress.take().map(|progress| progress.written_until().min(self.checked_until).min(stored));
+        self.limit =
+            self.progress.take().map(|progress| progress.written_until().min(self.checked_until).offset.min(stored));
         self.retry_at = Instant::now();
     }
 
@@ -220,10 +224,10 @@ impl Partition {
         self.has_earlier_rows = progress.had_earlier_rows;
 
         if !(self.embedded_store.is_some() && progress.recognizes_records()) {
-            self.checked_until = progress.row.next_offset;
+            self.checked_until = progress.next();
         }
 
-        self.seek(progress.cursor.min(self.checked_until));
+        self.seek(progress.cursor.min(self.checked_until).offset);
         self.context.resume(slice::from_ref(&self.name));
 
         self.progress = Some(progress);
@@ -239,17 +243,19 @@ impl Partition {
         // A paused partition meets the same reset when it seeks to its stored position.
         let Some(progress) = &mut self.progress else { return };
 
+        let start = RowOffset::start_of(offset);
+
         // Retention has only deleted records that were about to be checked.
-        if self.checked_until < offset && offset <= progress.cursor {
-            self.checked_until = offset;
+        if self.checked_until < start && start <= progress.cursor {
+            self.checked_until = start;
             return;
         }
 
         progress.on_reset(offset);
-        self.checked_until = offset;
+        self.checked_until = start;
 
         if let Some(wait) = &mut self.wait {
-            wait.until = 0;
+            wait.until = RowOffset::default();
         }
     }
 
@@ -261,38 +267,41 @@ impl Partition {
     }
 
     /// Moves the position back if one of the records before it is not the one that was written.
-    pub fn check_offsets(&mut self, records: &[SinkRecord]) {
+    pub fn check_offsets(&mut self, records: &[Entry<'_>]) {
         let Some(progress) = self.progress.as_mut().filter(|_| !self.has_moved) else { return };
-        let position = progress.row.next_offset;
+        let position = progress.next();
         let Some(last) = records.last().filter(|_| self.checked_until < position) else { return };
 
         let is_ordered = self.context.partition_count(&self.name.topic).unwrap_or(1) == 1;
-        let mut unchecked = records.iter().filter(|it| (self.checked_until..position).contains(&it.original_offset));
+        let mut unchecked = records.iter().filter(|it| (self.checked_until..position).contains(&RowOffset::of(it)));
         let unseen = unchecked.find(|record| progress.is_unseen(record, is_ordered));
 
         match unseen.filter(|_| Rule::DoubtAfterReusedOffset.applies()) {
-            Some(SinkRecord { original_offset: offset, .. }) => {
+            Some(record) => {
+                let offset = record.original_offset;
+                let position = position.offset;
                 tracing::warn!(partition = %self.name, offset, position, "the topic has reused offsets, as after a restore");
 
-                progress.on_reused_offset(*offset);
-                self.checked_until = *offset;
+                progress.on_reused_offset(offset);
+                self.checked_until = RowOffset::start_of(offset);
             }
-            None => self.checked_until = (last.original_offset + 1).clamp(self.checked_until, position),
+            None => self.checked_until = RowOffset::after(last).clamp(self.checked_until, position),
         }
     }
 
     /// Returns the records to handle in this call, after any conflicts that are due. `None` means that there is no work.
-    pub fn take_work<'a>(&mut self, mut records: Cow<'a, [SinkRecord]>) -> Option<Cow<'a, [SinkRecord]>> {
+    pub fn take_work<'a>(&mut self, mut records: Vec<Entry<'a>>) -> Option<Vec<Entry<'a>>> {
         let progress = self.progress.as_mut()?;
 
         if self.has_moved {
-            records = Cow::Borrowed(&[]);
-        } else if records.first().is_some_and(|first| first.original_offset < progress.cursor) {
-            records.to_mut().retain(|record| record.original_offset >= progress.cursor);
+            records.clear();
+        } else if records.first().is_some_and(|first| RowOffset::after(first) <= progress.cursor) {
+            records.retain(|record| RowOffset::after(record) > progress.cursor);
         }
 
         if !progress.conflicts.is_empty() && self.retry_at <= Instant::now() {
-            records.to_mut().splice(..0, progress.conflicts.drain(..));
+            let conflicts: Vec<Entry<'a>> = std::mem::take(&mut progress.conflicts);
+            records.splice(..0, conflicts);
         }
         (progress.is_dirty || !records.is_empty()).then_some(records)
     }
@@ -318,10 +327,10 @@ impl Partition {
 
     pub fn on_commit(&mut self, mut progress: Progress) {
         self.stored_marks.retain(|mark| mark.offset > progress.cursor);
-        self.fallback_offset = progress.written_until();
+        self.fallback_offset = progress.written_until().offset;
 
-        if self.progress.as_ref().is_some_and(|before| self.checked_until >= before.row.next_offset) {
-            self.checked_until = progress.row.next_offset;
+        if self.progress.as_ref().is_some_and(|before| self.checked_until >= before.next()) {
+            self.checked_until = progress.next();
         }
 
         let tables = self.tables();
@@ -345,7 +354,7 @@ impl Partition {
         self.needs_report = true;
     }
 
-    pub fn begin_wait(&mut self, record: Option<&SinkRecord>, failure: &Failure, delay: Duration) {
+    pub fn begin_wait(&mut self, record: Option<&Entry<'_>>, failure: &Failure, delay: Duration) {
         let earlier = self.wait.take();
         let table = self.table_name(record).or_else(|| Some(earlier.as_ref()?.table.clone()));
         let table = table.unwrap_or_else(|| self.name.topic.to_string());
@@ -360,13 +369,13 @@ impl Partition {
         self.tables().set(&table, failure.status.clone().with_topic(&*self.name.topic));
         self.retry_at = Instant::now() + delay;
 
-        let until = record.map(|record| record.original_offset + 1).or(earlier.map(|wait| wait.until));
-        self.wait = Some(Wait { table, until: until.unwrap_or(0) });
+        let until = record.map(RowOffset::after).or(earlier.map(|wait| wait.until));
+        self.wait = Some(Wait { table, until: until.unwrap_or_default() });
     }
 
-    fn table_name(&self, record: Option<&SinkRecord>) -> Option<String> {
+    fn table_name(&self, record: Option<&Entry<'_>>) -> Option<String> {
         let progress = self.progress.as_ref()?;
-        let index = match record.and_then(|record| Some((record, ChangeEvent::read(record).ok()??))) {
+        let index = match record.and_then(|record| Some((record, record.event().ok()??))) {
             Some((record, event)) => progress.find(record, event.table)?,
             None => 0,
         };
@@ -387,7 +396,7 @@ impl Partition {
         let tables = self.tables();
         let Some(progress) = &self.progress else { return };
 
-        let is_over = |wait: &mut Wait| progress.first_unwritten().is_none() && progress.row.next_offset >= wait.until;
+        let is_over = |wait: &mut Wait| progress.first_unwritten().is_none() && progress.next() >= wait.until;
         if let Some(Wait { table, .. }) = self.wait.take_if(is_over) {
             tracing::info!(table, "the table no longer waits");
 

@@ -21,7 +21,9 @@ impl Writer {
     fn is_sole_writer(&self, offsets: i64) -> bool {
         let table = &self.table;
 
-        !table.is_foreign && !table.is_shared && offsets - table.next_offset <= table.other_offsets.unwrap_or(0)
+        !table.is_foreign
+            && !table.is_shared
+            && offsets - table.next_offset.rounded_up() <= table.other_offsets.unwrap_or(0)
     }
 
     /// Returns whether it has seen the table empty, or has removed all other rows.
@@ -80,7 +82,7 @@ impl<S: Store> Replica<S> {
         }
 
         let writers = self.other_writers(name, facts).await?;
-        let other_offsets = writers.iter().map(|writer| writer.table.next_offset).sum();
+        let other_offsets = writers.iter().map(|writer| writer.table.next_offset.rounded_up()).sum();
 
         let is_predecessor = |writer: &Writer| {
             let is_accepted = match is_managed {

@@ -3,13 +3,14 @@
 use std::slice;
 
 use connect_api::tables::Difference;
-use connect_api::{ConnectError, SinkRecord, TopicPartition};
-use connect_change_events::{ChangeEvent, CopyMarker, Operation, Stamp};
+use connect_api::{ConnectError, TopicPartition};
+use connect_change_events::{CopyMarker, Entry, Operation};
 use tokio::time::Instant;
 
 use super::{Groups, Replica};
 use crate::claim::{Claim, SourceDatabase};
 use crate::progress::Found;
+use crate::row_offset::RowOffset;
 use crate::state::TargetName;
 use crate::step::{Planner, Step, Treatment};
 use crate::store::{Failure, FailureKind, Marker, Store};
@@ -24,7 +25,7 @@ const RECOPY_CONFLICTS_MAX: usize = 50;
 /// A partition with the records that have not been committed yet.
 struct Pending<'a> {
     name: &'a TopicPartition,
-    records: &'a [SinkRecord],
+    records: &'a [Entry<'a>],
 }
 
 impl<S: Store> Replica<S> {
@@ -75,7 +76,7 @@ impl<S: Store> Replica<S> {
         Planner { settings: &self.settings, partitions: self.partition_count(name), treatment }
     }
 
-    pub(super) fn plan<'a>(&self, name: &TopicPartition, records: &'a [SinkRecord], treatment: Treatment) -> Step<'a> {
+    pub(super) fn plan<'a>(&self, name: &TopicPartition, records: &'a [Entry<'a>], treatment: Treatment) -> Step<'a> {
         let progress = self.partitions[name].progress.as_ref().expect("the partition is not paused");
 
         self.planner(name, treatment).plan(progress, records)
@@ -124,6 +125,10 @@ impl<S: Store> Replica<S> {
             }
 
             let records = &pending.records[..size.min(pending.records.len())];
+            if let Some(failure) = records.first().and_then(unreadable_block) {
+                return Err(failure);
+            }
+
             if let Some(CopyMarker::End(_)) = records.first().and_then(|record| CopyMarker::of(record)) {
                 self.check_one(name).await?;
             }
@@ -273,12 +278,12 @@ impl<S: Store> Replica<S> {
         Ok(self.tables().flush().await?)
     }
 
-    async fn add_table(&mut self, name: &TopicPartition, record: &SinkRecord) -> Result<(), Failure> {
-        let source = ChangeEvent::read(record)?.expect("only a change event has a table").table;
+    async fn add_table(&mut self, name: &TopicPartition, record: &Entry<'_>) -> Result<(), Failure> {
+        let source = record.event()?.expect("only a change event has a table").table;
         let target = self.store.locate(&name.topic, &record.topic, source)?;
         let facts = self.store.inspect(slice::from_ref(&target)).await?.pop().flatten();
 
-        let stamp = Stamp::of(record);
+        let stamp = record.stamp();
         let database = SourceDatabase { name: source.database.to_owned(), id: stamp.and_then(|it| it.source_id) };
 
         let is_sole_writer = self.settings.deletes_stale_rows && self.partition_count(name) == 1;
@@ -353,12 +358,7 @@ impl<S: Store> Replica<S> {
     }
 
     /// Asks for a copy, after which a table may take its new shape at the cost of its rows, and may lack a row.
-    async fn allow_loss(
-        &mut self,
-        name: &TopicPartition,
-        record: &SinkRecord,
-        failure: Failure,
-    ) -> Result<(), Failure> {
+    async fn allow_loss(&mut self, name: &TopicPartition, record: &Entry<'_>, failure: Failure) -> Result<(), Failure> {
         self.confirm_position(name).await?;
 
         let progress = self.progress(name);
@@ -379,7 +379,7 @@ impl<S: Store> Replica<S> {
 
     /// Returns whether to pass records of which the store has rejected one, and marks their table. Waiting could be
     /// endless, because the shape that permits the row may come later in the topic.
-    fn discards(&mut self, name: &TopicPartition, records: &[SinkRecord], failure: &Failure) -> bool {
+    fn discards(&mut self, name: &TopicPartition, records: &[Entry<'_>], failure: &Failure) -> bool {
         if self.context.errant_record_reporter().is_some_and(|reporter| reporter.tolerates()) {
             return false;
         }
@@ -394,7 +394,7 @@ impl<S: Store> Replica<S> {
         let Some(index) = progress.table_of(record) else { return false };
         let cause = format!("the target has rejected a row: {}", failure.cause());
 
-        match ChangeEvent::read(record) {
+        match record.event() {
             // Another copy would read the same row.
             Ok(Some(event)) if event.operation == Operation::Read => {
                 progress.mark(index, Difference::MissingRows, format!("{cause}. Fix that, and copy the table again"));
@@ -407,7 +407,7 @@ impl<S: Store> Replica<S> {
     async fn mark_omitted(
         &mut self,
         name: &TopicPartition,
-        record: &SinkRecord,
+        record: &Entry<'_>,
         failure: Failure,
     ) -> Result<(), Failure> {
         let Some(index) = self.progress(name).table_of(record) else { return Err(failure) };
@@ -430,7 +430,7 @@ impl<S: Store> Replica<S> {
     fn give_up_recopy(
         &mut self,
         name: &TopicPartition,
-        record: &SinkRecord,
+        record: &Entry<'_>,
         failure: Failure,
         is_lost: bool,
     ) -> Result<(), Failure> {
@@ -465,8 +465,7 @@ impl<S: Store> Replica<S> {
 
         let progress = self.progress(name);
         let is_recopying = progress.is_recopying();
-        let is_conflict =
-            failure.kind == FailureKind::Conflict && !record.key.value.is_null() && !progress.is_deferring;
+        let is_conflict = failure.kind == FailureKind::Conflict && record.has_key() && !progress.is_deferring;
         let is_full =
             (is_recopying && progress.conflicts.len() >= RECOPY_CONFLICTS_MAX) || held >= self.settings.conflicts_max;
 
@@ -484,27 +483,28 @@ impl<S: Store> Replica<S> {
         self.begin_wait(name, Some(record), &failure, started);
 
         let progress = self.progress(name);
-        let next_offset = progress.row.next_offset;
-        let is_reading_again = progress.cursor < next_offset;
+        let next = progress.next();
+        let is_reading_again = progress.cursor < next;
 
         progress.is_deferring = true;
         progress.conflicts.clear();
-        progress.cursor = next_offset;
+        progress.cursor = next;
 
-        pending.records = &pending.records[pending.records.partition_point(|it| it.original_offset < next_offset)..];
+        pending.records = &pending.records[pending.records.partition_point(|it| RowOffset::after(it) <= next)..];
         if is_reading_again && pending.records.is_empty() {
-            self.partition(name).seek(next_offset);
+            self.partition(name).seek(next.offset);
         }
         Ok(Treatment::Write)
     }
 
     /// Returns false unless the connector tolerates errors. Waits for the queue, because the position passes the record.
-    async fn send_to_dead_letters(&mut self, record: &SinkRecord, failure: &Failure) -> Result<bool, Failure> {
+    async fn send_to_dead_letters(&mut self, record: &Entry<'_>, failure: &Failure) -> Result<bool, Failure> {
         let Some(reporter) = self.context.errant_record_reporter().filter(|it| it.tolerates()) else {
             return Ok(false);
         };
 
-        reporter.report(record, failure.error())?;
+        let event = record.to_record(&self.settings.placeholder)?;
+        reporter.report(&event, failure.error())?;
         reporter.hurry();
 
         let lost = || Failure::new(FailureKind::Fatal, ConnectError::fatal("the dead letter queue cannot be written"));
@@ -514,4 +514,12 @@ impl<S: Store> Replica<S> {
 
 fn is_outage(failure: &Failure) -> bool {
     matches!(failure.kind, FailureKind::Unreachable | FailureKind::Fatal)
+}
+
+/// The table waits even if the connector tolerates errors, because nothing says which rows it would lose.
+fn unreadable_block(record: &Entry<'_>) -> Option<Failure> {
+    let cause = record.block_error()?.message();
+    let message = format!("cannot read offset {} of {}: {cause}", record.original_offset, record.original);
+
+    Some(Failure::new(FailureKind::Blocked, ConnectError::data(message)))
 }

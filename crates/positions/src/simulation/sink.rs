@@ -8,7 +8,7 @@ use connect_api::sink::Offsets;
 use connect_api::{
     ConnectError, HealthReporter, Record, SinkRecord, SinkTaskContext, TimestampType, TopicPartition, async_trait,
 };
-use connect_change_events::SourceTable;
+use connect_change_events::{Entry, SourceTable};
 
 use crate::memory::MemoryStore;
 use crate::{Facts, Failure, FailureKind, Replica, Row, Settings, Store, TargetName, Work};
@@ -149,7 +149,7 @@ impl Store for Connection {
         &mut self,
         table: &TargetName,
         work_table: &TargetName,
-        record: &SinkRecord,
+        record: &Entry<'_>,
     ) -> Result<(), Failure> {
         self.pass()?.list_keys(table, work_table, record).await?;
         self.pass().map(drop)
@@ -158,7 +158,7 @@ impl Store for Connection {
     async fn match_keys(
         &mut self,
         work_table: &TargetName,
-        records: &[SinkRecord],
+        records: &[Entry<'_>],
         indexes: &[usize],
     ) -> Result<bool, Failure> {
         let is_empty = self.pass()?.match_keys(work_table, records, indexes).await?;

@@ -12,7 +12,7 @@ impl Planner<'_> {
     /// Follows the table's first copy, and has the store check the event if the table must have its row.
     pub(super) fn check_keyless(&self, step: &mut Step<'_>, event: Event<'_>, stamp: &Stamp) {
         let table = &mut step.progress.state.tables[event.table];
-        if !event.record.key.value.is_null() && event.change.operation != Operation::Define {
+        if event.record.has_key() && event.change.operation != Operation::Define {
             table.coverage = None;
             return;
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use connect_api::tables::Difference;
 use connect_change_events::shape::Rename;
-use connect_change_events::{ShapeEvent, Stamp, TableShape};
+use connect_change_events::{ShapeEvent, TableShape};
 
 use super::{Event, Planner, Step};
 use crate::alteration::{Alteration, AppliedShape, Reshape};
@@ -154,7 +154,7 @@ fn is_stated_later(step: &Step<'_>, event: Event<'_>) -> bool {
 
     step.work.records[event.index + 1..].iter().any(|record| {
         let may_miss_records = true;
-        let is_new = Stamp::of(record).is_none_or(|stamp| stream.accept(&stamp, may_miss_records).is_new);
+        let is_new = record.stamp().is_none_or(|stamp| stream.accept(&stamp, may_miss_records).is_new);
 
         is_new && !stream.is_replaying() && matches!(ShapeEvent::of(record), Ok(Some(ShapeEvent::Stated { .. })))
     })

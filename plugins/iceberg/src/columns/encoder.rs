@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use arrow_array::{ArrayRef, RecordBatch, new_null_array};
 use arrow_schema::DataType;
-use connect_api::{Struct, Value};
+use connect_api::Value;
 use iceberg::arrow::schema_to_arrow_schema;
 use iceberg::spec::Schema;
 
@@ -40,8 +40,7 @@ impl Encoder {
     }
 
     /// `omitted` has the row and the field position of each cell that becomes null. So do columns without a field.
-    pub fn encode(&self, rows: &[&Struct], omitted: &[(usize, usize)]) -> Result<RecordBatch> {
-        let rows: Vec<&[Value]> = rows.iter().map(|row| row.values()).collect();
+    pub fn encode(&self, rows: &[&[Value]], omitted: &[(usize, usize)]) -> Result<RecordBatch> {
         if rows.iter().any(|row| row.len() != self.indexes.len()) {
             return Err(Error::other("a row has other fields than the schema of its event"));
         }

@@ -72,7 +72,7 @@ impl Source {
         let row = |values: &[Value]| Struct::from_values(self.row_schema.clone(), values.to_vec()).unwrap();
         let rows: Vec<Struct> = values.chunks(self.shape.columns.len()).map(row).collect();
 
-        Encoder::new(schema, &self.columns)?.encode(&Vec::from_iter(&rows), &[])
+        Encoder::new(schema, &self.columns)?.encode(&Vec::from_iter(rows.iter().map(Struct::values)), &[])
     }
 
     fn evolve(&self, current: &Schema, fit: Fit<'_>) -> Option<Evolution> {
@@ -269,7 +269,7 @@ fn unstorable_value_is_an_error_unless_it_is_omitted() {
         let encoder = Encoder::new(&source.schema(), &source.columns).unwrap();
         let row = Struct::from_values(source.row_schema, vec![value]).unwrap();
 
-        assert!(encoder.encode(&[&row], &[]).unwrap_err().message.contains("column odd"));
-        assert_eq!(encoder.encode(&[&row], &[(0, 0)]).unwrap().column(0).null_count(), 1);
+        assert!(encoder.encode(&[row.values()], &[]).unwrap_err().message.contains("column odd"));
+        assert_eq!(encoder.encode(&[row.values()], &[(0, 0)]).unwrap().column(0).null_count(), 1);
     }
 }

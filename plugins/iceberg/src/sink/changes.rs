@@ -1,10 +1,11 @@
 //! Converts change events with the same schemas to Arrow.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use arrow_array::{ArrayRef, RecordBatch};
-use connect_api::{ConnectError, SchemaRef, SinkRecord, Struct, Value};
-use connect_change_events::{ChangeEvent, InvalidDate, KeyChange, Operation, Placeholder};
+use connect_api::{ConnectError, SchemaRef, Value};
+use connect_change_events::{ChangeEvent, Entry, Fields, InvalidDate, KeyChange, Operation, Placeholder};
 use connect_positions::{Failure, FailureKind};
 use iceberg::spec::Schema;
 
@@ -18,15 +19,14 @@ const OMITTED_VALUES_MAX: usize = 200;
 pub(super) struct Event<'a> {
     /// The index among the work's records.
     index: usize,
-    pub record: &'a SinkRecord,
+    pub record: &'a Entry<'a>,
     pub change: ChangeEvent<'a>,
     pub row_schema: Option<&'a SchemaRef>,
-    pub key: Option<&'a Struct>,
 }
 
 impl<'a> Event<'a> {
     /// Reads the records at these indexes. Asks for a split where their schemas change.
-    pub fn read_all(records: &'a [SinkRecord], indexes: &[usize]) -> Result<Vec<Event<'a>>, Failure> {
+    pub fn read_all(records: &'a [Entry<'a>], indexes: &[usize]) -> Result<Vec<Event<'a>>, Failure> {
         let mut events: Vec<Event<'a>> = Vec::with_capacity(indexes.len());
 
         for &index in indexes {
@@ -40,21 +40,19 @@ impl<'a> Event<'a> {
         Ok(events)
     }
 
-    fn read(index: usize, record: &'a SinkRecord) -> Result<Option<Event<'a>>, Failure> {
-        let change = ChangeEvent::read(record).map_err(|error| {
+    fn read(index: usize, record: &'a Entry<'a>) -> Result<Option<Event<'a>>, Failure> {
+        let change = record.event().map_err(|error| {
             let message = format!("{}; this sink needs change events with schemas, not unwrapped", error.message());
             Failure::new(FailureKind::BadRecord, ConnectError::data(message))
         })?;
         let Some(change) = change else { return Ok(None) };
 
-        let key = match &record.key.value {
-            Value::Null => None,
-            Value::Struct(key) => Some(&**key),
-            _ => return Err(blocked("the record key is not a struct; use a key converter that provides schemas")),
-        };
+        if change.key.is_none() && record.has_key() {
+            return Err(blocked("the record key is not a struct; use a key converter that provides schemas"));
+        }
 
-        let row_schema = change.after.or(change.before).map(Struct::schema).or_else(|| change.row_schema());
-        Ok(Some(Event { index, record, change, row_schema, key }))
+        let row_schema = change.after.or(change.before).map(Fields::schema).or_else(|| change.row_schema());
+        Ok(Some(Event { index, record, change, row_schema }))
     }
 
     fn split(&self) -> Failure {
@@ -68,12 +66,12 @@ impl<'a> Event<'a> {
     fn has_same_schemas(&self, other: &Event<'_>) -> bool {
         self.is_definition() == other.is_definition()
             && is_same(self.row_schema, other.row_schema)
-            && is_same(self.key.map(Struct::schema), other.key.map(Struct::schema))
+            && is_same(self.change.key.map(Fields::schema), other.change.key.map(Fields::schema))
     }
 
     /// A row with a key always replaces any earlier one.
     fn removes_row(&self) -> bool {
-        self.key.is_some() || matches!(self.change.operation, Operation::Update | Operation::Delete)
+        self.change.key.is_some() || matches!(self.change.operation, Operation::Update | Operation::Delete)
     }
 }
 
@@ -141,7 +139,7 @@ impl Changes {
         encoder: &Encoder,
         placeholder: &Placeholder,
     ) -> Result<Changes, Failure> {
-        let fields = identifying_fields(row_schema, events[0].key)?;
+        let fields = identifying_fields(row_schema, events[0].change.key)?;
         let key_columns = removed_keys(events, &fields, encoder)?;
         let mut keys = hash_rows(&key_columns)?.into_iter();
 
@@ -158,17 +156,17 @@ impl Changes {
             let is_moved = operation == Operation::Create && KeyChange::of(event.record).is_some();
 
             let has_whole_rows = matches!(table.connector, "mysql" | "mariadb");
-            let partial_row = after.filter(|_| (is_moved || operation == Operation::Update) && !has_whole_rows);
-            let omitted = partial_row.map(|row| placeholder.omitted(event.record, row)).unwrap_or_default();
+            let may_omit = (is_moved || operation == Operation::Update) && !has_whole_rows;
+            let omitted = if may_omit { event.change.omitted(placeholder) } else { Cow::default() };
 
             omitted_cells.extend(omitted.iter().map(|field| (rows.len(), *field)));
-            rows.extend(after);
+            rows.extend(after.map(Fields::values));
 
             list.push(Change {
                 removed: if event.removes_row() { keys.next() } else { None },
                 adds_row: after.is_some(),
                 is_moved,
-                omitted: omitted.into_iter().map(|field| encoder.column_of(field)).collect(),
+                omitted: omitted.iter().map(|field| encoder.column_of(*field)).collect(),
             });
         }
 
@@ -176,7 +174,7 @@ impl Changes {
         let field_ids = columns.iter().map(|column| schema.as_struct().fields()[*column].id).collect();
 
         Ok(Changes {
-            identity: Identity { columns, field_ids, is_unique: events[0].key.is_some() },
+            identity: Identity { columns, field_ids, is_unique: events[0].change.key.is_some() },
             list,
             rows: encoder.encode(&rows, &omitted_cells).map_err(unstorable)?,
             range: KeyRange::of(&key_columns[0]),
@@ -189,8 +187,8 @@ impl Changes {
 }
 
 /// Returns positions in the row.
-fn identifying_fields(row_schema: &SchemaRef, key: Option<&Struct>) -> Result<Vec<usize>, Failure> {
-    let fields = key.map_or(row_schema, Struct::schema).fields();
+fn identifying_fields(row_schema: &SchemaRef, key: Option<Fields<'_>>) -> Result<Vec<usize>, Failure> {
+    let fields = key.map_or(row_schema, Fields::schema).fields();
     if fields.is_empty() {
         return Err(blocked("its events have no columns; exclude the table from the copy"));
     }
@@ -204,12 +202,12 @@ fn removed_keys(events: &[Event<'_>], fields: &[usize], encoder: &Encoder) -> Re
     let mut keys = Vec::with_capacity(events.len());
 
     for event in events.iter().filter(|event| event.removes_row()) {
-        if let Some((key, row)) = event.key.zip(event.change.after) {
+        if let Some((key, row)) = event.change.key.zip(event.change.after) {
             check_key(key, row, fields)?;
         }
 
         let unidentified = || blocked("a change has neither a key nor its old row; give the source's table a key");
-        keys.push(event.key.or(event.change.before).ok_or_else(unidentified)?);
+        keys.push(event.change.key.or(event.change.before).ok_or_else(unidentified)?);
     }
 
     let encode = |(index, field): (usize, &usize)| {
@@ -220,7 +218,7 @@ fn removed_keys(events: &[Event<'_>], fields: &[usize], encoder: &Encoder) -> Re
 }
 
 /// A later change would not find a row whose values differ from its key.
-fn check_key(key: &Struct, row: &Struct, fields: &[usize]) -> Result<(), Failure> {
+fn check_key(key: Fields<'_>, row: Fields<'_>, fields: &[usize]) -> Result<(), Failure> {
     for (in_key, field) in key.values().iter().zip(fields) {
         let in_row = &row.values()[*field];
 
@@ -234,7 +232,9 @@ fn check_key(key: &Struct, row: &Struct, fields: &[usize]) -> Result<(), Failure
 
 #[cfg(test)]
 mod tests {
-    use connect_api::{Record, SchemaAndValue, SchemaBuilder, TimestampType, TopicPartition, schema};
+    use connect_api::{
+        Record, SchemaAndValue, SchemaBuilder, SinkRecord, Struct, TimestampType, TopicPartition, schema,
+    };
     use connect_change_events::EventPart;
 
     use super::*;
@@ -273,6 +273,7 @@ mod tests {
     #[test]
     fn invalid_date_is_a_loss_unless_its_row_is_deleted() {
         let records = [event_with_invalid_key("d", "before"), event_with_invalid_key("c", "after")];
+        let records = Entry::all(&records);
         let loss = |indexes: &[usize]| invalid_date_loss(&Event::read_all(&records, indexes).unwrap());
 
         assert_eq!(loss(&[0]), None);

@@ -1,8 +1,7 @@
 //! Notices keys that differ only between an infinity and the finite value that stands for it. The table cannot tell
 //! their rows apart, so one replaces the other.
 
-use connect_api::Struct;
-use connect_change_events::FieldType;
+use connect_change_events::{FieldType, Fields};
 
 use super::changes::{Changes, Event};
 use super::keys::{Key, KeyMap};
@@ -21,14 +20,14 @@ pub(super) struct KeyCollisions(KeyMap<Vec<usize>>);
 impl KeyCollisions {
     /// Takes events with the same schemas, and their changes. Returns whether one of them collides.
     pub fn check(&mut self, events: &[Event<'_>], changes: &Changes) -> bool {
-        let fields = events[0].key.map(temporal_fields).unwrap_or_default();
+        let fields = events[0].change.key.map(temporal_fields).unwrap_or_default();
         if fields.is_empty() {
             return false;
         }
 
         let mut collides = false;
         for (event, change) in events.iter().zip(&changes.list) {
-            let Some((key, stored_key)) = event.key.zip(change.removed) else { continue };
+            let Some((key, stored_key)) = event.change.key.zip(change.removed) else { continue };
             let values = fields.iter().map(|(position, field_type)| (*position, field_type, &key.values()[*position]));
 
             if values.clone().any(|(_, field_type, value)| field_type.has_number_of_infinity(value)) {
@@ -51,7 +50,7 @@ impl KeyCollisions {
 }
 
 /// Returns the positions and types of a key's dates and timestamps.
-fn temporal_fields(key: &Struct) -> Vec<(usize, FieldType)> {
+fn temporal_fields(key: Fields<'_>) -> Vec<(usize, FieldType)> {
     let types = key.schema().fields().iter().map(|field| FieldType::of(&field.schema)).enumerate();
 
     types

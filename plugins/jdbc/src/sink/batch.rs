@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use connect_api::{SinkRecord, Value};
+use connect_change_events::Entry;
 use connect_sql::TableName;
 
 use super::layout::KafkaCoordinates;
@@ -82,13 +83,13 @@ impl BatchRows {
 #[derive(Clone, Copy)]
 pub(super) struct Batch<'a> {
     pub rows: &'a BatchRows,
-    /// All records of the `put`.
-    pub records: &'a [SinkRecord],
+    /// All records of the `put`. Each row of a block counts as one.
+    pub records: &'a [Entry<'a>],
 }
 
 impl<'a> Batch<'a> {
     /// Returns the record that a row was built from.
-    pub fn record(self, row: usize) -> &'a SinkRecord {
+    pub fn record(self, row: usize) -> &'a Entry<'a> {
         &self.records[self.rows.rows[row].record_index]
     }
 
@@ -106,7 +107,7 @@ impl<'a> Batch<'a> {
         let layout = &self.target(run.start).layout;
         let mut values = Vec::with_capacity(run.len() * layout.fields.len());
         for row in &self.rows.rows[run] {
-            values.extend(layout.row(&self.records[row.record_index], row.kafka_coordinates.as_deref()));
+            values.extend(layout.entry_row(&self.records[row.record_index], row.kafka_coordinates.as_deref()));
         }
         values
     }
@@ -160,7 +161,8 @@ mod tests {
         for (index, target) in [(0, &a), (1, &a), (3, &a), (4, &b), (5, &a)] {
             rows.push(index, &records[index], target);
         }
-        let batch = Batch { rows: &rows, records: &records };
+        let entries = Entry::all(&records);
+        let batch = Batch { rows: &rows, records: &entries };
         assert_eq!(batch.runs(0..5, 100), [0..3, 3..4, 4..5]);
         assert_eq!(batch.runs(1..4, 100), [1..3, 3..4]);
         assert_eq!(batch.runs(0..5, 2), [0..2, 2..3, 3..4, 4..5]);

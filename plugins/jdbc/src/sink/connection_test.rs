@@ -318,7 +318,7 @@ impl SinkTest<'_> {
             (Err(error), _) => errors.push(error),
             (Ok(layout), Some(_)) if errors.is_empty() => {
                 let is_new_layout = !checked_layouts.contains(&layout);
-                let target = TargetCache::new(&self.settings).target_for(record)?.clone();
+                let target = TargetCache::new(&self.settings).target_for(record)?;
 
                 match self.check_target(record, &target, table, is_new_layout).await {
                     Err(error) if error.reason() == ErrorReason::Unreachable => return Err(error),

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::ptr;
 
-use connect_api::{SchemaType, Value};
+use connect_api::SchemaType;
 use connect_sql::write::SortKey;
 
 use super::batch::{Batch, BatchRows};
@@ -73,10 +73,7 @@ fn groups(batch: Batch<'_>, runs: &[Range<usize>]) -> Vec<Vec<usize>> {
         return vec![rows.collect()];
     }
 
-    let key_values = |row: usize| match &batch.record(row).key.value {
-        Value::Struct(key) => key.values(),
-        _ => &[][..],
-    };
+    let key_values = |row: usize| batch.record(row).key_values();
     let keys: Vec<SortKey<'_>> = rows.clone().flat_map(key_values).map(SortKey::new).collect();
     let mut keys = keys.chunks(key(target).len()).rev();
 

@@ -1,7 +1,7 @@
 //! Derives the columns of a record from its schemas and the settings, and extracts the record's values in column order.
 
 use connect_api::{SchemaAndValue, SchemaRef, SchemaType, SinkRecord, Value, schema};
-use connect_change_events::{FieldType, SourceColumn, encoding_loss};
+use connect_change_events::{Entry, EventPart, FieldType, SourceColumn, encoding_loss};
 use connect_sql::dialect::postgres_names::renamed_columns;
 use connect_sql::{Dialect, NewColumn, Result, SqlError};
 
@@ -125,6 +125,14 @@ enum ValueSource {
     ValueField(usize),
 }
 
+/// What a [`ValueSource`] refers to. The value of a change event is its old or its new row.
+struct RecordParts<'a> {
+    key: &'a Value,
+    value: &'a Value,
+    key_fields: &'a [Value],
+    value_fields: &'a [Value],
+}
+
 /// A part of a record that is written to a column.
 #[derive(Debug, PartialEq)]
 pub(super) struct ColumnField {
@@ -205,7 +213,7 @@ pub(super) struct RowLayout {
     creation_order: Vec<usize>,
     replace_null_with_default: bool,
     /// The field of a change event that holds the row, or `None` if the value is the row.
-    image: Option<&'static str>,
+    image: Option<EventPart>,
 }
 
 impl RowLayout {
@@ -251,7 +259,7 @@ impl RowLayout {
             return Ok(RowLayout::default());
         }
 
-        let image = if is_delete { "before" } else { "after" };
+        let image = if is_delete { EventPart::Before } else { EventPart::After };
         let mut layout = RowLayout { image: Some(image), ..RowLayout::new(mapping, schemas)? };
         for field in &mut layout.fields {
             // Only the row's fields describe their columns in the source.
@@ -283,19 +291,37 @@ impl RowLayout {
     }
 
     /// Returns a field in which `replace.null.with.default` replaces a null of these records.
-    pub fn replaced_null<'a>(&self, records: impl Iterator<Item = &'a SinkRecord> + Clone) -> Option<&ColumnField> {
+    pub fn replaced_null<'a>(&self, records: impl Iterator<Item = &'a Entry<'a>> + Clone) -> Option<&ColumnField> {
         let has_null = |position: usize| {
-            records.clone().any(|record| struct_values(self.row_of(record)).get(position).is_some_and(Value::is_null))
+            records
+                .clone()
+                .any(|record| self.parts_of_entry(record).value_fields.get(position).is_some_and(Value::is_null))
         };
 
         let mut fields = self.fields.iter().filter(|_| self.replace_null_with_default);
         fields.find(|field| field.is_nullable_with_default() && field.position_in_row().is_some_and(has_null))
     }
 
-    fn row_of<'a>(&self, record: &'a SinkRecord) -> &'a Value {
-        match (&record.value.value, self.image) {
-            (Value::Struct(envelope), Some(image)) => envelope.get(image).unwrap_or(&Value::Null),
+    fn parts_of<'a>(&self, record: &'a SinkRecord) -> RecordParts<'a> {
+        let key = &record.key.value;
+        let value = match (&record.value.value, self.image) {
+            (Value::Struct(envelope), Some(image)) => envelope.get(image.name()).unwrap_or(&Value::Null),
             (value, _) => value,
+        };
+
+        RecordParts { key, value, key_fields: struct_values(key), value_fields: struct_values(value) }
+    }
+
+    #[inline]
+    fn parts_of_entry<'a>(&self, entry: &'a Entry<'_>) -> RecordParts<'a> {
+        let Some(row) = entry.block_row() else { return self.parts_of(entry) };
+        let image = if self.image == Some(EventPart::Before) { row.before } else { row.after };
+
+        RecordParts {
+            key: &Value::Null,
+            value: &Value::Null,
+            key_fields: row.key,
+            value_fields: image.unwrap_or_default(),
         }
     }
 
@@ -320,15 +346,32 @@ impl RowLayout {
         record: &'a SinkRecord,
         kafka_coordinates: Option<&'a KafkaCoordinates>,
     ) -> impl Iterator<Item = &'a Value> {
-        let (key, value) = (&record.key.value, self.row_of(record));
-        let (key_values, field_values) = (struct_values(key), struct_values(value));
+        self.values(self.parts_of(record), kafka_coordinates)
+    }
+
+    /// Like [`RowLayout::row`], but also takes the row of a block.
+    #[inline]
+    pub fn entry_row<'a>(
+        &'a self,
+        entry: &'a Entry<'a>,
+        kafka_coordinates: Option<&'a KafkaCoordinates>,
+    ) -> impl Iterator<Item = &'a Value> {
+        self.values(self.parts_of_entry(entry), kafka_coordinates)
+    }
+
+    #[inline]
+    fn values<'a>(
+        &'a self,
+        RecordParts { key, value, key_fields, value_fields }: RecordParts<'a>,
+        kafka_coordinates: Option<&'a KafkaCoordinates>,
+    ) -> impl Iterator<Item = &'a Value> {
         self.fields.iter().map(move |field| {
             let field_value = match field.source {
                 ValueSource::KafkaCoordinate(part) => kafka_coordinates.map(|parts| &parts[part]),
                 ValueSource::Key => Some(key),
                 ValueSource::Value => Some(value),
-                ValueSource::KeyField(position) => key_values.get(position),
-                ValueSource::ValueField(position) => field_values.get(position),
+                ValueSource::KeyField(position) => key_fields.get(position),
+                ValueSource::ValueField(position) => value_fields.get(position),
             };
             match field_value {
                 None | Some(Value::Null) if self.replace_null_with_default => {

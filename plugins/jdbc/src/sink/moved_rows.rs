@@ -58,18 +58,19 @@ impl MovedRows {
 /// Returns whether the batch deletes a row later or writes it in full, so that its lost values do not matter.
 pub(super) fn is_replaced_later(batch: Batch<'_>, row: usize) -> bool {
     let table = &batch.target(row).table;
-    let mut key = &batch.record(row).key.value;
+    // A change of a key is never in a block, so this record has the key.
+    let mut last_move = batch.record(row);
 
     for later in (row + 1..batch.rows.len()).filter(|later| batch.target(*later).table == *table) {
         let target = batch.target(later);
         let record = batch.record(later);
 
-        if !target.is_delete && KeyChange::of(record).is_some_and(|change| change.has_other_key(key)) {
-            key = &record.key.value;
+        if !target.is_delete && KeyChange::of(record).is_some_and(|change| change.has_other_key(&last_move.key.value)) {
+            last_move = record;
         }
 
         let is_final = if target.is_delete { !target.change.moves_row } else { target.change.omitted.is_empty() };
-        if is_final && record.key.value == *key {
+        if is_final && record.has_same_key(last_move) {
             return true;
         }
     }

@@ -8,8 +8,8 @@ mod warnings;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use connect_api::tables::{Difference, TableState, TableStatus};
-use connect_api::{Props, SinkRecord, TopicPartition, async_trait};
-use connect_change_events::{Operation, SourceTable};
+use connect_api::{Props, TopicPartition, async_trait};
+use connect_change_events::{Entry, Operation, SourceTable};
 use connect_positions::{AlteredRows, Facts, Failure, FailureKind, Marker, Row, Store, TargetName, Work};
 use connect_sql::position_table::PositionTable;
 use connect_sql::write::{MISSING_ROW, Prelude, missing_row_error};
@@ -22,7 +22,7 @@ use super::batch::{Batch, BatchRows};
 use super::claims::Claims;
 use super::grouping::regroup;
 use super::settings::SinkSettings;
-use super::targets::{TargetCache, read_event};
+use super::targets::TargetCache;
 use super::work_table::Sweep;
 use super::writer::{BatchWriter, Prepared};
 
@@ -95,18 +95,16 @@ impl SqlStore {
         let mut rows = BatchRows::with_capacity(work.writes.len());
         let mut claimed = None;
 
-        for &index in &work.writes {
-            let record = &work.records[index];
-            let Some(event) = read_event(record)? else { continue };
-            let is_new = matches!(event.operation, Operation::Read | Operation::Create) && work.copied.is_empty();
-
-            for target in self.targets.targets_for_event(record, &event)?.iter().flatten() {
-                if claimed.replace(event.table) != Some(event.table) {
-                    self.claims.claim(&target.table, &work.row.topic, event.table)?;
-                }
-                rows.push_change(index, record, target, is_new);
+        self.targets.visit_targets(&work.records, &work.writes, |index, event, target| {
+            if claimed.replace(event.table) != Some(event.table) {
+                self.claims.claim(&target.table, &work.row.topic, event.table)?;
             }
-        }
+
+            let is_new = matches!(event.operation, Operation::Read | Operation::Create) && work.copied.is_empty();
+            rows.push_change(index, &work.records[index], target, is_new);
+            Ok(())
+        })?;
+
         Ok(regroup(Batch { rows: &rows, records: &work.records }, 0..rows.len()))
     }
 
@@ -350,7 +348,7 @@ impl Store for SqlStore {
         &mut self,
         table: &TargetName,
         work_table: &TargetName,
-        record: &SinkRecord,
+        record: &Entry<'_>,
     ) -> Result<(), Failure> {
         self.fill_keys(&table_name(table), &table_name(work_table), record).await.map_err(match_failure)
     }
@@ -358,7 +356,7 @@ impl Store for SqlStore {
     async fn match_keys(
         &mut self,
         work_table: &TargetName,
-        records: &[SinkRecord],
+        records: &[Entry<'_>],
         indexes: &[usize],
     ) -> Result<bool, Failure> {
         self.delete_keys(&table_name(work_table), records, indexes).await.map_err(match_failure)
@@ -381,8 +379,8 @@ impl Store for SqlStore {
     }
 }
 
-fn may_skip_if_unstorable(record: &SinkRecord) -> bool {
-    read_event(record).ok().flatten().is_some_and(|event| event.may_skip_if_unstorable())
+fn may_skip_if_unstorable(record: &Entry<'_>) -> bool {
+    record.event().ok().flatten().is_some_and(|event| event.may_skip_if_unstorable())
 }
 
 fn in_work(mut failure: Failure, index: Option<usize>) -> Failure {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use connect_api::tables::{Difference, TableReporter, TableState};
-use connect_api::{Condition, HealthReporter, SchemaType, SinkRecord};
-use connect_change_events::{ChangeEvent, FieldType, InvalidDate, ShapeEvent, new_column_loss};
+use connect_api::{Condition, HealthReporter, SchemaType};
+use connect_change_events::{Entry, FieldType, InvalidDate, ShapeEvent, new_column_loss};
 use connect_sql::dialect::{Alteration, Origin};
 use connect_sql::table::TableDetails;
 use connect_sql::target_settings::INSERT_MODE;
@@ -131,8 +131,8 @@ impl Reports {
     }
 
     /// Reports that a table has been written, up to this record.
-    pub fn written(&self, target: &SinkTarget, record: &SinkRecord) {
-        let event = target.change.origin.and_then(|_| ChangeEvent::read(record).ok().flatten());
+    pub fn written(&self, target: &SinkTarget, record: &Entry<'_>) {
+        let event = target.change.origin.and_then(|_| record.event().ok().flatten());
         let is_copying = !target.change.is_definition && event.is_some_and(|event| event.is_within_snapshot());
         let state = if is_copying { TableState::Copying } else { TableState::Streaming };
 

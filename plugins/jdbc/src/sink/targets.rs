@@ -1,13 +1,14 @@
 //! Resolves the target of each record: the table and columns to which it is written. Records with the same topic and
 //! schemas share a target.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use connect_api::{ByteString, SchemaBuilder, SchemaRef, SinkRecord, Struct, Value};
+use connect_api::{ByteString, ConnectError, SchemaBuilder, SchemaRef, SinkRecord, Value};
 use connect_change_events::{
-    ChangeEvent, FieldType, KeyChange, Operation, Placeholder, SourceTable, Stamp, is_change_record, key_columns,
+    ChangeEvent, Entry, FieldType, Fields, KeyChange, Operation, Placeholder, SourceTable, Stamp, is_change_record,
+    key_columns,
 };
 use connect_sql::dialect::Origin;
 use connect_sql::{Result, SqlError, TableName, WriteAction};
@@ -17,8 +18,13 @@ use super::layout::{ColumnField, RecordMapping, RecordSchemas, RowLayout};
 use super::names::TableNameMapper;
 use super::settings::SinkSettings;
 
-/// The maximum number of cached targets, which bounds memory use if schemas keep changing.
-const MAX_CACHED_TARGETS: usize = 64;
+/// The maximum number of cached targets, which bounds memory use if topics or schemas keep changing.
+const MAX_CACHED_TARGETS: usize = 8192;
+/// The same for one topic, whose targets are searched in turn.
+const MAX_TOPIC_TARGETS: usize = 64;
+
+/// The targets for what an event deletes and for what it writes. An update without a key does both.
+type EventTargets = [Option<Arc<SinkTarget>>; 2];
 
 /// A destination table and the columns that records write to it.
 #[derive(Debug, PartialEq)]
@@ -78,13 +84,16 @@ impl SinkTarget {
 
 /// Reads a record in replicate mode. See [`ChangeEvent::read`].
 pub(super) fn read_event(record: &SinkRecord) -> Result<Option<ChangeEvent<'_>>> {
-    ChangeEvent::read(record).map_err(|error| {
-        let (setting, remedy) = match record.value.value {
-            Value::Struct(_) => ("transforms", "insert.mode=replicate needs events that nothing has unwrapped"),
-            _ => ("value.converter", "use a converter that provides schemas"),
-        };
-        SqlError::data(format!("{}; {remedy}", error.message())).with_setting(setting)
-    })
+    ChangeEvent::read(record).map_err(|error| unreadable(record, &error))
+}
+
+fn unreadable(record: &SinkRecord, error: &ConnectError) -> SqlError {
+    let (setting, remedy) = match record.value.value {
+        Value::Struct(_) => ("transforms", "insert.mode=replicate needs events that nothing has unwrapped"),
+        _ => ("value.converter", "use a converter that provides schemas"),
+    };
+
+    SqlError::data(format!("{}; {remedy}", error.message())).with_setting(setting)
 }
 
 /// Returns whether an event only announces a run of its source. Its columns may be outdated or missing.
@@ -92,13 +101,13 @@ pub(super) fn is_announcement(record: &SinkRecord, event: &ChangeEvent<'_>) -> b
     event.operation == Operation::Define && Stamp::of(record).is_some_and(|stamp| stamp.is_announcement())
 }
 
-fn origin(record: &SinkRecord, table: SourceTable<'_>) -> Origin {
+fn origin(record: &Entry<'_>, table: SourceTable<'_>) -> Origin {
     if table.is_postgres() {
         return Origin::Postgres;
     }
 
     // Debezium's events have no stamps.
-    if table.is_mysql() && Stamp::of(record).is_some() { Origin::MySql } else { Origin::Other }
+    if table.is_mysql() && record.stamp().is_some() { Origin::MySql } else { Origin::Other }
 }
 
 /// A cache of targets by topic and schemas.
@@ -109,7 +118,9 @@ pub(super) struct TargetCache {
     mapping: RecordMapping,
     placeholder: Placeholder,
     has_server_text: Arc<AtomicBool>,
-    entries: Vec<CacheEntry>,
+    /// By topic.
+    entries: HashMap<ByteString, Vec<CacheEntry>>,
+    entry_count: usize,
 }
 
 /// Everything about a record that determines its target, except for its topic.
@@ -121,7 +132,6 @@ struct Lookup<'a> {
 }
 
 struct CacheEntry {
-    topic: ByteString,
     key: Option<SchemaRef>,
     value: Option<SchemaRef>,
     source: Option<[String; 3]>,
@@ -136,7 +146,8 @@ impl TargetCache {
             mapping: settings.mapping.clone(),
             placeholder: settings.placeholder.clone(),
             has_server_text: settings.database.has_server_text.clone(),
-            entries: Vec::new(),
+            entries: HashMap::new(),
+            entry_count: 0,
         }
     }
 
@@ -160,7 +171,7 @@ impl TargetCache {
 
             let has_changed = if needs_alias { self.aliases.insert(name) } else { self.aliases.remove(&name) };
             if has_changed {
-                self.entries.clear();
+                self.clear();
             }
             if needs_alias {
                 table = alias;
@@ -174,7 +185,12 @@ impl TargetCache {
     /// Takes the tables that the sink has claimed, for a reader that claims none itself.
     pub fn set_claimed_tables(&mut self, tables: impl IntoIterator<Item = String>) {
         self.aliases = tables.into_iter().collect();
+        self.clear();
+    }
+
+    fn clear(&mut self) {
         self.entries.clear();
+        self.entry_count = 0;
     }
 
     fn table_for_source(&self, route: &str, source: SourceTable<'_>) -> Result<TableName> {
@@ -189,7 +205,7 @@ impl TargetCache {
     }
 
     /// Returns the target of a record, or an error if the record cannot be mapped to a table.
-    pub fn target_for(&mut self, record: &SinkRecord) -> Result<&Arc<SinkTarget>> {
+    pub fn target_for(&mut self, record: &SinkRecord) -> Result<Arc<SinkTarget>> {
         let schemas = self.mapping.schemas(record)?;
         let change = Change {
             is_captured: is_change_record(record),
@@ -205,20 +221,52 @@ impl TargetCache {
         self.find(record, Lookup { schemas, source: None, is_delete: schemas.value.is_none(), change })
     }
 
-    /// Returns the targets for what an event deletes and for what it writes. An update without a key does both.
-    pub fn targets_for_event(
+    /// Calls `visit` for each target of the change events at these indexes, with the index and the event.
+    pub fn visit_targets<'a>(
         &mut self,
-        record: &SinkRecord,
-        event: &ChangeEvent<'_>,
-    ) -> Result<[Option<Arc<SinkTarget>>; 2]> {
+        records: &'a [Entry<'a>],
+        indexes: &[usize],
+        mut visit: impl FnMut(usize, &ChangeEvent<'a>, &Arc<SinkTarget>) -> Result<()>,
+    ) -> Result<()> {
+        for run in indexes.chunk_by(|one, next| records[*one].shares_block(&records[*next])) {
+            // The rows of a block that agree in these properties have the same targets.
+            let mut known: Vec<((Operation, bool, &[usize]), EventTargets)> = Vec::new();
+
+            for &index in run {
+                let record = &records[index];
+                let Some(event) = record.event().map_err(|error| unreadable(record, &error))? else { continue };
+
+                let kind = record.block_row().map(|row| (event.operation, row.before.is_some(), row.omitted));
+                if let Some((_, targets)) = known.iter().find(|(known, _)| Some(*known) == kind) {
+                    targets.iter().flatten().try_for_each(|target| visit(index, &event, target))?;
+                    continue;
+                }
+
+                let targets = self.targets_for_entry(record, &event)?;
+                targets.iter().flatten().try_for_each(|target| visit(index, &event, target))?;
+
+                if known.len() < MAX_TOPIC_TARGETS {
+                    known.extend(kind.map(|kind| (kind, targets)));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the targets of a record that is not a block.
+    pub fn targets_for_event(&mut self, record: &SinkRecord, event: &ChangeEvent<'_>) -> Result<EventTargets> {
+        self.targets_for_entry(&record.into(), event)
+    }
+
+    fn targets_for_entry(&mut self, record: &Entry<'_>, event: &ChangeEvent<'_>) -> Result<EventTargets> {
         let is_definition = event.operation == Operation::Define;
-        let row_schema = if is_definition { event.row_schema() } else { event.after.map(Struct::schema) };
+        let row_schema = if is_definition { event.row_schema() } else { event.after.map(Fields::schema) };
         let defined_key = row_schema.filter(|_| is_definition).and_then(|row| defined_key(record, row));
 
-        let key = match &record.key.value {
-            Value::Null => defined_key.as_ref(),
-            Value::Struct(key) => Some(key.schema()),
-            _ => {
+        let key = match event.key {
+            Some(key) => Some(key.schema()),
+            None if !record.has_key() => defined_key.as_ref(),
+            None => {
                 let message = "the record key is not a struct; use a key converter that provides schemas";
                 return Err(SqlError::data(message).with_setting("key.converter"));
             }
@@ -229,7 +277,7 @@ impl TargetCache {
             (Operation::Update, None) => old_row,
             _ if !self.mapping.delete_enabled => None,
             (Operation::Truncate, _) => Some(RecordSchemas { key: None, value: None }),
-            (Operation::Delete, Some(_)) => Some(RecordSchemas { key, value: event.before.map(Struct::schema) }),
+            (Operation::Delete, Some(_)) => Some(RecordSchemas { key, value: event.old_row_schema() }),
             (Operation::Delete, None) => old_row,
             _ => None,
         };
@@ -240,7 +288,7 @@ impl TargetCache {
 
         let moves_row = !has_whole_rows && KeyChange::of(record).is_some();
         let may_omit = moves_row || (!has_whole_rows && event.operation == Operation::Update);
-        let omitted = event.after.filter(|_| may_omit).map_or(vec![], |row| self.placeholder.omitted(record, row));
+        let omitted = if may_omit { event.omitted(&self.placeholder).into_owned() } else { vec![] };
 
         let mut targets = [None, None];
         for (index, (schemas, omitted)) in [(deleted, vec![]), (written, omitted)].into_iter().enumerate() {
@@ -248,7 +296,7 @@ impl TargetCache {
 
             let change = Change { is_captured: true, origin, omitted, moves_row, is_definition };
             let lookup = Lookup { schemas, source: Some(event.table), is_delete: index == 0, change };
-            targets[index] = Some(self.find(record, lookup)?.clone());
+            targets[index] = Some(self.find(record, lookup)?);
         }
         Ok(targets)
     }
@@ -258,30 +306,45 @@ impl TargetCache {
         self.table_for_source(&record.topic, ChangeEvent::read(record).ok()??.table).ok()
     }
 
-    fn find(&mut self, record: &SinkRecord, lookup: Lookup<'_>) -> Result<&Arc<SinkTarget>> {
+    fn find(&mut self, record: &SinkRecord, lookup: Lookup<'_>) -> Result<Arc<SinkTarget>> {
         let source = lookup.source.map(name_parts);
         let is_same = |entry: &CacheEntry| {
-            entry.topic == record.topic
-                && entry.target.is_delete == lookup.is_delete
+            entry.target.is_delete == lookup.is_delete
                 && entry.target.change == lookup.change
                 && entry.source.as_ref().map(|parts| parts.each_ref().map(String::as_str)) == source
                 && lookup.schemas == RecordSchemas { key: entry.key.as_ref(), value: entry.value.as_ref() }
         };
 
-        match self.entries.iter().position(is_same) {
+        let found = self.entries.get_mut(&record.topic).and_then(|entries| {
+            let index = entries.iter().position(is_same)?;
+
             // Move the entry to the front, because the next record usually has the same target.
-            Some(index) => {
-                self.entries.swap(0, index);
-                adopt(&mut self.entries[0].key, lookup.schemas.key);
-                adopt(&mut self.entries[0].value, lookup.schemas.value);
-            }
-            None => {
-                let entry = self.build_entry(record, lookup)?;
-                self.entries.truncate(MAX_CACHED_TARGETS - 1);
-                self.entries.insert(0, entry);
-            }
+            entries.swap(0, index);
+            adopt(&mut entries[0].key, lookup.schemas.key);
+            adopt(&mut entries[0].value, lookup.schemas.value);
+            Some(entries[0].target.clone())
+        });
+
+        match found {
+            Some(target) => Ok(target),
+            None => self.insert(record, lookup),
         }
-        Ok(&self.entries[0].target)
+    }
+
+    fn insert(&mut self, record: &SinkRecord, lookup: Lookup<'_>) -> Result<Arc<SinkTarget>> {
+        let entry = self.build_entry(record, lookup)?;
+        let target = entry.target.clone();
+
+        if self.entry_count == MAX_CACHED_TARGETS {
+            self.clear();
+        }
+
+        let entries = self.entries.entry(record.topic.clone()).or_default();
+        self.entry_count += usize::from(entries.len() < MAX_TOPIC_TARGETS);
+
+        entries.truncate(MAX_TOPIC_TARGETS - 1);
+        entries.insert(0, entry);
+        Ok(target)
     }
 
     fn build_entry(&self, record: &SinkRecord, lookup: Lookup<'_>) -> Result<CacheEntry> {
@@ -301,7 +364,6 @@ impl TargetCache {
         }
 
         Ok(CacheEntry {
-            topic: record.topic.clone(),
             key: schemas.key.cloned(),
             value: schemas.value.cloned(),
             source: source.map(|source| name_parts(source).map(str::to_owned)),

@@ -3,6 +3,8 @@
 //!
 //! Each partition is written on its own. One that cannot be written is rewound to its first unwritten record and
 //! paused, so its records wait in the topic. After a delay it is resumed, which tries them again.
+//!
+//! Blocks are expanded to change events, so several records may have the same offset.
 
 mod recopy;
 
@@ -13,8 +15,10 @@ use std::time::{Duration, Instant};
 
 use connect_api::sink::Offsets;
 use connect_api::tables::{Difference, TableState};
-use connect_api::{SinkRecord, SinkTaskContext, TopicPartition};
-use connect_change_events::{ChangeEvent, CopyMarker, Operation, ShapeEvent, is_own_table};
+use connect_api::{ConnectError, SinkRecord, SinkTaskContext, TopicPartition};
+use connect_change_events::{
+    ChangeEvent, CopyMarker, Entry, Operation, ShapeEvent, Stamp, expand_blocks, is_own_table,
+};
 use connect_positions::{retry_delay, supersede};
 use connect_sql::failure::waiting_status;
 use connect_sql::login::JDBC_LOGIN;
@@ -44,6 +48,9 @@ pub(super) struct Replication {
     recopies: Recopies,
     backoff: Duration,
     waits: BTreeMap<TopicPartition, Wait>,
+    /// The offset and the stamp of the event for which a table without a key waits. The earlier rows of its block must
+    /// not be written again with each retry.
+    rejected_rows: HashMap<TopicPartition, (i64, Stamp)>,
 }
 
 /// A partition with records that could not be written.
@@ -82,6 +89,7 @@ impl Replication {
             writer,
             claims,
             waits: BTreeMap::new(),
+            rejected_rows: HashMap::new(),
         }
     }
 
@@ -101,6 +109,8 @@ impl Replication {
     }
 
     pub fn close(&mut self, partitions: &[TopicPartition]) {
+        self.rejected_rows.retain(|partition, _| !partitions.contains(partition));
+
         for wait in partitions.iter().filter_map(|partition| self.waits.remove(partition)) {
             self.context.health().tables().remove(&wait.table);
         }
@@ -118,6 +128,10 @@ impl Replication {
     pub async fn put(&mut self, records: &[SinkRecord]) -> connect_api::Result<()> {
         self.claims.reload_if_due(&mut self.writer.reports.generated).await;
         self.recopies.load().await?;
+
+        // The worker skips no records after an error of this kind.
+        let unreadable = |error: ConnectError| ConnectError::config(error.to_string());
+        let records = expand_blocks(records, usize::MAX, self.targets.placeholder()).map_err(unreadable)?;
 
         let mut groups = Groups::new();
         for run in records.chunk_by(|one, next| one.original == next.original) {
@@ -294,6 +308,8 @@ impl Replication {
         let earlier_wait = self.waits.get(partition).filter(|wait| matches!(wait.state, WaitState::Conflicts(_)));
         let mut rewind_to = earlier_wait.map_or(i64::MAX, |wait| wait.offset);
 
+        self.drop_written_rows(partition, &mut records);
+
         let mut conflicts = self.take_conflicts(partition, &mut records);
         let is_recopying = self.recopies.is_active(&partition.topic);
         let limit = if is_recopying { RECOPY_CONFLICTS_MAX } else { CONFLICTS_MAX };
@@ -317,9 +333,14 @@ impl Replication {
                 self.begin_wait(&record, rewind_to, WaitState::Scanning, error, started).await;
                 return Ok(None);
             } else if !is_conflict && !self.skip(&record, &error)? {
+                if let Some(stamp) = Stamp::of(&record).filter(|_| record.key.value.is_null()) {
+                    self.rejected_rows.insert(partition.clone(), (record.original_offset, stamp));
+                }
                 return self.pause(&record, rewind_to, error, started).await;
             }
         }
+
+        self.rejected_rows.remove(partition);
 
         match (conflicts.first().cloned(), conflict_error, self.waits.get_mut(partition)) {
             (Some(first), Some(error), _) => {
@@ -329,6 +350,18 @@ impl Replication {
             _ => self.end_wait(partition),
         }
         Ok(None)
+    }
+
+    fn drop_written_rows(&self, partition: &TopicPartition, records: &mut Cow<'_, [SinkRecord]>) {
+        let Some((offset, rejected)) = self.rejected_rows.get(partition) else { return };
+
+        let precedes = |stamp: Stamp| stamp.run == rejected.run && stamp.sequence < rejected.sequence;
+        let is_written =
+            |record: &SinkRecord| record.original_offset == *offset && Stamp::of(record).is_some_and(precedes);
+
+        if records.iter().any(is_written) {
+            records.to_mut().retain(|record| !is_written(record));
+        }
     }
 
     /// Takes the records that are set aside, without those that `records` supersede. If they are due for a retry, they
@@ -363,7 +396,8 @@ impl Replication {
         let mut rows = BatchRows::with_capacity(records.len());
         let built = self.build_rows(records, &mut rows);
 
-        let batch = Batch { rows: &rows, records };
+        let entries = Entry::all(records);
+        let batch = Batch { rows: &rows, records: &entries };
         let mut splitter = BatchSplitter::new(rows.len());
         while let Some(chunk) = splitter.next() {
             let result = match outage {

@@ -65,7 +65,7 @@ struct SinkDatabase {
 impl SinkDatabase {
     fn target_of(&mut self, record: &SinkRecord) -> Result<Arc<SinkTarget>> {
         if !self.replicates {
-            return Ok(self.targets.target_for(record)?.clone());
+            return Ok(self.targets.target_for(record)?);
         }
 
         let ignored = || ConnectError::data("the sink ignores its records");

@@ -84,7 +84,7 @@ pub(super) fn keys<'a>(product: Product, batch: Batch<'a>, columns: &[&Column]) 
         let bindings: Vec<_> = pairs.map(|(field, column)| Binding::new(product, field, column)).collect();
 
         for row in run {
-            for (binding, value) in bindings.iter().zip(layout.row(batch.record(row), None)) {
+            for (binding, value) in bindings.iter().zip(layout.entry_row(batch.record(row), None)) {
                 keys.push(key_value(binding, value)?);
             }
         }

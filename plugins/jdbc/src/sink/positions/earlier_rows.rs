@@ -1,6 +1,7 @@
 //! Keeps the keys that a table had before its copy began in a work table, until the source has sent each of them.
 
-use connect_api::{SinkRecord, Value};
+use connect_api::Value;
+use connect_change_events::Entry;
 use connect_positions::{Failure, FailureKind};
 use connect_sql::{
     Column, Database, Dialect, ErrorReason, Product, Result, Select, SqlError, Table, TableName, Write, WriteAction,
@@ -8,12 +9,11 @@ use connect_sql::{
 
 use super::SqlStore;
 use crate::sink::batch::{Batch, BatchRows};
-use crate::sink::targets::read_event;
 use crate::sink::work_table::{self, copied_columns, copied_fields, existing_table, names};
 
 impl SqlStore {
     /// Replaces the work table's rows with the target's keys. The record names the key columns.
-    pub(super) async fn fill_keys(&mut self, target: &TableName, work: &TableName, record: &SinkRecord) -> Result<()> {
+    pub(super) async fn fill_keys(&mut self, target: &TableName, work: &TableName, record: &Entry<'_>) -> Result<()> {
         let rows = self.key_rows(std::slice::from_ref(record), &[0])?;
         let batch = Batch { rows: &rows, records: &[] };
         let fields: Vec<String> = (0..rows.len()).flat_map(|row| copied_fields(batch.target(row))).cloned().collect();
@@ -51,7 +51,7 @@ impl SqlStore {
     pub(super) async fn delete_keys(
         &mut self,
         work: &TableName,
-        records: &[SinkRecord],
+        records: &[Entry<'_>],
         indexes: &[usize],
     ) -> Result<bool> {
         let rows = self.key_rows(records, indexes)?;
@@ -78,17 +78,13 @@ impl SqlStore {
         is_empty(database, &table).await
     }
 
-    fn key_rows(&mut self, records: &[SinkRecord], indexes: &[usize]) -> Result<BatchRows> {
+    fn key_rows(&mut self, records: &[Entry<'_>], indexes: &[usize]) -> Result<BatchRows> {
         let mut rows = BatchRows::with_capacity(indexes.len());
 
-        for &index in indexes {
-            let record = &records[index];
-            let Some(event) = read_event(record)? else { continue };
-
-            for target in self.targets.targets_for_event(record, &event)?.iter().flatten() {
-                rows.push(index, record, target);
-            }
-        }
+        self.targets.visit_targets(records, indexes, |index, _, target| {
+            rows.push(index, &records[index], target);
+            Ok(())
+        })?;
         Ok(rows)
     }
 }

@@ -2,7 +2,8 @@
 
 use std::borrow::Cow;
 
-use connect_api::{SinkRecord, Value};
+use connect_api::Value;
+use connect_change_events::Entry;
 use connect_positions::{Failure, FailureKind, Recopy, Row};
 use connect_sql::failure::waiting_status;
 use connect_sql::write::Prelude;
@@ -12,7 +13,6 @@ use super::{SqlStore, table_name};
 use crate::sink::batch::{Batch, BatchRows};
 use crate::sink::claims::check_sole_writer;
 use crate::sink::settings::DELETE_STALE_ROWS;
-use crate::sink::targets::read_event;
 use crate::sink::work_table::{self, Sweep, copied_columns, copied_fields, existing_table, names, read_table};
 
 /// The rows of one statement for a work table.
@@ -38,7 +38,7 @@ impl CopiedRows {
 
 impl SqlStore {
     /// Creates the work table unless it exists, and returns the statement that empties it.
-    pub(super) async fn begin_recopy(&mut self, recopy: &Recopy, marker: &SinkRecord) -> Result<String, Failure> {
+    pub(super) async fn begin_recopy(&mut self, recopy: &Recopy, marker: &Entry<'_>) -> Result<String, Failure> {
         let rows = self.rows_of_copy(recopy, std::slice::from_ref(marker), &[0]).map_err(recopy_failure)?;
         let batch = Batch { rows: &rows, records: &[] };
         let fields: Vec<String> = (0..rows.len()).flat_map(|row| copied_fields(batch.target(row))).cloned().collect();
@@ -61,7 +61,7 @@ impl SqlStore {
     pub(super) async fn copied_rows(
         &mut self,
         recopy: &Recopy,
-        records: &[SinkRecord],
+        records: &[Entry<'_>],
         indexes: &[usize],
     ) -> Result<Vec<CopiedRows>, Failure> {
         let rows = self.rows_of_copy(recopy, records, indexes).map_err(recopy_failure)?;
@@ -129,7 +129,7 @@ impl SqlStore {
         let add_key = if recopy.has_key { self.writer.tables.missing_key(database, &target, key).await? } else { None };
         self.writer.tables.reset(&table_name(&recopy.table));
 
-        if !Sweep::is_worthwhile(database, row.next_offset - recopy.begin) {
+        if !Sweep::is_worthwhile(database, recopy.event_count(row.next_offset)) {
             return finish(database, prelude, add_key).await.map_err(recopy_failure);
         }
 
@@ -154,25 +154,22 @@ impl SqlStore {
     fn rows_of_copy(
         &mut self,
         recopy: &Recopy,
-        records: &[SinkRecord],
+        records: &[Entry<'_>],
         indexes: &[usize],
     ) -> connect_sql::Result<BatchRows> {
         let mut rows = BatchRows::with_capacity(indexes.len());
 
-        for &index in indexes {
-            let record = &records[index];
-            let Some(event) = read_event(record)? else { continue };
-
-            for target in self.targets.targets_for_event(record, &event)?.iter().flatten() {
-                if target.is_delete && recopy.has_key {
-                    continue;
-                }
-                if target.is_truncation() || (target.layout.key_count() > 0) != recopy.has_key {
-                    return Err(altered());
-                }
-                rows.push(index, record, target);
+        self.targets.visit_targets(records, indexes, |index, _, target| {
+            if target.is_delete && recopy.has_key {
+                return Ok(());
             }
-        }
+            if target.is_truncation() || (target.layout.key_count() > 0) != recopy.has_key {
+                return Err(altered());
+            }
+
+            rows.push(index, &records[index], target);
+            Ok(())
+        })?;
         Ok(rows)
     }
 }

@@ -1,7 +1,7 @@
 //! Reads the target for a verification. A table's key must be its first columns.
 
-use connect_api::{Result, SinkRecord, Struct, Value, async_trait};
-use connect_change_events::{ChangeEvent, FieldType};
+use connect_api::{Result, SinkRecord, Value, async_trait};
+use connect_change_events::{ChangeEvent, FieldType, Fields};
 use connect_copy::{ColumnRule, ColumnType, ComparedField, Key, RowStream, Target, TargetLayout, TargetTable};
 use connect_positions::memory::MemoryStore;
 
@@ -40,7 +40,7 @@ impl Target for Reader {
     }
 }
 
-fn table_and_row(record: &SinkRecord) -> (&str, &Struct) {
+fn table_and_row(record: &SinkRecord) -> (&str, Fields<'_>) {
     let event = ChangeEvent::read(record).unwrap().unwrap();
 
     (event.table.name, event.after.unwrap())

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use connect_api::tables::{Difference, TableState};
 use connect_api::{SinkRecord, Value};
-use connect_change_events::Operation;
+use connect_change_events::{Entry, Operation};
 use connect_sql::{Database, ErrorReason, Result, SqlError, Write, WriteAction};
 
 use super::attempt::Attempt;
@@ -101,7 +101,8 @@ impl Recopy {
         let Some(last) = records.last() else { return Ok(()) };
 
         let rows = copied_rows(&self.attempt, sink, records)?;
-        let batch = Batch { rows: &rows, records };
+        let entries = Entry::all(records);
+        let batch = Batch { rows: &rows, records: &entries };
         let statements = sink.writer.statements(batch).await?;
 
         let values: Vec<_> = statements.iter().map(|rows| rows.values()).collect();
@@ -123,7 +124,8 @@ impl Recopy {
         let Some(last) = records.last() else { return Ok(()) };
 
         let rows = copied_rows(&self.attempt, sink, records)?;
-        let batch = Batch { rows: &rows, records };
+        let entries = Entry::all(records);
+        let batch = Batch { rows: &rows, records: &entries };
         let database = &sink.writer.database;
         let product = database.dialect().product;
         let table = work.follow(database, &self.attempt).await?;
