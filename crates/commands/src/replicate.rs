@@ -199,12 +199,12 @@ fn fetch_plan(
     is_dry_run: bool,
 ) -> Result<ReplicationPlan> {
     let name = if wanted.private_topics { "copy" } else { "replicate" };
-    let command = &if wanted.update { format!("{name} --update") } else { name.to_owned() };
+    let command = if wanted.update { format!("{name} --update") } else { name.to_owned() };
 
     let request = request.timeout(PLAN_TIMEOUT);
     let request = match is_dry_run {
         true => request.query("dryRun", true).repeatable(),
-        false => request.text_header(NOTE_HEADER, command),
+        false => request.text_header(NOTE_HEADER, &command),
     };
 
     client.fetch(&request).map_err(|error| match error {
@@ -215,7 +215,7 @@ fn fetch_plan(
             client.url()
         ),
         Error::Status { status: 400, message, .. } if is_dry_run => UsageError(message).into(),
-        error => cluster::explain_missing_extension(client, command, error),
+        error => cluster::explain_missing_extension(client, &command, error),
     })
 }
 
