@@ -1,6 +1,8 @@
 //! Runs the same steps for each pair of a source and a target. The two in memory join the worker only through its list
 //! of sources and targets.
 
+#[cfg(feature = "slow-tests")]
+mod blocks;
 mod memory;
 mod memory_source;
 mod memory_target;
@@ -13,15 +15,21 @@ use super::{Finished, run};
 use crate::support::node::{Setup, TestNode};
 
 macro_rules! pair {
-    (quick $(#[$attribute:meta])* $name:ident: $source:expr => $target:expr) => {
+    ($command:literal $(#[$attribute:meta])* $name:ident: $source:expr => $target:expr) => {
         #[tokio::test(flavor = "multi_thread")]
         $(#[$attribute])*
         async fn $name() {
-            check_pair(&$source, &$target).await;
+            check_pair($command, &$source, &$target).await;
         }
     };
+    (quick $($pair:tt)*) => {
+        pair!("replicate" $($pair)*);
+    };
     (slow $($pair:tt)*) => {
-        pair!(quick #[ignore = "slow: runs in .ci/full"] $($pair)*);
+        pair!("replicate" #[ignore = "slow: runs in .ci/full"] $($pair)*);
+    };
+    (blocks $($pair:tt)*) => {
+        pair!("copy" #[ignore = "slow: runs in .ci/full"] $($pair)*);
     };
 }
 
@@ -38,6 +46,15 @@ pair!(slow mysql_to_sqlite: sql::mysql() => sql::sqlite());
 pair!(slow #[cfg(feature = "iceberg")] memory_to_iceberg: memory_source::create() => sql::iceberg());
 pair!(slow #[cfg(feature = "iceberg")] postgres_to_iceberg: sql::postgres() => sql::iceberg());
 pair!(slow #[cfg(feature = "iceberg")] mysql_to_iceberg: sql::mysql() => sql::iceberg());
+
+pair!(blocks blocks_from_postgres_to_postgres: sql::postgres() => sql::postgres());
+pair!(blocks blocks_from_postgres_to_mariadb: sql::postgres() => sql::mariadb());
+pair!(blocks blocks_from_postgres_to_sqlite: sql::postgres() => sql::sqlite());
+pair!(blocks blocks_from_mysql_to_postgres: sql::mysql() => sql::postgres());
+pair!(blocks blocks_from_mysql_to_mysql: sql::mysql() => sql::mysql());
+pair!(blocks blocks_from_mysql_to_sqlite: sql::mysql() => sql::sqlite());
+pair!(blocks #[cfg(feature = "iceberg")] blocks_from_postgres_to_iceberg: sql::postgres() => sql::iceberg());
+pair!(blocks #[cfg(feature = "iceberg")] blocks_from_mysql_to_iceberg: sql::mysql() => sql::iceberg());
 
 /// The only table. It has the key `id` and the column `note`.
 const TABLE: &str = "orders";
@@ -66,7 +83,8 @@ trait TargetDatabase: Database {
     }
 }
 
-async fn check_pair(source: &dyn SourceDatabase, target: &dyn TargetDatabase) {
+/// `command` is `replicate` or `copy`.
+async fn check_pair(command: &str, source: &dyn SourceDatabase, target: &dyn TargetDatabase) {
     let registry = Registry::built_in()
         .with([memory_source::PLUGIN, memory_target::PLUGIN])
         .with_copy_source(&memory_source::MemorySource)
@@ -75,9 +93,11 @@ async fn check_pair(source: &dyn SourceDatabase, target: &dyn TargetDatabase) {
     let node = Setup::memory().launch_with(registry);
     node.ready().await;
 
-    let pair = Pair { node, source, target, table: source.create_table() };
+    let pair = Pair { command, node, source, target, table: source.create_table() };
     pair.first_copy_is_complete_after_the_wait().await;
-    pair.repeated_command_finds_the_recommended_settings().await;
+    if command == "replicate" {
+        pair.repeated_command_finds_the_recommended_settings().await;
+    }
     pair.changes_arrive().await;
     pair.repeated_copy_removes_stale_rows().await;
     pair.differences_are_found_and_repaired().await;
@@ -90,6 +110,7 @@ async fn check_pair(source: &dyn SourceDatabase, target: &dyn TargetDatabase) {
 const CHANGED_ROWS: [&str; 3] = ["2=paid", "3=new", "4=late"];
 
 struct Pair<'a> {
+    command: &'a str,
     node: TestNode,
     source: &'a dyn SourceDatabase,
     target: &'a dyn TargetDatabase,
@@ -163,7 +184,7 @@ impl Pair<'_> {
     }
 
     async fn replicate(&self, option: &str) -> Finished {
-        let command = ["replicate", &self.source.url(), &self.target.url(), "--name=shop", "--wait=1m", option];
+        let command = [self.command, &self.source.url(), &self.target.url(), "--name=shop", "--wait=1m", option];
 
         self.run(&[&command, self.target.options()].concat()).await
     }

@@ -127,3 +127,22 @@ async fn replicate_ends_without_a_snapshot_and_for_an_unreadable_table() {
     pipeline.copy.request_copy(&["keyless"]).await;
     replicate(&pipeline, &[]).await.expect(3, &["GRANT LOCK TABLES", "--exclude-tables"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: waits for two periodic catalog checks"]
+async fn periodic_check_finds_an_unlogged_table_with_and_without_a_free_connection() {
+    let pipeline = Pipeline::new(&[]).await;
+    pipeline.shop.run(TABLES);
+    pipeline.replicate(&[]).await;
+    pipeline.await_healthy().await;
+
+    for (table, connections_max) in [("beside", 0), ("within", 1)] {
+        pipeline.shop.run(&format!(
+            "SET sql_log_bin = 0; ALTER USER copier@'127.0.0.1' WITH MAX_USER_CONNECTIONS {connections_max}; \
+             CREATE TABLE {table}_stream (id int PRIMARY KEY)"
+        ));
+
+        let query = format!("SELECT count(*) FROM pg_tables WHERE tablename = '{table}_stream'");
+        pipeline.await_target(&query, "1").await;
+    }
+}

@@ -140,7 +140,7 @@ impl Run {
 
         for _ in 0..3 {
             self.pipeline.copy.request_copy(&[KEYED]).await;
-            self.await_events(self.pipeline.copy.topic_end(KEYED).await + 10).await;
+            self.await_events(self.pipeline.copy.event_count(KEYED).await + 10).await;
             self.step();
 
             for id in self.pipeline.shop.run(SESSIONS).lines() {
@@ -185,7 +185,7 @@ impl Run {
     }
 
     async fn purge_log(&mut self) {
-        let first_event = self.pipeline.copy.topic_end(KEYED).await;
+        let first_event = self.pipeline.copy.event_count(KEYED).await;
         self.pipeline.copy.worker.kill().await;
 
         self.pipeline.on_target(&traffic::damage()).unwrap();
@@ -216,7 +216,7 @@ impl Run {
     async fn await_events(&self, count: u64) {
         let copy = &self.pipeline.copy;
 
-        assert!(copy.reaches(async || copy.topic_end(KEYED).await >= count).await, "the source sends nothing");
+        assert!(copy.reaches(async || copy.event_count(KEYED).await >= count).await, "the source sends nothing");
     }
 
     async fn finish_copy(&self, traffic: Traffic) {
@@ -247,10 +247,22 @@ impl Run {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: runs in .ci/full"]
 async fn copy_ends_equal_and_healthy() {
-    check_seeds(100, Target::postgres).await;
+    check_seeds(100, Target::postgres, Format::Events).await;
 }
 
-async fn check_seeds(full_count: usize, target: fn() -> Target) {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: runs in .ci/full"]
+async fn copy_with_blocks_ends_equal_and_healthy() {
+    check_seeds(100, Target::postgres, Format::Blocks).await;
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Format {
+    Events,
+    Blocks,
+}
+
+async fn check_seeds(full_count: usize, target: fn() -> Target, format: Format) {
     let other_log = match is_mysql() {
         true => ["--gtid-mode=OFF", "--binlog-transaction-compression=ON"],
         false => ["--log-bin-compress=ON", "--binlog-checksum=NONE"],
@@ -259,6 +271,10 @@ async fn check_seeds(full_count: usize, target: fn() -> Target) {
     for seeds in seed_batches(rounds((8, full_count)) as u64) {
         let options = if seeds.start == 0 { &[][..] } else { &other_log };
 
-        Run::new(seeds, options, target()).await.check().await;
+        let mut run = Run::new(seeds, options, target()).await;
+        if format == Format::Blocks {
+            run.pipeline.copy.use_blocks();
+        }
+        run.check().await;
     }
 }

@@ -84,6 +84,13 @@ impl Run {
         run
     }
 
+    async fn with_blocks(seeds: Range<u64>) -> Run {
+        let mut run = Run::managed(seeds).await;
+
+        run.pipeline.copy.use_blocks();
+        run
+    }
+
     async fn check(mut self, options: &[String], stages: &[Stage]) -> Verdict {
         let start = Instant::now();
         self.interrupt_first_snapshot(options).await?;
@@ -113,7 +120,7 @@ impl Run {
         self.pipeline.replicate(&[options, &own_options[..]].concat()).await;
 
         let traffic = self.start_traffic();
-        assert!(self.pipeline.copy.reaches(async || self.pipeline.copy.topic_end(LARGE).await > 40).await);
+        assert!(self.pipeline.copy.reaches(async || self.pipeline.copy.event_count(LARGE).await > 40).await);
         self.pipeline.copy.worker.kill().await;
 
         self.pipeline.write(&for_each_table("DELETE FROM @ WHERE id % 20 = 10;"));
@@ -136,7 +143,7 @@ impl Run {
         // An update moves its row only if the page is full.
         self.pipeline.write(&format!("VACUUM FULL {LARGE}; VACUUM FULL {HOT}"));
         self.pipeline.target.write(&for_each_table(DAMAGE)).await;
-        let first_event = self.pipeline.copy.topic_end(HOT).await;
+        let first_offset = self.pipeline.copy.topic_end(HOT).await;
 
         self.pipeline.copy.request_copy(&TABLES).await;
         let traffic = self.start_traffic();
@@ -145,7 +152,7 @@ impl Run {
         self.move_unread_rows();
 
         self.finish_copy(traffic).await?;
-        check_order(&self.pipeline, HOT, first_event).await
+        check_order(&self.pipeline, HOT, first_offset).await
     }
 
     /// Copies a table after a transaction has been streamed, but before other sessions can see it. While the copy waits
@@ -167,8 +174,9 @@ impl Run {
         }
 
         let pipeline = &self.pipeline;
-        let first_event = pipeline.copy.topic_end(QUIET).await;
-        let has_rows = async || pipeline.copy.topic_end(QUIET).await > first_event + 30;
+        let first_offset = pipeline.copy.topic_end(QUIET).await;
+        let first_event = pipeline.copy.event_count(QUIET).await;
+        let has_rows = async || pipeline.copy.event_count(QUIET).await > first_event + 30;
 
         pipeline.copy.request_copy(&[QUIET]).await;
         assert!(pipeline.copy.reaches(async || pipeline.copy.is_copying(QUIET).await || has_rows().await).await);
@@ -185,11 +193,11 @@ impl Run {
 
         let traffic = self.start_traffic();
         self.finish_copy(traffic).await?;
-        check_order(&self.pipeline, QUIET, first_event).await
+        check_order(&self.pipeline, QUIET, first_offset).await
     }
 
     async fn lose_slot(&mut self) -> Verdict {
-        let first_event = self.pipeline.copy.topic_end(QUIET).await;
+        let first_event = self.pipeline.copy.event_count(QUIET).await;
 
         self.pipeline.copy.worker.kill().await;
         self.pipeline.source.drop_slot().await;
@@ -202,7 +210,7 @@ impl Run {
 
         self.pipeline.copy.start_worker().await;
         let is_recovering = async || match self.pipeline.is_managed {
-            true => self.pipeline.copy.topic_end(QUIET).await > first_event + 30,
+            true => self.pipeline.copy.event_count(QUIET).await > first_event + 30,
             false => self.pipeline.copy.take_proposed_action().await,
         };
         assert!(self.pipeline.copy.reaches(is_recovering).await);
@@ -219,9 +227,9 @@ impl Run {
     }
 
     async fn await_partial_copy(&self) {
-        let start = self.pipeline.copy.topic_end(QUIET).await;
+        let start = self.pipeline.copy.event_count(QUIET).await;
         let has_begun = async || {
-            self.pipeline.copy.topic_end(QUIET).await > start + 30 || self.pipeline.copy.is_only_streaming().await
+            self.pipeline.copy.event_count(QUIET).await > start + 30 || self.pipeline.copy.is_only_streaming().await
         };
 
         assert!(self.pipeline.copy.reaches(has_begun).await, "the copy did not begin");

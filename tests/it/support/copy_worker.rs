@@ -1,7 +1,9 @@
 //! Operates a copy named `copy` from any source, through the command line and the REST API.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -20,6 +22,9 @@ pub struct CopyWorker {
     pub worker: Worker,
     /// The schema or database of the source's tables.
     schema: String,
+    writes_blocks: bool,
+    /// For each table with blocks, the offset up to which its events have been counted, and their number.
+    counted_events: Mutex<HashMap<String, (u64, u64)>>,
     _store: TempDir,
 }
 
@@ -39,7 +44,18 @@ impl CopyWorker {
         worker.environment.push(("FAILPOINTS", failpoints.to_owned()));
         worker.start();
 
-        CopyWorker { worker, schema: schema.to_owned(), _store: store }
+        CopyWorker {
+            worker,
+            schema: schema.to_owned(),
+            writes_blocks: false,
+            counted_events: Mutex::default(),
+            _store: store,
+        }
+    }
+
+    /// Makes [`CopyWorker::create_copy`] run `copy` instead of `replicate`.
+    pub fn use_blocks(&mut self) {
+        self.writes_blocks = true;
     }
 
     /// Runs a command against the worker.
@@ -49,7 +65,8 @@ impl CopyWorker {
 
     /// Creates the connectors, without waiting for the copy.
     pub async fn create_copy(&self, source_url: &str, target_url: &str, options: &[&str]) {
-        let command = ["replicate", source_url, target_url, "--yes", "--wait=0s", "--name=copy"];
+        let name = if self.writes_blocks { "copy" } else { "replicate" };
+        let command = [name, source_url, target_url, "--yes", "--wait=0s", "--name=copy"];
         let finds_topics = ["--sink-setting=consumer.override.metadata.max.age.ms=200"];
 
         let output = self.run(&[&command, options, &finds_topics].concat()).await;
@@ -133,26 +150,59 @@ impl CopyWorker {
     }
 
     pub async fn topic_end(&self, table: &str) -> u64 {
-        self.records(table, "limit=1").await["ends"][0].as_u64().unwrap_or(0)
+        self.end_of(&self.topic(table)).await
+    }
+
+    /// Returns the number of events in a table's topic, where each row of a block counts as one.
+    pub async fn event_count(&self, table: &str) -> u64 {
+        if !self.writes_blocks {
+            return self.topic_end(table).await;
+        }
+
+        let (offset, earlier) = self.counted_events.lock().get(table).copied().unwrap_or_default();
+        let events = self.events_with_offsets(table, offset).await;
+        let next_offset = events.last().map_or(offset, |(last, _)| last + 1);
+        let count = earlier + events.len() as u64;
+
+        self.counted_events.lock().insert(table.to_owned(), (next_offset, count));
+        count
     }
 
     /// Returns the JSON events of a table from an offset on. Other formats are skipped.
-    pub async fn events(&self, table: &str, mut offset: u64) -> Vec<Value> {
-        let end = self.topic_end(table).await;
+    pub async fn events(&self, table: &str, offset: u64) -> Vec<Value> {
+        self.events_with_offsets(table, offset).await.into_iter().map(|(_, event)| event).collect()
+    }
+
+    /// The rows of a block share its offset.
+    pub async fn events_with_offsets(&self, table: &str, offset: u64) -> Vec<(u64, Value)> {
+        self.topic_events(&self.topic(table), offset).await
+    }
+
+    pub async fn topic_events(&self, topic: &str, mut offset: u64) -> Vec<(u64, Value)> {
+        let parse =
+            |record: &Value| Some((record["offset"].as_u64()?, serde_json::from_str(record["value"].as_str()?).ok()?));
+        let end = self.end_of(topic).await;
         let mut events = Vec::new();
 
         while offset < end {
-            let page = self.records(table, &format!("limit=1000&from={offset}")).await;
-            let values = page["records"].as_array().unwrap().iter().filter_map(|record| record["value"].as_str());
+            let page = self.records(topic, &format!("limit=1000&from={offset}")).await;
 
-            events.extend(values.filter_map(|value| serde_json::from_str::<Value>(value).ok()));
+            events.extend(page["records"].as_array().unwrap().iter().filter_map(parse));
             offset = page["next"][0].as_u64().unwrap();
         }
         events
     }
 
-    async fn records(&self, table: &str, query: &str) -> Value {
-        self.get(&format!("/topics/copy.{}/records?{query}", self.qualified(table))).await
+    async fn end_of(&self, topic: &str) -> u64 {
+        self.records(topic, "limit=1").await["ends"][0].as_u64().unwrap_or(0)
+    }
+
+    async fn records(&self, topic: &str, query: &str) -> Value {
+        self.get(&format!("/topics/{topic}/records?{query}")).await
+    }
+
+    fn topic(&self, table: &str) -> String {
+        format!("copy.{}", self.qualified(table))
     }
 
     fn qualified(&self, table: &str) -> String {

@@ -59,8 +59,13 @@ pub(super) fn iceberg() -> SqlDatabase {
 }
 
 impl SqlDatabase {
-    fn run(&self, sql: &str) {
+    pub(super) fn run(&self, sql: &str) {
         (self.execute)(sql).unwrap_or_else(|error| panic!("{sql}: {error}"));
+    }
+
+    /// Returns the schema of a source's tables.
+    pub(super) fn schema(&self) -> &'static str {
+        if self.url.starts_with("postgres:") { "public" } else { "shop" }
     }
 }
 
@@ -86,8 +91,7 @@ impl SourceDatabase for SqlDatabase {
     fn create_table(&self) -> String {
         self.run(&format!("CREATE TABLE {TABLE} (id bigint PRIMARY KEY, note text)"));
 
-        let schema = if self.url.starts_with("postgres:") { "public" } else { "shop" };
-        format!("{schema}.{TABLE}")
+        format!("{}.{TABLE}", self.schema())
     }
 }
 

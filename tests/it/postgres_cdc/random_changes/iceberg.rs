@@ -33,3 +33,11 @@ async fn managed_copy_ends_equal_and_healthy() {
         check(Run::managed(seeds).await).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: runs in .ci/full"]
+async fn copy_with_blocks_ends_equal_and_healthy() {
+    for seeds in seed_batches(rounds((8, 50)) as u64) {
+        check(Run::with_blocks(seeds).await).await;
+    }
+}
