@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::definition::text_header;
 
 const HEADER: &str = "__shape";
+const LARGE_SNAPSHOT_HEADER: &str = "__large_snapshot";
 const VERSION_PREFIX: &str = "v1_";
 
 /// The subject of a definition event that is not a marker.
@@ -49,6 +50,16 @@ impl ShapeEvent {
         // The default header converter would parse plain JSON, and damage its strings.
         definition.headers.push(text_header(HEADER, &format!("{VERSION_PREFIX}{}", URL_SAFE_NO_PAD.encode(json))));
     }
+}
+
+/// Notes in the event with a table's shape that the initial snapshot is expected to send many of its rows next.
+pub fn announce_large_snapshot(definition: &mut Record) {
+    definition.headers.push(text_header(LARGE_SNAPSHOT_HEADER, "true"));
+}
+
+/// See [`announce_large_snapshot`].
+pub fn announces_large_snapshot(definition: &Record) -> bool {
+    definition.headers.iter().any(|header| &*header.key == LARGE_SNAPSHOT_HEADER)
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

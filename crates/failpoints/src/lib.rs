@@ -74,6 +74,8 @@ failpoints! {
     FileCleanup "file.cleanup" "before old commit log entries are deleted"
     IcebergCommit "iceberg.commit" "after the files of an Iceberg snapshot are written, before it is committed"
     IcebergCommitted "iceberg.committed" "after an Iceberg snapshot is committed"
+    KeyBuild "key.build" "after a table has the rows of its initial snapshot, before its primary key is built"
+    KeyBuilt "key.built" "after a primary key is committed with the position"
     GroupChange "group.change" "before consumer group offsets are altered on request"
     GroupChanged "group.changed" "after consumer group offsets are altered, before their stored copies are updated"
     DeadLetterWrite "dead_letter.write" "before a bad record is sent to the dead letter queue"

@@ -23,6 +23,12 @@ pub enum Alteration {
     },
     /// The table may not exist.
     Drop(TargetName),
+    /// Builds a [deferred](Reshape::defers_key) key, unless the table has one or does not exist.
+    AddKey {
+        table: TargetName,
+        /// The source's names of the columns.
+        key: Vec<String>,
+    },
 }
 
 /// Creates a table, or makes it match a shape. The work's first record is the definition event.
@@ -32,6 +38,8 @@ pub struct Reshape {
     pub previous: Option<Arc<AppliedShape>>,
     /// Whether the table will be copied again, so that this change may leave its rows wrong or remove them.
     pub may_lose_rows: bool,
+    /// Whether the table is new, and may be created without its key. An [`Alteration::AddKey`] follows its first rows.
+    pub defers_key: bool,
 }
 
 /// What the target remembers of the last shape. The copy owns these columns and constraints, and no others.

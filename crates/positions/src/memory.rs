@@ -28,13 +28,15 @@ pub struct Contents {
 #[derive(Debug, Clone)]
 pub struct MemoryTable {
     pub identity: u64,
+    /// Whether its key is [deferred](crate::Reshape::defers_key), so that no row replaces another.
+    pub lacks_key: bool,
     /// Each row with its record key, which is null if the table has none.
     pub rows: Vec<(Value, Struct)>,
 }
 
 impl Default for MemoryTable {
     fn default() -> Self {
-        MemoryTable { identity: fastrand::u64(..), rows: Vec::new() }
+        MemoryTable { identity: fastrand::u64(..), lacks_key: false, rows: Vec::new() }
     }
 }
 
@@ -53,7 +55,7 @@ impl MemoryTable {
             key => row.0 == *key,
         };
 
-        let found = self.rows.iter().position(is_old_row);
+        let found = self.rows.iter().position(is_old_row).filter(|_| !self.lacks_key);
         if event.operation == Operation::Truncate {
             self.rows.clear();
         } else if let Some(index) = found {
@@ -64,6 +66,16 @@ impl MemoryTable {
             self.rows.push((key.clone(), row.to_struct()?));
         }
         Ok(found.is_some())
+    }
+
+    fn add_key(&mut self) -> Result<(), Failure> {
+        let is_repeated = |(index, row): (usize, &(Value, Struct))| self.rows[..index].iter().any(|it| it.0 == row.0);
+        if self.rows.iter().enumerate().any(is_repeated) {
+            return Err(failure(FailureKind::Blocked, "two rows have the same key"));
+        }
+
+        self.lacks_key = false;
+        Ok(())
     }
 
     fn has_duplicate(&self, column: &str) -> bool {
@@ -85,7 +97,12 @@ impl Contents {
         }
 
         match &work.alteration {
-            Some(Alteration::Reshape(reshape)) => _ = self.tables.entry(reshape.table.name.clone()).or_default(),
+            Some(Alteration::Reshape(reshape)) => {
+                self.tables.entry(reshape.table.name.clone()).or_default().lacks_key = reshape.defers_key;
+            }
+            Some(Alteration::AddKey { table, .. }) => {
+                self.tables.get_mut(&table.name).map_or(Ok(()), MemoryTable::add_key)?;
+            }
             Some(Alteration::Rename { from, to }) => {
                 let table = self.tables.remove(&from.name).filter(|_| !self.tables.contains_key(&to.name));
                 let table = table.ok_or_else(|| failure(FailureKind::Blocked, "the table cannot be renamed"))?;

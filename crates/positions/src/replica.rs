@@ -6,6 +6,7 @@
 mod check;
 mod earlier_rows;
 mod handover;
+mod late_key;
 mod partition;
 mod predecessor;
 mod shape_memos;
@@ -49,6 +50,8 @@ pub struct Settings {
     /// Whether an emptied row causes no doubt, unless the consumer group is ahead of the row's offset.
     pub allows_rewinds: bool,
     pub checks_while_idle: bool,
+    /// Whether a large table that the sink creates gets its key after the rows of the initial snapshot.
+    pub defers_keys: bool,
     pub placeholder: Placeholder,
     /// The shortest delay before a retry.
     pub backoff: Duration,
@@ -65,6 +68,7 @@ impl Settings {
             follows_shapes: false,
             allows_rewinds: false,
             checks_while_idle: true,
+            defers_keys: false,
             placeholder: Placeholder::new(Placeholder::DEFAULT),
             backoff: Duration::from_secs(1),
             conflicts_max: 1000,

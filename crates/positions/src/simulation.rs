@@ -2,6 +2,7 @@
 //!
 //! `CONNECT_NODE_COPY_SEEDS` sets the number of seeds.
 
+mod late_key;
 mod lost_state;
 mod renames;
 mod sink;

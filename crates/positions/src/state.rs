@@ -37,6 +37,9 @@ pub(crate) struct State {
     /// Identifies the store that has the topic, if that is an embedded one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub embedded_store: Option<u32>,
+    /// Set while its first table, which was created without its key, has yet to get it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing_key: Option<MissingKey>,
     /// Where reading continues, if a transaction has ended inside a block. It only counts at the stored row's offset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_row: Option<RowOffset>,
@@ -54,6 +57,7 @@ impl State {
             repaired: BTreeMap::new(),
             max_timestamp: None,
             embedded_store: None,
+            missing_key: None,
             next_row: None,
         }
     }
@@ -65,6 +69,18 @@ impl State {
     pub fn encode(&self) -> String {
         serde_json::to_string(self).expect("all map keys are strings")
     }
+}
+
+/// How far the initial snapshot of a table without its key has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum MissingKey {
+    /// Rows are expected, but the table may turn out to have no more.
+    Expecting,
+    /// More rows are known to follow.
+    Loading,
+    /// The key has to be built before any further record is written.
+    Due,
 }
 
 /// What preceded the records that the state covers.

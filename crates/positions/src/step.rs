@@ -1,6 +1,7 @@
 //! Decides what one transaction does with the next records of a partition.
 
 mod keyless;
+mod late_key;
 mod shapes;
 
 use std::borrow::Cow;
@@ -72,6 +73,7 @@ impl Planner<'_> {
             expected_token: progress.row.token,
             records: Cow::Borrowed(records),
             existing: existing.collect(),
+            lacks_key: progress.state.missing_key.is_some(),
             ..Work::default()
         };
 
@@ -136,6 +138,10 @@ impl Planner<'_> {
             }
             _ => None,
         };
+
+        if is_new && !late_key::admits(&mut step.progress.state, event) {
+            return false;
+        }
 
         let is_alone = event.is_some_and(|event| match event.change.operation {
             Operation::Define => match ShapeEvent::of(record) {

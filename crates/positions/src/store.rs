@@ -70,6 +70,8 @@ pub struct Work<'a> {
     pub existing: Vec<TargetName>,
     /// Whether its tables follow stated shapes, so that the store need not guess their structure from records.
     pub has_shapes: bool,
+    /// Whether its table may [lack its key](crate::Reshape::defers_key). Each write is then a row that it does not have.
+    pub lacks_key: bool,
     /// Whether the records may repeat earlier ones, because they have no stamps.
     pub may_repeat: bool,
     /// The tables without a key in which each update and delete must [find its row](FailureKind::MissingRow).

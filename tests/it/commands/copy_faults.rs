@@ -1,5 +1,6 @@
 //! Tests that a copy with the default settings of `replicate` stays equal through faults, without an operator.
 
+mod late_key;
 mod migrations;
 mod passwords;
 mod standby;

@@ -93,6 +93,8 @@ pub fn kill_plan(failpoint: Failpoint) -> Option<(u32, FailpointTrigger)> {
         | FileCleanup => return None,
         // So do the tests in `iceberg`.
         IcebergCommit | IcebergCommitted => return None,
+        // And those in `commands::copy_faults::late_key`.
+        KeyBuild | KeyBuilt => return None,
         WorkerActor | Herder | ConnectorActor | TaskActor | OffsetCommitter | StatusActor | ClusterActor
         | RestHandler => return None,
     };

@@ -205,6 +205,7 @@ impl<S: Store> Replica<S> {
             }
 
             self.expire_earlier_rows(name, index);
+            self.require_key_if_silent(name);
 
             let progress = self.progress(name);
             progress.check_facts(index, facts);

@@ -186,6 +186,7 @@ impl Partition {
     /// Takes the offset that the worker has reached, which also covers the records that it has dropped.
     pub fn committable(&self, reached: i64) -> Option<i64> {
         let limit = match &self.progress {
+            Some(progress) if progress.withholds_offset() => return None,
             Some(progress) => {
                 let unfinished_block = Some(progress.next()).filter(|next| next.is_inside_block());
                 progress.first_unwritten().or(unfinished_block).map_or(reached, |first| first.offset)
@@ -200,7 +201,7 @@ impl Partition {
         if let Some(progress) = self.progress.take() {
             let limit = progress.written_until().min(self.checked_until).offset;
 
-            self.limit = Some(limit);
+            self.limit = (!progress.withholds_offset()).then_some(limit);
             self.seek(limit);
         }
 
@@ -211,14 +212,20 @@ impl Partition {
     pub fn forget(&mut self, stored: i64) {
         tracing::warn!(partition = %self.name, stored, "the target has another position than this task has written");
 
-        self.limit =
-            self.progress.take().map(|progress| progress.written_until().min(self.checked_until).offset.min(stored));
+        let progress = self.progress.take().filter(|progress| !progress.withholds_offset());
+        self.limit = progress.map(|progress| progress.written_until().min(self.checked_until).offset.min(stored));
         self.retry_at = Instant::now();
     }
 
     pub fn resume(&mut self, mut progress: Progress) {
         progress.is_dirty |= !self.has_fenced || !progress.state.leftovers.is_empty();
         progress.is_dirty |= !progress.state.repaired.is_empty() || !progress.new_names.is_empty();
+        progress.is_dirty |= progress.is_key_due();
+
+        // The source was not to blame for the silence.
+        if progress.state.missing_key.is_some() {
+            self.last_read = Instant::now();
+        }
 
         progress.state.embedded_store = self.embedded_store;
         self.has_earlier_rows = progress.had_earlier_rows;

@@ -119,6 +119,10 @@ impl<S: Store> Replica<S> {
         self.match_earlier_rows(name, pending.records).await?;
 
         loop {
+            if self.progress(name).is_key_due() {
+                Box::pin(self.build_key(name)).await?;
+            }
+
             self.clean_up(name).await?;
             if pending.records.is_empty() && !self.progress(name).is_dirty {
                 return Ok(());
@@ -145,6 +149,10 @@ impl<S: Store> Replica<S> {
             }
 
             let count = step.count;
+            if count == 0 && step.progress.is_key_due() {
+                self.progress(name).require_key();
+                continue;
+            }
             if count == 0 && !records.is_empty() {
                 self.add_table(name, &records[0]).await?;
                 self.match_earlier_rows(name, pending.records).await?;

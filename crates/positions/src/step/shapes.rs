@@ -9,6 +9,7 @@ use connect_change_events::{ShapeEvent, TableShape};
 use super::{Event, Planner, Step};
 use crate::alteration::{Alteration, AppliedShape, Reshape};
 use crate::progress::Progress;
+use crate::state::MissingKey;
 
 /// What has to be committed before a step can be planned, because it depends on another partition.
 pub(crate) enum Handover {
@@ -92,6 +93,11 @@ impl Planner<'_> {
             progress.on_new_layout(event.table);
         }
 
+        let defers_key = self.defers_key(&progress.state, event, &shape);
+        if defers_key {
+            progress.state.missing_key = Some(MissingKey::Expecting);
+        }
+
         let table = &mut progress.state.tables[event.table];
         table.shape = Some(Arc::new(applied));
         table.shaped_run = Some(table.stream.run());
@@ -103,7 +109,8 @@ impl Planner<'_> {
             return;
         }
 
-        let reshape = Reshape { table: table.target.clone(), shape, previous, may_lose_rows: table.is_doubted };
+        let may_lose_rows = table.is_doubted;
+        let reshape = Reshape { table: table.target.clone(), shape, previous, may_lose_rows, defers_key };
         step.work.alteration = Some(Alteration::Reshape(reshape));
     }
 }

@@ -196,7 +196,7 @@ impl Writer {
                 return Ok(Some(Job::Rename { from: from.clone(), to: to.clone(), next: work.row.clone() }));
             }
             Some(Alteration::Reshape(_)) => vec![0],
-            None => self.record_indexes(work),
+            Some(Alteration::AddKey { .. }) | None => self.record_indexes(work),
         };
 
         let events = Event::read_all(&work.records, &indexes)?;

@@ -2,6 +2,7 @@
 
 mod alter;
 mod earlier_rows;
+mod late_key;
 mod recopy;
 mod warnings;
 
@@ -16,6 +17,7 @@ use connect_sql::write::{MISSING_ROW, Prelude, missing_row_error};
 use connect_sql::{Database, ErrorReason, SqlError, TableName};
 
 use self::earlier_rows::match_failure;
+use self::late_key::KeyBuilds;
 use self::recopy::{CopiedRows, recopy_failure};
 use self::warnings::TargetWarnings;
 use super::batch::{Batch, BatchRows};
@@ -40,6 +42,7 @@ pub(super) struct SqlStore {
     tokens: HashMap<String, i64>,
     /// The transactions that run in the background, by the ID of their row.
     sweeps: HashMap<String, Sweep>,
+    key_builds: KeyBuilds,
     with_row_security: BTreeSet<String>,
     warnings: TargetWarnings,
 }
@@ -76,6 +79,7 @@ impl SqlStore {
             positions: None,
             tokens: HashMap::new(),
             sweeps: HashMap::new(),
+            key_builds: KeyBuilds::default(),
             with_row_security: BTreeSet::new(),
             warnings: TargetWarnings::new(settings),
         }
@@ -136,6 +140,7 @@ impl SqlStore {
 
         tables.required = existing;
         tables.has_shapes = work.has_shapes;
+        tables.lacks_key = work.lacks_key;
         self.writer.reports.may_repeat = work.may_repeat;
 
         self.writer.prepare_guarded(batch).await.map_err(|(error, split)| match split {

@@ -50,6 +50,7 @@ impl Replicator {
             allows_rewinds: !settings.follows_shapes,
             may_miss_records: settings.may_miss_records,
             checks_while_idle: settings.checks_health,
+            defers_keys: settings.defers_keys,
             placeholder: settings.placeholder,
             backoff: settings.retry_backoff,
             ..connect_positions::Settings::new(settings.name)

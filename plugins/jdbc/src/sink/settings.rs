@@ -9,7 +9,7 @@ use connect_change_events::Placeholder;
 use connect_copy::sink_settings;
 use connect_sql::health::HEALTH_CHECKS_ENABLED;
 use connect_sql::target_settings::{self, INSERT_MODE, TABLE_NAME_FORMAT, TABLE_NAME_NORMALIZE, URL, replicates};
-use connect_sql::{Settings, WriteAction, grouped};
+use connect_sql::{Product, Settings, WriteAction, grouped};
 
 use super::layout::{KeyMode, RecordMapping};
 use super::names::TableNameMapper;
@@ -74,6 +74,8 @@ pub(super) struct SinkSettings {
     pub stores_positions: bool,
     /// `schema.follow`, if the other settings allow it.
     pub follows_shapes: bool,
+    /// `key.after.snapshot`, if the target is PostgreSQL.
+    pub defers_keys: bool,
     /// The setting that `schema.follow` lacks.
     pub unmet_for_shapes: Option<&'static str>,
     /// The name of the connector.
@@ -132,9 +134,11 @@ impl SinkSettings {
         };
 
         let unmet_for_shapes = unmet_for_shapes(&config, &database).filter(|_| config.bool(SCHEMA_FOLLOW));
+        let follows_shapes = config.bool(SCHEMA_FOLLOW) && unmet_for_shapes.is_none();
 
         Ok(SinkSettings {
-            database,
+            defers_keys: config.bool(KEY_AFTER_SNAPSHOT) && database.dialect().product == Product::Postgres,
+            database: Settings { owns_tables: follows_shapes, ..database },
             action: action(&config),
             mapping,
             names,
@@ -151,7 +155,7 @@ impl SinkSettings {
                 .is_none_or(|value| !value.trim().eq_ignore_ascii_case("false")),
             warns_about_row_security: config.bool(HEALTH_WARNINGS_ENABLE),
             stores_positions: config.bool(POSITIONS_ENABLE),
-            follows_shapes: config.bool(SCHEMA_FOLLOW) && unmet_for_shapes.is_none(),
+            follows_shapes,
             unmet_for_shapes,
             columns_fixed_by,
             accepts_rounding,
@@ -420,7 +424,8 @@ fn table_keys() -> Vec<ConfigKey> {
             false,
             Importance::Low,
             "With schema.follow, whether a large PostgreSQL table that the sink has created gets its primary key after \
-             the rows of the initial snapshot, which is faster. It has no effect on other databases.",
+             the rows of the initial snapshot, which is faster. It needs a source with record.format=blocks, and has no \
+             effect on other databases.",
         ),
     ]
 }

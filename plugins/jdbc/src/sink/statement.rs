@@ -175,6 +175,13 @@ impl<'a> StatementRows<'a> {
         }
     }
 
+    /// Reduces a delete and an insert to the insert, for rows that the table is known to lack.
+    pub fn skip_delete(&mut self) {
+        if std::mem::take(&mut self.replaces) {
+            self.action = WriteAction::Insert;
+        }
+    }
+
     /// Tries an upsert as an insert, which is faster and can use `COPY`. The key rejects it if a row exists.
     pub fn expect_new_rows(&mut self) {
         self.inserts = self.action == WriteAction::Upsert && !self.replaces;

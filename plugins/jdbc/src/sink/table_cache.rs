@@ -50,6 +50,8 @@ pub(super) struct TableCache {
     pub required: Vec<TableName>,
     /// Whether stated shapes decide the structure of the tables that are being written.
     pub has_shapes: bool,
+    /// Whether those tables may lack their key, and have none of the rows that are being written.
+    pub lacks_key: bool,
 }
 
 struct CachedTable {
@@ -101,6 +103,7 @@ impl TableCache {
             rejections: vec![],
             required: vec![],
             has_shapes: false,
+            lacks_key: false,
         }
     }
 

@@ -128,7 +128,7 @@ pub(super) async fn sweep(database: &Database, target: &Table, rows: &Table, has
     Ok(statements)
 }
 
-/// A removal of stale rows that runs in the background, so that other tables need not wait.
+/// A long transaction, such as a removal of stale rows, that runs in the background so that other tables need not wait.
 pub(super) struct Sweep(JoinHandle<Result<()>>);
 
 impl Sweep {
@@ -146,7 +146,7 @@ impl Sweep {
     }
 
     pub async fn result(mut self) -> Result<()> {
-        let interrupted = SqlError::new(ErrorReason::Unreachable, "the removal of stale rows was interrupted");
+        let interrupted = SqlError::new(ErrorReason::Unreachable, "the transaction in the background was interrupted");
 
         (&mut self.0).await.unwrap_or(Err(interrupted))
     }

@@ -271,6 +271,9 @@ impl BatchWriter {
         let replicates = target.change.origin.is_some();
         let is_partial = !target.change.moves_row && target.omitted_fields().next().is_some();
         rows.choose_upsert(product, self.tables.details(&target.table), replicates, is_partial);
+        if self.tables.lacks_key {
+            rows.skip_delete();
+        }
 
         let are_new = run.len() >= NEW_ROWS_MIN && run.clone().all(|row| batch.rows.is_new(row));
         if are_new && product == Product::Postgres && !self.failed_inserts.contains_key(&rows.table.name) {

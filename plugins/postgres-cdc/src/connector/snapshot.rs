@@ -12,6 +12,7 @@ use connect_api::tables::{self, TableStatus};
 use connect_api::{Condition, ConnectError, Record, Result, SourceOffset, SourcePartition, SourceRecord};
 use connect_capture::{BlockBuilder, now_nanos};
 use connect_change_events::ShapeEvent;
+use connect_change_events::shape::announce_large_snapshot;
 use connect_sql::{ErrorReason, SqlError};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -30,6 +31,8 @@ use crate::stream::Lsn;
 
 /// Approximate memory limit for a batch of rows.
 const BATCH_BYTES_MAX: usize = 16 << 20;
+/// From this estimated number of rows, a sink gains time by building a table's key after its rows.
+const LARGE_TABLE_ROWS_MIN: u64 = 100_000;
 /// How long each poll waits for a row.
 const ROW_POLL_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -186,7 +189,7 @@ impl SnapshotReader {
         let Some(table) = self.current_table.take() else { return Ok(()) };
 
         if self.provides_definitions && !self.ledger.states_shapes() {
-            self.emit_definition(&table.scan.records, None, out)?;
+            self.emit_definition(&table.scan, None, out)?;
         }
 
         self.offsets.update(|state| state.remove(table.scan.table.oid));
@@ -196,10 +199,11 @@ impl SnapshotReader {
 
     fn emit_definition(
         &mut self,
-        records: &TableRecordBuilder,
+        scan: &TableScan,
         shape: Option<ShapeEvent>,
         out: &mut Vec<SourceRecord>,
     ) -> Result<()> {
+        let records = &scan.records;
         let position = self.position(SnapshotMarker::Middle);
         let context = RecordContext { position: &position, transaction: None, now: now_nanos() };
 
@@ -210,6 +214,12 @@ impl SnapshotReader {
 
         if let (Some(shape), Some(definition)) = (shape, self.record_buffer.last_mut()) {
             shape.attach(definition);
+
+            // Only topics with blocks are private, so others keep their headers.
+            let is_large = self.estimated_rows.get(&scan.table.oid).is_some_and(|rows| *rows >= LARGE_TABLE_ROWS_MIN);
+            if is_large && self.blocks.is_enabled() {
+                announce_large_snapshot(definition);
+            }
         }
 
         // This event overtakes the held row, so its offset must not be past that row.
@@ -340,7 +350,7 @@ impl SnapshotReader {
             let structure = structure.map_err(|error| table_error(error, &name))?;
 
             let statement = self.ledger.state_table(&scan.records, &structure, self.offsets.end.stream_position());
-            self.emit_definition(&scan.records, Some(statement.to_event(false)), out)?;
+            self.emit_definition(&scan, Some(statement.to_event(false)), out)?;
         }
 
         let readers = Box::pin(self.sessions.readers(&scan)).await;

@@ -40,6 +40,9 @@ impl SqlStore {
                 Box::pin(self.remove(work, table_name(from), Some(table_name(to)))).await
             }
             Alteration::Drop(table) => Box::pin(self.remove(work, table_name(table), None)).await,
+            Alteration::AddKey { table, key } => {
+                Box::pin(self.add_key(work, &table_name(table), key)).await.map(|()| Outcome::Committed)
+            }
         };
 
         match result.map_err(SqlError::into_non_row_error)? {
@@ -148,6 +151,7 @@ impl SqlStore {
             unusable: HashSet::new(),
             missing_collations: Vec::new(),
             changes_collations: false,
+            defers_key: reshape.defers_key,
         };
         Box::pin(self.provide_collations(work, &mut planner)).await?;
 

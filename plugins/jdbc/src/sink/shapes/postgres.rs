@@ -38,6 +38,8 @@ pub(in crate::sink) struct Planner<'a> {
     pub missing_collations: Vec<&'a QualifiedName>,
     /// Whether an existing column is altered only because it has another collation.
     pub changes_collations: bool,
+    /// Whether a new table may be created without its key.
+    pub defers_key: bool,
 }
 
 impl<'a> Planner<'a> {
@@ -46,10 +48,11 @@ impl<'a> Planner<'a> {
         let name = quote(&sibling(self.name, format!("__connect_copy_probe_{id}")));
         let columns = self.change.columns();
         let existing = self.catalog.table.as_ref();
+        let key = self.change.key();
 
         let probe = |generated: Option<&str>, partition_key: Option<&str>| {
             let included = columns.iter().filter(|it| it.generation().is_none() || generated == Some(it.name));
-            format!("{}; DROP TABLE {name}", self.create_table(&name, included, partition_key))
+            format!("{}; DROP TABLE {name}", self.create_table(&name, included, &key, partition_key))
         };
 
         let mut probes = Vec::new();
@@ -85,7 +88,19 @@ impl<'a> Planner<'a> {
         }
 
         make_way(self.catalog, self.name, &mut script);
-        script.push(self.create_table(&quote(self.name), columns.iter(), self.partition_key()));
+        let (name, key) = (quote(self.name), self.change.key());
+
+        // A deferred key is built with the source's names for its columns.
+        if self.defers_key && key == self.change.shape.key {
+            script.push(self.create_table(&name, columns.iter(), &[], self.partition_key()));
+
+            // Building the key would otherwise read the table once more, to check for nulls.
+            for column in &key {
+                script.push(format!("ALTER TABLE {name} ALTER {} SET NOT NULL", SQL.quote(column)));
+            }
+        } else {
+            script.push(self.create_table(&name, columns.iter(), &key, self.partition_key()));
+        }
 
         if self.partition_key().is_some() {
             self.add_partitions(&partitions::Kept::new(), conversion, &mut script);
@@ -97,12 +112,11 @@ impl<'a> Planner<'a> {
         &self,
         name: &str,
         columns: impl Iterator<Item = &'c PlannedColumn<'c>>,
+        key: &[String],
         partition_key: Option<&str>,
     ) -> String {
-        let key = self.change.key();
-
         let mut parts: Vec<String> = columns.filter_map(|column| self.definition(column)).collect();
-        parts.extend((!key.is_empty()).then(|| format!("PRIMARY KEY ({})", SQL.quote_all(&key))));
+        parts.extend((!key.is_empty()).then(|| format!("PRIMARY KEY ({})", SQL.quote_all(key))));
 
         format!("CREATE TABLE {name} ({}){}", parts.join(", "), partition_clause(partition_key))
     }
