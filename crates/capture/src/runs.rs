@@ -5,9 +5,10 @@
 use std::collections::{BTreeMap, HashSet};
 use std::fmt::Write as _;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use connect_api::tables::TableReporter;
-use connect_api::{Record, SourceRecord};
+use connect_api::{Record, SchemaRef, SourceRecord};
 use connect_change_events::block::{self, Layout};
 use connect_change_events::{ChangeEvent, PartialTables, Phase, Position, SourceId, Stamper};
 use connect_copy::memo_keys::RUN_KEY;
@@ -139,9 +140,18 @@ impl RunTracker {
     pub fn stamp_snapshot(&self, batch: &mut [SourceRecord]) {
         let Some(run) = &mut *self.current.lock() else { return };
         let mut table = String::new();
+        // The schema of the last event, if that has named `table`. No two tables share one.
+        let mut last_schema: Option<SchemaRef> = None;
 
         for SourceRecord { record, .. } in batch {
+            let schemas = last_schema.as_ref().zip(record.value.schema.as_ref());
+            if schemas.is_some_and(|(last, schema)| Arc::ptr_eq(last, schema)) {
+                run.stamper.stamp(record, &table, None);
+                continue;
+            }
+
             table.clear();
+            last_schema = None;
 
             if let Some(bytes) = block::of(record)
                 && let Some((layout, rows)) = Layout::of_block(bytes).zip(block::row_count(bytes))
@@ -150,6 +160,7 @@ impl RunTracker {
                 run.stamper.stamp_block(record, &table, rows, run.stamper.phase);
             } else if let Ok(Some(event)) = ChangeEvent::read(record) {
                 _ = write!(table, "{}", event.table);
+                last_schema = record.value.schema.clone();
                 run.stamper.stamp(record, &table, None);
             }
         }
@@ -176,7 +187,7 @@ fn global_address(config: &ServerConfig, host_name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use connect_api::{HeaderConverter, SchemaAndValue, schema};
+    use connect_api::{FieldMap, HeaderConverter, SchemaAndValue, SchemaBuilder, Struct, Value, schema};
     use connect_change_events::{CopyMarker, Stamp, key_columns, key_columns_header};
     use connect_converters::simple_header::SimpleHeaderConverter;
     use connect_sql::JdbcUrl;
@@ -196,6 +207,34 @@ mod tests {
 
         let copies_automatically = true;
         runs.identify(&config, &[server.to_owned()], copies_automatically);
+    }
+
+    fn definition_of(table: &str) -> Record {
+        let text = || schema::STRING.clone();
+        let source_schema = SchemaBuilder::new_struct().field("connector", text()).field("table", text()).build();
+        let schema = SchemaBuilder::new_struct().field("op", text()).field("source", source_schema.clone()).build();
+
+        let source = Struct::from_values(source_schema, vec![Value::text("postgresql"), Value::text(table)]).unwrap();
+        let envelope = Struct::from_values(schema.clone(), vec![Value::text("s"), source.into()]).unwrap();
+        Record::new("shop", SchemaAndValue::new(schema, envelope))
+    }
+
+    #[test]
+    fn each_table_of_a_snapshot_has_its_own_sequence() {
+        let runs = RunTracker::new(&BTreeMap::new(), &TableReporter::default(), false);
+        runs.begin(Phase::Snapshot);
+
+        let [a, b] = ["a", "b"].map(definition_of);
+        let other = Record::new("shop", SchemaAndValue::NULL);
+        let mut batch = [&a, &a, &b, &other, &b, &a].map(|record| SourceRecord {
+            source_partition: Arc::new(FieldMap::new()),
+            source_offset: Arc::new(FieldMap::new()),
+            record: record.clone(),
+        });
+        runs.stamp_snapshot(&mut batch);
+
+        let sequences = batch.map(|it| Stamp::of(&it.record).map(|stamp| stamp.sequence));
+        assert_eq!(sequences, [Some(0), Some(1), Some(0), None, Some(1), Some(2)]);
     }
 
     #[test]
