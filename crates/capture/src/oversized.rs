@@ -23,8 +23,8 @@ const EXACT_SIZES_MAX: usize = 4;
 /// The events that are smaller by up to this fraction are then withheld as well.
 const MARGIN_DIVISOR: usize = 64;
 
-/// Each rejection of a block divides the size of blocks by this. That applies to all topics, because the limit may be the
-/// producer's, and a restart for each topic would take too long.
+/// Each rejection of a block divides the size of blocks by this. That applies to all topics, because the limit may be
+/// the producer's, and a restart for each topic would take too long.
 const BLOCK_DIVISOR: usize = 4;
 /// Smaller blocks are no better than events.
 const BLOCK_BYTES_MIN: usize = 1 << 10;

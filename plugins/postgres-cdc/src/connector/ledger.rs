@@ -90,6 +90,17 @@ struct State {
     partitions: StatedPartitions,
 }
 
+impl State {
+    /// Remembers the time of a change, and returns its transaction.
+    fn note_change(&mut self, name: &str) -> u32 {
+        match self.last_changes.get_mut(name) {
+            Some(time) => *time = self.committed_at,
+            None => _ = self.last_changes.insert(name.to_owned(), self.committed_at),
+        }
+        self.transaction
+    }
+}
+
 /// A snapshot that is about to read its first row.
 pub(super) struct SnapshotStart<'a> {
     pub shapes: &'a [Shape],
@@ -233,12 +244,15 @@ impl TableLedger {
     }
 
     fn with_table<T>(&self, name: &str, action: impl FnOnce(&mut TableEntry) -> T) -> T {
-        let mut state = self.state.lock();
+        self.with_table_in(&mut self.state.lock(), name, action)
+    }
+
+    fn with_table_in<T>(&self, state: &mut State, name: &str, action: impl FnOnce(&mut TableEntry) -> T) -> T {
         let position = state.position;
 
         let table = match state.tables.get_mut(name) {
             Some(table) => table,
-            None => self.entry(&mut state, name),
+            None => self.entry(state, name),
         };
         table.position = position;
         action(table)
@@ -463,9 +477,10 @@ impl TableLedger {
     /// Handles a change or a row of a snapshot that is sent to consumers.
     pub fn on_change(&self, records: &TableRecordBuilder, change: RowChange<'_>) {
         let is_streamed = !matches!(change, RowChange::Read(_));
-        let transaction = is_streamed.then(|| self.note_change(records.name()));
+        let state = &mut *self.state.lock();
+        let transaction = is_streamed.then(|| state.note_change(records.name()));
 
-        self.with_table(records.name(), |table| {
+        self.with_table_in(state, records.name(), |table| {
             if !self.options.is_automatic {
                 table.samples.apply(records, change, transaction.unwrap_or_default());
             }
@@ -512,17 +527,6 @@ impl TableLedger {
                 }
             }
         });
-    }
-
-    /// Remembers the time of a change, and returns its transaction.
-    fn note_change(&self, name: &str) -> u32 {
-        let state = &mut *self.state.lock();
-
-        match state.last_changes.get_mut(name) {
-            Some(time) => *time = state.committed_at,
-            None => _ = state.last_changes.insert(name.to_owned(), state.committed_at),
-        }
-        state.transaction
     }
 
     /// Reports the times of the changes since the last call.

@@ -212,13 +212,24 @@ impl CopyStream {
     /// Waits up to `max_wait` for the next row. This method is cancel safe.
     pub async fn next(&mut self, max_wait: Duration) -> Result<CopyPoll> {
         // Try without a timer first, because a timer costs more than reading a typical row.
-        let next = match self.rows.try_next().now_or_never() {
-            Some(next) => next,
-            None => match tokio::time::timeout(max_wait, self.rows.try_next()).await {
-                Ok(next) => next,
-                Err(_) => return Ok(CopyPoll::TimedOut),
-            },
-        };
+        if let Some(next) = self.next_if_ready() {
+            return next;
+        }
+
+        match tokio::time::timeout(max_wait, self.rows.try_next()).await {
+            Ok(next) => self.accept(next),
+            Err(_) => Ok(CopyPoll::TimedOut),
+        }
+    }
+
+    /// Returns `None` if [`CopyStream::next`] would have to wait.
+    pub fn next_if_ready(&mut self) -> Option<Result<CopyPoll>> {
+        let next = self.rows.try_next().now_or_never()?;
+
+        Some(self.accept(next))
+    }
+
+    fn accept(&mut self, next: std::result::Result<Option<Bytes>, tokio_postgres::Error>) -> Result<CopyPoll> {
         match next.map_err(|error| to_sql_error(&error))? {
             Some(row) => Ok(CopyPoll::Row(row)),
             None => {

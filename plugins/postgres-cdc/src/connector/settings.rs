@@ -44,6 +44,8 @@ pub const NULL_REMEDY: &str = "internal.null.remedy";
 /// Hard limit on the memory used by buffered messages, regardless of the settings.
 const QUEUE_BYTES_MAX: usize = 1 << 30;
 const SNAPSHOT_SESSIONS_MAX: usize = 32;
+/// See [`StreamOptions::read_pause`]. It is well below the time for which a block waits for more rows anyway.
+const BLOCK_READ_PAUSE: Duration = Duration::from_millis(1);
 
 /// pgoutput options that the connector sets itself, or that enable messages it cannot decode.
 const RESERVED_OPTIONS: &[&str] =
@@ -83,8 +85,8 @@ pub(super) struct ConnectorSettings {
     pub reselection: Reselection,
     /// See [`NULL_REMEDY`].
     pub null_remedy: Option<String>,
-    /// Set only for a copy that writes blocks or does not tolerate errors. Otherwise the worker skips any record that is
-    /// too large, including a logical message, which the task cannot withhold.
+    /// Set only for a copy that writes blocks or does not tolerate errors. Otherwise the worker skips any record that
+    /// is too large, including a logical message, which the task cannot withhold.
     pub avoids_oversized_events: bool,
     /// Streaming options, except for the start LSN.
     pub stream_options: StreamOptions,
@@ -172,7 +174,7 @@ impl ConnectorSettings {
         let signals = signals(config, props, &tables)?;
         let flushes_lsn = text(LSN_FLUSH_MODE).map(|mode| !mode.eq_ignore_ascii_case("manual"));
         let skipped = SkippedOperations::new(config.list(SKIPPED_OPERATIONS));
-        let stream_options = stream_options(config)?;
+        let mut stream_options = stream_options(config)?;
         let has_copy_markers =
             config.bool(PROVIDE_TABLE_DEFINITIONS) && !may_drop_records(props) && !skipped.has_delete();
         let skips_updates = skipped.has("c")
@@ -183,6 +185,9 @@ impl ConnectorSettings {
         let provides_positions = provides_positions(config)?;
         let provides_shapes = provides_shapes(config, &[SIGNAL_DATA_COLLECTION])?;
         let writes_blocks = writes_blocks(config, props, &[PROVIDE_TRANSACTION_METADATA, SIGNAL_DATA_COLLECTION])?;
+        if writes_blocks {
+            stream_options.read_pause = BLOCK_READ_PAUSE;
+        }
 
         Ok(ConnectorSettings {
             name: props.get("name").cloned().unwrap_or_default(),

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use bytes::BytesMut;
 use parking_lot::{Mutex, MutexGuard};
@@ -24,6 +24,8 @@ pub(super) struct StreamDriver {
     pub connection: WireConnection,
     pub parser: StreamParser,
     pub sender: QueueSender,
+    /// See [`StreamOptions::read_pause`](super::StreamOptions::read_pause).
+    pub read_pause: Duration,
     pub schedule: StatusSchedule,
     /// The LSN that the connector has acknowledged.
     pub flushed: Arc<AtomicU64>,
@@ -80,7 +82,7 @@ impl StreamDriver {
                     self.send_status_update().await?;
                 }
                 () = self.sender.wait_for_dequeue(), if !can_read => {}
-                received = self.connection.receive(), if can_read => {
+                received = self.connection.receive_with_pause(self.read_pause), if can_read => {
                     received?;
                     self.last_received_at.send_replace(Instant::now());
                     self.process_incoming()?;

@@ -1,9 +1,13 @@
 //! Provides buffered I/O on the connection to the server.
 
 use std::io;
+use std::time::Duration;
 
 use bytes::BytesMut;
+use futures_util::FutureExt;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::task::coop::unconstrained;
+use tokio::time::sleep;
 
 use super::error::{Result, StreamError};
 use super::frame::{Frame, RESPONSE_BYTES_MAX};
@@ -44,6 +48,18 @@ impl WireConnection {
         }
     }
 
+    /// Like [`WireConnection::receive`], but if no bytes have arrived yet, it lets them accumulate for `pause`.
+    pub async fn receive_with_pause(&mut self, pause: Duration) -> Result<()> {
+        if !pause.is_zero() {
+            // A task that has used up its budget would otherwise find the socket empty.
+            if let Some(received) = unconstrained(self.receive()).now_or_never() {
+                return received;
+            }
+            sleep(pause).await;
+        }
+        self.receive().await
+    }
+
     /// Reads the next frame of a response.
     pub async fn read_frame(&mut self) -> Result<Frame> {
         loop {
@@ -70,4 +86,33 @@ impl WireConnection {
 
 fn connection_lost(error: &io::Error) -> StreamError {
     StreamError::disconnected(format!("the connection was lost: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::Instant;
+
+    use super::*;
+
+    const PAUSE: Duration = Duration::from_millis(10);
+
+    #[tokio::test(start_paused = true)]
+    async fn only_an_empty_socket_causes_a_pause() {
+        let (socket, mut server) = tokio::io::duplex(64);
+        let mut connection = WireConnection::new(Box::new(socket));
+        let start = Instant::now();
+
+        server.write_all(b"a").await.unwrap();
+        connection.receive_with_pause(PAUSE).await.unwrap();
+        assert_eq!(start.elapsed(), Duration::ZERO);
+
+        let trickle = async {
+            for byte in b"bc" {
+                sleep(PAUSE / 5).await;
+                server.write_u8(*byte).await.unwrap();
+            }
+        };
+        tokio::join!(connection.receive_with_pause(PAUSE), trickle).0.unwrap();
+        assert_eq!((&connection.incoming[..], start.elapsed()), (&b"abc"[..], PAUSE));
+    }
 }

@@ -242,13 +242,19 @@ impl Reader {
         let mut liveness = Ok(());
 
         loop {
-            let line = match rows.next(BATCH_DELAY_MAX).await? {
+            let (next, has_waited) = match rows.next_if_ready() {
+                Some(next) => (next?, false),
+                None => (rows.next(BATCH_DELAY_MAX).await?, true),
+            };
+            let line = match next {
                 CopyPoll::Row(line) => Some(line),
                 CopyPoll::End => return Ok(lines),
                 CopyPoll::TimedOut => None,
             };
 
-            if !lines.is_empty() && (bytes >= BATCH_BYTES || sent_at.elapsed() >= BATCH_DELAY_MAX) {
+            // Reading the clock for every row would be a large part of its cost.
+            let is_late = has_waited && sent_at.elapsed() >= BATCH_DELAY_MAX;
+            if !lines.is_empty() && (bytes >= BATCH_BYTES || is_late) {
                 job.send_batch(std::mem::take(&mut lines), std::mem::take(&mut bytes)).await;
                 sent_at = Instant::now();
             }

@@ -32,8 +32,7 @@ pub(super) fn is_same_in_block(table: &TableRecordBuilder, change: RowChange<'_>
         _ => assert_eq!(row.before, event.before.map(|row| row.values()), "{change:?}"),
     }
 
-    let omitted = event.after.map(|row| Placeholder::new(Placeholder::DEFAULT).omitted(record, row));
-    assert_eq!(row.omitted, omitted.unwrap_or_default(), "{change:?}");
+    assert_eq!(row.omitted, &*event.omitted(&Placeholder::new(Placeholder::DEFAULT)), "{change:?}");
     true
 }
 

@@ -80,8 +80,8 @@ fn blocks_have_the_same_changes_as_events() {
     for skipped in ["none", "d", "c,t"] {
         let events = run(resumed(&start(), skipped, 0), &messages, 1);
 
-        // The smaller blocks are full after two rows.
-        for (block_bytes, batch_length) in [(BLOCK_BYTES, 1), (BLOCK_BYTES, 4), (BLOCK_BYTES, 100), (8, 100)] {
+        // The smaller blocks are full after one or two rows.
+        for (block_bytes, batch_length) in [(BLOCK_BYTES, 1), (BLOCK_BYTES, 4), (BLOCK_BYTES, 100), (16, 100)] {
             let records = run(resumed(&start(), skipped, block_bytes), &messages, batch_length);
 
             assert!(records.iter().any(|record| block::of(record).is_some()));
