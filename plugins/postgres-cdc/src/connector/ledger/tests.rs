@@ -132,3 +132,32 @@ fn memo_keeps_the_format_of_release_0_5() {
 
     assert_eq!(serde_json::from_str::<Memo>(r#"{"later_field":1}"#).unwrap(), Memo::default());
 }
+
+#[tokio::test]
+async fn mark_or_new_status_needs_a_full_check() {
+    let fixture = Fixture::new(&[shape(1, "orders")]).await;
+    let ledger = &fixture.ledger;
+    let set_state = |state| ledger.set_statuses([(TABLE.to_owned(), TableStatus::new(state))].into(), &HashSet::new());
+
+    set_state(TableState::Streaming);
+    assert!(ledger.has_changed());
+
+    ledger.forget_changes();
+    set_state(TableState::Streaming);
+    assert!(!ledger.has_changed());
+
+    fixture.mark(TABLE, WrongValues);
+    assert!(ledger.has_changed());
+}
+
+#[tokio::test]
+async fn due_definition_or_unseen_alteration_needs_a_survey() {
+    let ledger = Fixture::new(&[shape(1, "orders")]).await.ledger;
+    assert!(ledger.awaits_survey());
+
+    ledger.with_table(TABLE, |table| table.is_defined = true);
+    assert!(!ledger.awaits_survey());
+
+    ledger.state.lock().journal.altering_transactions.insert(7);
+    assert!(ledger.awaits_survey());
+}
