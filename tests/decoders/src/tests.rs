@@ -129,7 +129,7 @@ fn samples_are_valid() {
     for_each_decoder(|decoder| samples::for_decoder(decoder.name).iter().for_each(|input| check(decoder, input)));
     assert_eq!(stream::decode(&samples::for_decoder("changes")[0]).unwrap().len(), samples::CHANGES.len() + 1);
     type IsValid = fn(&[u8]) -> bool;
-    let is_valid: [(&str, IsValid); 16] = [
+    let is_valid: [(&str, IsValid); 17] = [
         ("access_files", |input| {
             let entries = connect_config::settings_file::parse(input).unwrap().props;
             connect_access::Rules::parse(&entries).is_ok() || connect_access::Users::parse(&entries).is_ok()
