@@ -20,7 +20,8 @@ const HINDER_KEYS: &str = "\
     CREATE FUNCTION hinder() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN \
     IF current_query() LIKE '%ADD PRIMARY KEY%' THEN PERFORM pg_sleep(1); \
     IF EXISTS (TABLE public.obstacles) THEN RAISE 'no keys today'; END IF; END IF; END $$; \
-    CREATE EVENT TRIGGER hinder ON ddl_command_start EXECUTE FUNCTION hinder()";
+    CREATE EVENT TRIGGER hinder ON ddl_command_start EXECUTE FUNCTION hinder(); \
+    ALTER EVENT TRIGGER hinder ENABLE ALWAYS";
 
 struct Fixture {
     source: Database<'static>,
