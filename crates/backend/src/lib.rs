@@ -21,6 +21,7 @@ mod striped;
 mod topic_rules;
 mod traits;
 mod transaction;
+mod weight_limit;
 
 use std::sync::Arc;
 
@@ -39,6 +40,7 @@ pub use traits::{
     StartOffset, TopicAcl, TopicAdmin, TopicDescription, TopicOperation, TopicRights, TopicSetting, TopicSettings,
     TransactionalWriter,
 };
+pub use weight_limit::WeightLimit;
 
 /// Returns `false` if `bootstrap_servers` names an embedded store that does not exist yet, and which [`open`] would
 /// create. Returns `true` for all other backends, without contacting any broker.

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use bytestring::ByteString;
 use connect_api::{TimestampType, TopicPartition};
 
-use super::BackendError;
 use super::packed::{BlockAllocator, Packable, PackedRecords, key_and_value_bytes};
+use super::{BackendError, WeightLimit};
 
 /// A header's name and nullable value.
 pub type Header = (ByteString, Option<Bytes>);
@@ -126,6 +126,8 @@ pub struct ReadBatch {
     /// The errors of single partitions, after [`super::RecordReader::enable_partition_errors`]. Each follows the
     /// records of its partition.
     pub errors: Vec<(TopicPartition, BackendError)>,
+    /// Ends a read before it has its maximum number of records. Kept across reads. Packed records do not count.
+    pub limit: Option<WeightLimit>,
 }
 
 impl ReadBatch {
@@ -135,6 +137,33 @@ impl ReadBatch {
         self.packed.clear();
         self.ends.clear();
         self.errors.clear();
+        self.limit.iter_mut().for_each(WeightLimit::clear);
+    }
+
+    /// Counts the records from this index on towards the limit.
+    #[inline]
+    pub(super) fn weigh_from(&mut self, index: usize) {
+        if let Some(limit) = &mut self.limit {
+            self.records[index..].iter().for_each(|record| limit.add(record));
+        }
+    }
+
+    /// Appends a record, and counts it towards the limit.
+    #[inline]
+    pub(super) fn push(&mut self, record: ConsumerRecord) {
+        self.records.push(record);
+        self.weigh_from(self.records.len() - 1);
+    }
+
+    /// Returns whether the records have reached the limit on their weight.
+    #[inline]
+    pub(super) fn is_full(&self) -> bool {
+        self.limit.as_ref().is_some_and(|limit| limit.total() >= limit.max)
+    }
+
+    /// Returns how many more records a read may add, unless they reach the limit on their weight first.
+    pub(super) fn room(&self, max_records: usize) -> usize {
+        if self.is_full() { 0 } else { max_records.saturating_sub(self.records.len()) }
     }
 
     /// Returns the number of records, including packed ones.
@@ -166,6 +195,14 @@ impl ReadBatch {
             self.partitions.push(partition.clone());
             self.partitions.len() - 1
         }) as u32
+    }
+
+    /// Like [`ReadBatch::partition_index`], but first tries `last_index`, which it updates.
+    pub(super) fn cached_partition_index(&mut self, partition: &TopicPartition, last_index: &mut u32) -> u32 {
+        if self.partitions.get(*last_index as usize) != Some(partition) {
+            *last_index = self.partition_index(partition);
+        }
+        *last_index
     }
 
     /// Returns the partition of a record.

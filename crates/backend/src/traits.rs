@@ -299,7 +299,7 @@ pub trait RecordReader: Send {
     async fn seek(&mut self, offsets: &[(TopicPartition, i64)]) -> Result<()>;
 
     /// Clears `batch` and fills it with up to `max_records` available records, waiting up to `max_wait` for the first
-    /// record or event. Cancel safe.
+    /// record or event. It also stops at the batch's [limit](ReadBatch::limit). Cancel safe.
     ///
     /// Returns [`BackendError::OffsetOutOfRange`] if the position is not in the log (it is never reset silently),
     /// [`BackendError::LogTruncated`] if the log diverges before the position, [`BackendError::Damaged`] if the next

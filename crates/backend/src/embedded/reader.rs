@@ -15,7 +15,7 @@ use super::engine::Engine;
 use super::meta::Partition;
 use super::open_store::OpenStore;
 use super::read_buffer::{BufferReservation, ReadBufferUsage};
-use super::view::View;
+use super::view::{View, Watcher};
 use super::wire::{RecordDecoder, Row, RowRecord};
 use crate::rules::{
     already_assigned_error, not_assigned_error, out_of_range_error, topic_recreated_error, unknown_partition_error,
@@ -53,6 +53,9 @@ struct AssignedPartition {
     reservation: Option<BufferReservation>,
     /// Whether the buffered rows came from the cache of recent rows, which makes them cheap to fetch again.
     is_from_cache: bool,
+    watcher: Arc<Watcher>,
+    /// The partition's index in the last batch that had its records.
+    batch_index: u32,
 }
 
 /// The result of filling a batch from one partition.
@@ -123,8 +126,12 @@ impl EmbeddedReader {
         let mut store_reads = Vec::new();
         for step in 0..count {
             let index = (self.next_partition + step) % count;
-            let capacity = max_records.saturating_sub(batch.records.len());
             let assigned = &mut self.assigned[index];
+            if assigned.watcher.is_caught_up() {
+                continue;
+            }
+
+            let capacity = batch.room(max_records);
             match assigned.fill(&self.engine, self.isolation, batch, capacity) {
                 Ok(FillOutcome::Done) => {}
                 Ok(outcome) => store_reads.push((index, outcome)),
@@ -138,13 +145,19 @@ impl EmbeddedReader {
                     break;
                 }
             }
+
+            // The next read starts after this partition, whose backlog would otherwise fill many batches in a row.
+            if batch.is_full() {
+                self.next_partition = index;
+                break;
+            }
         }
         self.next_partition = self.next_partition.wrapping_add(1) % count.max(1);
         Ok(store_reads)
     }
 
     /// Reads rows of one partition from the store on a blocking thread.
-    async fn read_from_store(&mut self, index: usize, outcome: FillOutcome) -> Result<()> {
+    async fn read_from_store(&mut self, index: usize, outcome: FillOutcome, wanted_bytes: usize) -> Result<()> {
         let FillOutcome::NeedsStoreRead { topic_id, from, to, .. } = outcome else { return Ok(()) };
         if self.assigned[index].paused {
             return Ok(());
@@ -152,7 +165,7 @@ impl EmbeddedReader {
         let engine = Arc::clone(&self.engine);
         let partition = self.assigned[index].partition.partition;
         // A read always returns a whole row, so a limit of one byte selects a single row.
-        let max_bytes = if engine.read_buffer.is_full() { 1 } else { READ_AHEAD_BYTES };
+        let max_bytes = if engine.read_buffer.is_full() { 1 } else { wanted_bytes };
         // Reserve the bytes before reading, because other readers may be about to read too.
         let _reservation = engine.read_buffer.reserve(max_bytes);
         let read = move || engine.read(|store| store.rows(topic_id, partition, from, to, max_bytes));
@@ -190,8 +203,9 @@ impl EmbeddedReader {
 
     fn unwatch(&self, predicate: impl Fn(&TopicPartition) -> bool) {
         let mut view = self.engine.view();
-        let partitions = self.assigned.iter().map(|assigned| &assigned.partition);
-        partitions.filter(|partition| predicate(partition)).for_each(|partition| view.unwatch(partition, &self.wake));
+        for assigned in self.assigned.iter().filter(|assigned| predicate(&assigned.partition)) {
+            view.unwatch(&assigned.partition, &assigned.watcher);
+        }
     }
 }
 
@@ -202,7 +216,7 @@ impl Drop for EmbeddedReader {
 }
 
 impl AssignedPartition {
-    fn new(partition: &TopicPartition, start: StartOffset) -> AssignedPartition {
+    fn new(partition: &TopicPartition, start: StartOffset, wake: &Arc<Notify>) -> AssignedPartition {
         AssignedPartition {
             partition: partition.clone(),
             start,
@@ -216,6 +230,8 @@ impl AssignedPartition {
             buffered_rows: VecDeque::new(),
             reservation: None,
             is_from_cache: false,
+            watcher: Watcher::new(wake),
+            batch_index: 0,
         }
     }
 
@@ -237,6 +253,7 @@ impl AssignedPartition {
     fn seek_to(&mut self, position: i64, topic_id: u64) {
         self.position = Some(position);
         self.topic_id = topic_id;
+        self.watcher.set_caught_up(false);
         self.reported_end = None;
         self.reported_out_of_range = false;
         self.clear_buffer();
@@ -301,6 +318,7 @@ impl AssignedPartition {
             };
             let end = log.end(isolation);
             if position >= end {
+                self.watcher.set_caught_up(true);
                 self.report_end(batch, position);
                 return Ok(FillOutcome::Done);
             }
@@ -383,11 +401,11 @@ impl AssignedPartition {
                 }
                 Some(record) if record.offset < position => {}
                 Some(record) => {
-                    let partition_index =
-                        *partition_index.get_or_insert_with(|| batch.partition_index(&self.partition));
+                    let partition_index = *partition_index
+                        .get_or_insert_with(|| batch.cached_partition_index(&self.partition, &mut self.batch_index));
                     self.position = Some(record.offset + 1);
-                    batch.records.push(consumer_record(partition_index, record));
-                    *remaining -= 1;
+                    batch.push(consumer_record(partition_index, record));
+                    *remaining = if batch.is_full() { 0 } else { *remaining - 1 };
                 }
             }
         }
@@ -407,6 +425,14 @@ impl AssignedPartition {
             batch.ends.push((self.partition.clone(), position));
         }
     }
+}
+
+/// Returns how many bytes each of `reads` store reads should fetch. Together they fill most of a batch with a limit.
+/// More would often leave a small rest for a batch of its own, because a record may weigh more than its size.
+fn read_ahead_bytes(batch: &ReadBatch, reads: usize) -> usize {
+    let wanted = batch.limit.as_ref().map_or(0, |limit| limit.max / 4 * 3);
+
+    READ_AHEAD_BYTES.max(wanted / reads.max(1))
 }
 
 fn consumer_record(partition_index: u32, record: RowRecord) -> ConsumerRecord {
@@ -439,9 +465,9 @@ impl RecordReader for EmbeddedReader {
         }
         let mut view = self.engine.view();
         for (partition, start) in partitions {
-            let mut assigned = AssignedPartition::new(partition, *start);
+            let mut assigned = AssignedPartition::new(partition, *start, &self.wake);
             assigned.resolve_start(&view, self.isolation);
-            view.watch(partition, &self.wake);
+            view.watch(partition, &assigned.watcher);
             self.assigned.push(assigned);
         }
         drop(view);
@@ -493,10 +519,10 @@ impl RecordReader for EmbeddedReader {
         // Run the deferred store read before delivering anything, so that a cancelled read loses no records.
         let mut store_reads: Vec<_> = self.deferred_read.take().into_iter().collect();
         loop {
-            let mut deferred = Vec::new();
+            let (mut deferred, wanted_bytes) = (Vec::new(), read_ahead_bytes(batch, store_reads.len()));
             for (index, outcome) in store_reads {
                 match self.may_read_from_store() {
-                    true => self.read_from_store(index, outcome).await?,
+                    true => self.read_from_store(index, outcome, wanted_bytes).await?,
                     false => deferred.push((index, outcome)),
                 }
             }

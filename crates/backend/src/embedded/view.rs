@@ -3,6 +3,7 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use connect_api::TopicPartition;
 use tokio::sync::Notify;
@@ -27,7 +28,35 @@ pub(super) struct View {
     recent_bytes: usize,
     recent_row_count: usize,
     /// Readers to wake, by topic and partition. The topic need not exist.
-    watchers: HashMap<Arc<str>, HashMap<i32, Vec<Arc<Notify>>>>,
+    watchers: HashMap<Arc<str>, HashMap<i32, Vec<Arc<Watcher>>>>,
+}
+
+/// Tells a reader about changes to one partition, so that it need not look up the others.
+#[derive(Debug)]
+pub(super) struct Watcher {
+    wake: Arc<Notify>,
+    is_caught_up: AtomicBool,
+}
+
+impl Watcher {
+    pub(super) fn new(wake: &Arc<Notify>) -> Arc<Watcher> {
+        Arc::new(Watcher { wake: Arc::clone(wake), is_caught_up: AtomicBool::new(false) })
+    }
+
+    /// Returns whether the reader has reached the end of the partition, and nothing has changed since.
+    pub(super) fn is_caught_up(&self) -> bool {
+        self.is_caught_up.load(Ordering::Acquire)
+    }
+
+    /// The caller must hold the view's lock, or it could miss a change.
+    pub(super) fn set_caught_up(&self, is_caught_up: bool) {
+        self.is_caught_up.store(is_caught_up, Ordering::Release);
+    }
+
+    fn notify(&self) {
+        self.set_caught_up(false);
+        self.wake.notify_one();
+    }
 }
 
 impl View {
@@ -121,16 +150,16 @@ impl View {
         self.eviction_queue.len()
     }
 
-    /// Wakes `notify` on every change to the partition until `unwatch` is called.
-    pub(super) fn watch(&mut self, partition: &TopicPartition, notify: &Arc<Notify>) {
+    /// Notifies `watcher` of every change to the partition until `unwatch` is called.
+    pub(super) fn watch(&mut self, partition: &TopicPartition, watcher: &Arc<Watcher>) {
         let watchers = self.watchers.entry(Arc::clone(&partition.topic)).or_default();
-        watchers.entry(partition.partition).or_default().push(Arc::clone(notify));
+        watchers.entry(partition.partition).or_default().push(Arc::clone(watcher));
     }
 
-    pub(super) fn unwatch(&mut self, partition: &TopicPartition, notify: &Arc<Notify>) {
+    pub(super) fn unwatch(&mut self, partition: &TopicPartition, watcher: &Arc<Watcher>) {
         let Some(topic) = self.watchers.get_mut(&partition.topic) else { return };
         if let Some(watchers) = topic.get_mut(&partition.partition) {
-            watchers.retain(|other| !Arc::ptr_eq(other, notify));
+            watchers.retain(|other| !Arc::ptr_eq(other, watcher));
             if watchers.is_empty() {
                 topic.remove(&partition.partition);
             }
@@ -147,11 +176,11 @@ impl View {
 
     fn wake(&self, topic: &str, partition: i32) {
         let watchers = self.watchers.get(topic).and_then(|watchers| watchers.get(&partition));
-        watchers.into_iter().flatten().for_each(|notify| notify.notify_one());
+        watchers.into_iter().flatten().for_each(|watcher| watcher.notify());
     }
 
     fn wake_topic(&self, topic: &str) {
         let watchers = self.watchers.get(topic).into_iter().flat_map(HashMap::values);
-        watchers.flatten().for_each(|notify| notify.notify_one());
+        watchers.flatten().for_each(|watcher| watcher.notify());
     }
 }

@@ -48,7 +48,7 @@ mod linger;
 pub mod login;
 mod message_source;
 #[cfg(test)]
-mod mock;
+pub(crate) mod mock;
 mod native;
 mod offset_fetcher;
 mod pool;

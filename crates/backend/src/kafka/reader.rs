@@ -249,9 +249,9 @@ impl KafkaReader {
         }
         let (assigned, pending_errors) = (&mut self.assigned, &mut self.pending_errors);
         let (blocks, mut follow_ups) = (self.blocks.as_deref(), Vec::new());
-        let taken = self
-            .message_source
-            .take(max, |messages| deliver(messages, batch, blocks, assigned, pending_errors, &mut follow_ups));
+        let taken = take_into(&mut self.message_source, batch, max, |messages, batch| {
+            deliver(messages, batch, blocks, assigned, pending_errors, &mut follow_ups);
+        });
         if !self.has_partition_errors {
             batch.errors.drain(..).for_each(|(_, error)| self.pending_errors.add(error));
         }
@@ -283,6 +283,31 @@ impl KafkaReader {
             None => Ok(taken > 0),
         }
     }
+}
+
+/// Passes available messages to `deliver` until the batch has no more room. Returns how many there were.
+fn take_into(
+    source: &mut MessageSource,
+    batch: &mut ReadBatch,
+    max: usize,
+    mut deliver: impl FnMut(&[Message<'_>], &mut ReadBatch),
+) -> usize {
+    if batch.limit.is_none() {
+        return source.take(max, |messages| deliver(messages, batch));
+    }
+
+    // A message cannot be put back, so each is weighed before the next is taken.
+    let mut taken = 0;
+    while taken < max && !batch.is_full() {
+        let weighed = batch.records.len();
+        if source.take(1, |messages| deliver(messages, batch)) == 0 {
+            break;
+        }
+
+        batch.weigh_from(weighed);
+        taken += 1;
+    }
+    taken
 }
 
 fn to_native_offset(start: StartOffset) -> i64 {
@@ -336,12 +361,10 @@ fn deliver(
 
                 let Some(last) = intact.last() else { continue };
                 state.position = Some(last.offset() + 1);
-                if batch.partitions.get(state.batch_index as usize) != Some(&partition) {
-                    state.batch_index = batch.partition_index(&partition);
-                }
+                let partition_index = batch.cached_partition_index(&partition, &mut state.batch_index);
                 match blocks {
                     Some(blocks) => batch.packed.push(PackedRecords::pack(intact, partition, blocks)),
-                    None => copy::append_records(intact, state.batch_index, batch),
+                    None => copy::append_records(intact, partition_index, batch),
                 }
             }
             (MessageKind::EndOfPartition, Some((state, partition))) => {

@@ -170,6 +170,11 @@ impl RecordReader for SharedReader {
     }
 
     async fn read(&mut self, batch: &mut ReadBatch, max_records: usize, max_wait: Duration) -> Result<()> {
+        // A shared fetch limits only the number of its records.
+        if batch.limit.is_some() {
+            return self.unsubscribe()?.read(batch, max_records, max_wait).await;
+        }
+
         if std::mem::take(&mut self.is_idle)
             && let Err(error) = self.try_share_fetch()
         {

@@ -97,8 +97,8 @@ impl MemoryReader {
         }
         let count = self.assigned.len();
         for step in 0..count {
-            let capacity = max_records.saturating_sub(batch.records.len());
-            let assigned = &mut self.assigned[(self.next_partition + step) % count];
+            let (index, capacity) = ((self.next_partition + step) % count, batch.room(max_records));
+            let assigned = &mut self.assigned[index];
             if let Err(error) = assigned.fill(&state, self.isolation, batch, capacity) {
                 if self.has_partition_errors {
                     batch.errors.push((assigned.partition.clone(), error));
@@ -112,6 +112,10 @@ impl MemoryReader {
                 assigned.reported_unauthorized = false;
                 assigned.is_damaged = false;
                 self.wake.notify_one();
+                break;
+            }
+            if batch.is_full() {
+                self.next_partition = index;
                 break;
             }
         }
@@ -214,7 +218,7 @@ impl AssignedPartition {
             }
 
             let partition_index = *partition_index.get_or_insert_with(|| batch.partition_index(partition));
-            batch.records.push(ConsumerRecord {
+            batch.push(ConsumerRecord {
                 partition_index,
                 offset: stored.offset,
                 timestamp: stored.timestamp,
@@ -225,9 +229,12 @@ impl AssignedPartition {
             });
             position = stored.offset + 1;
             delivered += 1;
+            if batch.is_full() {
+                break;
+            }
         }
         let end = log.end(isolation);
-        if delivered < capacity || position >= end {
+        if (delivered < capacity && !batch.is_full()) || position >= end {
             position = position.max(end);
             if self.reported_end != Some(position) {
                 self.reported_end = Some(position);

@@ -7,9 +7,11 @@ use std::pin::pin;
 use tokio::sync::Notify;
 
 use super::*;
+use crate::RecordReader;
 use crate::embedded::meta::{Effect, Meta};
 use crate::embedded::read_buffer::MAX_BUFFERED_BYTES;
-use crate::embedded::view::View;
+use crate::embedded::reader::EmbeddedReader;
+use crate::embedded::view::{View, Watcher};
 
 const PARTITIONS: i32 = 16;
 /// Number of records per partition. The total across all partitions is several times the read buffer limit.
@@ -91,8 +93,8 @@ fn is_woken(notify: &Notify) -> bool {
 fn creating_or_deleting_topic_wakes_its_readers() {
     let mut view = View::new(Meta::default());
     let (watcher, other) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
-    view.watch(&TopicPartition::new(TOPIC, 0), &watcher);
-    view.watch(&TopicPartition::new("other", 0), &other);
+    view.watch(&TopicPartition::new(TOPIC, 0), &Watcher::new(&watcher));
+    view.watch(&TopicPartition::new("other", 0), &Watcher::new(&other));
     let created = Effect::TopicCreated { name: TOPIC.into(), id: 1, partitions: 1, config: BTreeMap::new() };
     view.apply(&[created]);
     assert_eq!((is_woken(&watcher), is_woken(&other)), (true, false));
@@ -128,4 +130,49 @@ async fn unassigned_partitions_are_unwatched() {
     assert_eq!(backend.store.view().watcher_count(), 1);
     drop(reader);
     assert_eq!(backend.store.view().watcher_count(), 0);
+}
+
+#[tokio::test]
+async fn reader_does_not_look_up_partitions_without_changes() {
+    let backend = start(&SimulatedDisk::new()).unwrap();
+    create_topic(&backend, &[]).await;
+    let (partition, mut batch) = (TopicPartition::new(TOPIC, 0), ReadBatch::default());
+    let mut reader = EmbeddedReader::new(Arc::clone(&backend.store), Isolation::ReadCommitted);
+    reader.assign(&[(partition.clone(), StartOffset::Beginning)]).unwrap();
+    reader.read(&mut batch, 10, TIMEOUT).await.unwrap();
+
+    // A lookup would wait for this lock.
+    let (done, is_done) = std::sync::mpsc::channel();
+    std::thread::scope(|scope| {
+        let _view = backend.store.view();
+        scope.spawn(|| done.send(reader.fill(&mut batch, 10).is_ok()));
+        assert_eq!(is_done.recv_timeout(TIMEOUT), Ok(true));
+    });
+
+    send(&writer(&backend), &[keyed("k", Some("v"), 1)]).await;
+    for _ in 0..2 {
+        reader.read(&mut batch, 10, TIMEOUT).await.unwrap();
+        assert_eq!(batch.records.len(), 1);
+        reader.seek(&[(partition.clone(), 0)]).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn store_read_fills_most_of_a_batch_with_a_limit() {
+    let disk = SimulatedDisk::new();
+    let backend = start(&disk).unwrap();
+    create_topic(&backend, &[]).await;
+    send(&writer(&backend), &vec![keyed("k", Some(&"v".repeat(RECORD_BYTES)), i64::MAX >> 1); 25]).await;
+    drop(backend);
+
+    // After reopening, no rows are cached.
+    let backend = start(&disk).unwrap();
+    let mut reader = backend.reader(&ClientSettings::new(), Isolation::ReadCommitted).unwrap();
+    reader.assign(&[(TopicPartition::new(TOPIC, 0), StartOffset::Beginning)]).unwrap();
+    let limit = crate::WeightLimit::new(28 * RECORD_BYTES, |_| RECORD_BYTES);
+    let mut batch = ReadBatch { limit: Some(limit), ..ReadBatch::default() };
+
+    reader.read(&mut batch, 1000, TIMEOUT).await.unwrap();
+
+    assert_eq!(batch.records.len(), 21);
 }
