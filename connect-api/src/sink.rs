@@ -13,7 +13,7 @@ use async_trait::async_trait;
 use crate::connector::Props;
 use crate::errors::{ConnectError, Result};
 use crate::health::HealthReporter;
-use crate::record::{SinkRecord, TopicPartition};
+use crate::record::{Record, SinkRecord, TopicPartition};
 
 /// The next offset to read for each partition.
 pub type Offsets = BTreeMap<TopicPartition, i64>;
@@ -79,12 +79,14 @@ pub struct ErrantRecord {
     pub offset: i64,
     /// The reason that the record cannot be written.
     pub error: ConnectError,
+    /// The record as the task has reported it, unless it gave only the partition and the offset.
+    pub record: Option<Record>,
 }
 
 impl ErrantRecord {
     /// Creates an errant record. Used by the runtime, which can also detect such records itself.
     pub fn new(partition: TopicPartition, offset: i64, error: ConnectError) -> Self {
-        ErrantRecord { partition, offset, error }
+        ErrantRecord { partition, offset, error, record: None }
     }
 }
 
@@ -106,18 +108,25 @@ impl ErrantRecordReporter {
     /// Returns an error if the connector does not tolerate errors. The task should return that error. The runtime fails
     /// the task even if the task ignores the error.
     pub fn report(&self, record: &SinkRecord, error: ConnectError) -> Result<()> {
-        self.report_at(record.original.clone(), record.original_offset, error)
+        let errant = ErrantRecord::new(record.original.clone(), record.original_offset, error);
+
+        self.add(ErrantRecord { record: Some(record.record.clone()), ..errant })
     }
 
     /// Like [`ErrantRecordReporter::report`], but identifies the record by its partition and offset.
     pub fn report_at(&self, partition: TopicPartition, offset: i64, error: ConnectError) -> Result<()> {
+        self.add(ErrantRecord::new(partition, offset, error))
+    }
+
+    fn add(&self, errant: ErrantRecord) -> Result<()> {
+        let ErrantRecord { partition, offset, error, .. } = &errant;
         let failure = (!self.tolerates).then(|| {
             let failure = ConnectError::fatal(format!("{error}; errors.tolerance is none"));
-            let failure = failure.with_remedy_of(&error).with_record(&partition, offset);
+            let failure = failure.with_remedy_of(error).with_record(partition, *offset);
 
             if error.is_retriable() { failure.with_remedy(crate::Remedy::Wait) } else { failure }
         });
-        self.context.lock().errant_records.push(ErrantRecord { partition, offset, error });
+        self.context.lock().errant_records.push(errant);
         failure.map_or(Ok(()), Err)
     }
 

@@ -271,6 +271,11 @@ impl Inner {
     /// Handles a record that exceeds the topic's size limit even in a batch of its own.
     fn handle_oversized(&mut self, sequence: u64, error: BackendError) {
         let (submission_id, record) = self.outbox.record(sequence);
+        if crate::blocks::is_block(record.value.as_ref()) {
+            self.permanent_error.get_or_insert(error);
+            return;
+        }
+
         let is_dead_letter = self.dead_letter_ids.contains(&submission_id);
         let dead_letter = match &self.oversized_handler {
             Some(handler) if is_dead_letter => handler.without_value(record),
@@ -595,7 +600,7 @@ impl Delivery {
                 None => task_acks.iter_mut().for_each(|acks| acks.notify()),
             }
             if let Some(metrics) = &self.metrics {
-                metrics.count_written(summary.records - dead_letter_count, summary.bytes);
+                metrics.count_written(summary.rows - dead_letter_count, summary.bytes);
             }
             if dead_letter_count > 0 {
                 Failpoint::DeadLetterWritten.hit();

@@ -224,12 +224,13 @@ impl ErrorHandling {
     }
 
     /// Decides what to do with a failed record and counts retries. Errors that fail the task are counted when the task
-    /// ends.
+    /// ends. A block fails the task where another record would be skipped.
     pub(super) fn decide(
         &self,
         attempts: &mut FailedAttempts,
         record_id: RecordId,
         record_error: &RecordError,
+        is_block: bool,
     ) -> ErrorAction {
         let (failure_count, since) = attempts.count(record_id, &record_error.step);
         let decision = match record_error.step {
@@ -243,6 +244,10 @@ impl ErrorHandling {
                 fastrand::f64(),
             ),
         };
+        if is_block && decision == ErrorAction::Skip {
+            return ErrorAction::Fail;
+        }
+
         match (decision, &record_error.step) {
             (ErrorAction::Retry(_), _) => self.metrics.count_retry(),
             (ErrorAction::Skip, ChainStep::Converter(_)) => self.metrics.count_rejected(None),
@@ -468,7 +473,8 @@ mod tests {
         let mut decide = |offset, part| {
             let record_error =
                 RecordError { step: ChainStep::Converter(part), error: ConnectError::retriable("later") };
-            errors.decide(&mut attempts, (0, offset), &record_error)
+            let is_block = false;
+            errors.decide(&mut attempts, (0, offset), &record_error, is_block)
         };
         let first = ErrorAction::Retry(FIRST_RETRY_DELAY);
         assert_eq!((decide(7, "key"), decide(7, "key")), (first, ErrorAction::Retry(2 * FIRST_RETRY_DELAY)));

@@ -9,6 +9,7 @@
 //! Per-record loops are non-generic functions marked `#[inline(never)]`, so they are compiled here and not as part of a
 //! runner's future, which is compiled by the crate that polls it.
 
+mod blocks;
 mod chain_settings;
 mod commit_timer;
 mod control;
@@ -47,6 +48,7 @@ mod transaction_init;
 mod transform_chain;
 mod yielding;
 
+pub use blocks::BlockRows;
 pub use chain_settings::{NamedPlugin, StepSettings};
 pub use commit_timer::CommitTimer;
 pub use control::{CommitSignal, Control, Directive, Report};

@@ -16,6 +16,7 @@ use std::collections::{HashSet, VecDeque};
 use connect_api::RecordMetadata;
 use connect_storage::warn_limit::WarnLimit;
 
+use super::blocks;
 use super::submitted_records::SubmissionId;
 use connect_backend::{Ack, BackendError, ProducerRecord, RecordWriter};
 
@@ -62,6 +63,8 @@ pub struct Outbox {
 pub struct AckSummary {
     /// The number of records that Kafka stored.
     pub records: u64,
+    /// Like `records`, but a block counts once for each of its rows.
+    pub rows: u64,
     /// The total size of their keys, values and headers.
     pub bytes: u64,
     /// Set if Kafka rejected a record permanently, which fails the task.
@@ -208,6 +211,7 @@ impl Outbox {
                         let state = &mut self.send_states[index];
                         state.stored = true;
                         state.partition = Some(*partition);
+                        summary.rows += blocks::rows_in_value(self.records[index].value.as_ref()) as u64;
                         summary.bytes += self.records[index].size() as u64;
                         if !std::mem::replace(&mut state.acknowledged, true) {
                             let metadata = RecordMetadata { partition: *partition, offset: offset + nth as i64 };

@@ -84,6 +84,7 @@ pub use self::sharing::GroupSharing;
 pub(crate) use self::start_offsets::LogBound;
 pub use self::start_offsets::OffsetReset;
 use self::start_offsets::StartOffsetResolver;
+use super::blocks;
 use super::control::{CommitSignal, Control, Directive, Report};
 use super::convert::SinkConverter;
 use super::delivery::time_left;
@@ -148,6 +149,8 @@ pub struct SinkSettings {
     pub reset: OffsetReset,
     /// The maximum number of records in one `put` (`max.poll.records`).
     pub max_poll_records: usize,
+    /// Whether the value converter passes blocks of rows to the task. Batches then also have a limit on their size.
+    pub reads_blocks: bool,
     /// How often to check for new topics and partitions (`metadata.max.age.ms`).
     pub refresh_interval: Duration,
     /// The time between commits (`offset.flush.interval.ms`), which also limits the backoff of `put`.
@@ -188,6 +191,7 @@ impl SinkTaskRunner {
             group,
             reset,
             max_poll_records,
+            reads_blocks,
             refresh_interval,
             commit_interval,
             commit_timeout,
@@ -206,8 +210,9 @@ impl SinkTaskRunner {
         }
         phase.stall_reasons.follow(self.metrics.health());
         let task = SinkCallbacks::new(self.task, packed_put, phase.clone());
+        let new_batch = || ReadBatch { limit: reads_blocks.then(blocks::batch_limit), ..ReadBatch::default() };
         let runner = SinkLoop {
-            dead_letters: DeadLetterWriter::new(self.errors, task.context(), phase.tap().cloned()),
+            dead_letters: DeadLetterWriter::new(self.errors, task.context(), phase.tap().cloned(), reads_blocks),
             task,
             discovery: TopicDiscovery::new(self.admin, self.selection, refresh_interval),
             offset_store,
@@ -216,7 +221,8 @@ impl SinkTaskRunner {
                 self.converter,
                 self.topics,
                 self.metrics.clone(),
-                Prefetcher::new((is_fast_path && limiter.is_none()).then_some(max_poll_records)),
+                Prefetcher::new((is_fast_path && limiter.is_none()).then_some(max_poll_records))
+                    .reading_into(new_batch()),
                 PutBackoff::new(commit_interval),
             ),
             commits: SinkCommitter::new(group, commit_timeout, task_commits_offsets, is_group_member, self.metrics)
@@ -229,7 +235,7 @@ impl SinkTaskRunner {
             limiter,
             restarter: self.put_tolerance.map(|tolerance| TaskRestarter { tolerance, props: self.props.clone() }),
         };
-        runner.run(self.props).await
+        runner.run(self.props, new_batch()).await
     }
 }
 
@@ -253,9 +259,13 @@ struct SinkLoop {
 }
 
 impl SinkLoop {
-    async fn run(mut self, props: Props) -> Result<(), Failure> {
-        let mut outcome = self.start_and_process(props).await;
+    async fn run(mut self, props: Props, fetched: ReadBatch) -> Result<(), Failure> {
+        let mut outcome = self.start_and_process(props, fetched).await;
         if let Err(failure) = &mut outcome {
+            // Skipping a block would also skip its good rows.
+            if self.batch.is_single_block() {
+                self.dead_letters.errors.clear_suspect();
+            }
             self.dead_letters.errors.add_isolation_result(failure, self.partitions.progress.current());
             self.control.phase.fail(failure);
             Box::pin(self.publish_before_bad_record()).await;
@@ -267,14 +277,14 @@ impl SinkLoop {
         outcome
     }
 
-    async fn start_and_process(&mut self, props: Props) -> Result<(), Failure> {
+    async fn start_and_process(&mut self, props: Props, mut fetched: ReadBatch) -> Result<(), Failure> {
         if !self.wait_until_running().await? || !self.ensure_dead_letter_topic().await? || !self.start_hooks().await? {
             return Ok(());
         }
         self.batch.converter.start(&self.control.phase).await?;
         self.task.start(props).await?;
         self.partitions.prefetch_offsets(&self.discovery.selection);
-        let (mut fetched, mut just_committed) = (ReadBatch::default(), false);
+        let mut just_committed = false;
         while self.wait_until_running().await? {
             self.control.report(Report::Running);
             if !self.sync_partitions().await? {

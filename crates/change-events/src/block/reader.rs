@@ -154,6 +154,15 @@ impl BlockDecoder {
         self.read(bytes).map_err(|fault| ConnectError::data(format!("the record is a damaged block: {fault}")))
     }
 
+    /// Returns about how many values a block has once it is decoded, or `None` if its start is damaged.
+    pub fn cell_count(&mut self, bytes: &Bytes) -> Option<usize> {
+        let mut input = Input::new(bytes);
+        input.array::<PREFIX_BYTES>().ok()?;
+        let layout = self.layout(input.slice().ok()?).ok()?;
+
+        Some(row_count(bytes)?.saturating_mul(layout.key_width() + layout.row_width()))
+    }
+
     fn read(&mut self, bytes: &Bytes) -> Result<Block, Fault> {
         let count = row_count(bytes).ok_or("it has no header")?;
         if !(1..=ROWS_MAX).contains(&count) || bytes.len() > BYTES_MAX {

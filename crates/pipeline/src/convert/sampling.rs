@@ -6,6 +6,7 @@ use connect_api::converter::RawHeader;
 use connect_api::{Header, Record, SchemaAndValue, SinkRecord, SourceRecord, TopicPartition, Value};
 
 use super::{RetryOptions, SinkConverter, SourceConverter, metadata_only_record, to_sink_record};
+use crate::blocks::BlockRows;
 use crate::failure::{Failure, join_causes};
 use crate::outgoing::OutgoingRecord;
 use crate::phase::Phase;
@@ -45,7 +46,10 @@ impl SourceConverter {
         {
             let mut trace = Trace::new(Snapshot::of_data(&source.record));
             let result = self.convert_traced(source, phase, &mut trace);
-            tap.add_sample(trace);
+            match BlockRows::of_polled(&source.record) {
+                Some(Ok(rows)) if result.is_ok() => sample_rows(rows, tap, |event, raw| (event, raw)),
+                _ => tap.add_sample(trace),
+            }
             converted.push(result?);
             records = rest;
         }
@@ -132,7 +136,10 @@ impl SinkConverter {
             let origin = read.partition(record);
             let mut trace = Trace::new(Snapshot::of_raw(&consumed_record(origin, record)));
             let result = self.convert_traced(origin, record, phase, &mut trace);
-            tap.add_sample(trace);
+            match BlockRows::of_consumed(origin, record) {
+                Some(Ok(rows)) if result.is_ok() => sample_rows(rows, tap, |event, raw| (raw, event)),
+                _ => tap.add_sample(trace),
+            }
             records.extend(result?.map(|converted| to_sink_record(converted, record, origin)));
             read.records.remove(0);
         }
@@ -175,6 +182,20 @@ impl RecordError {
             }
             ChainStep::Transformation(_, alias) => trace.reject(Step::Transformation(alias.clone()), &causes),
         }
+    }
+}
+
+/// Samples the first row of a block, and as many more as the tap wants. `in_order` takes a row as data and as JSON, and
+/// returns the input and the output of the converter.
+fn sample_rows(mut rows: BlockRows, tap: &TaskTap, in_order: impl Fn(Snapshot, Snapshot) -> (Snapshot, Snapshot)) {
+    for index in (0..rows.count()).take_while(|index| *index == 0 || tap.begin_sample()) {
+        let (Ok(event), Ok(json)) = (rows.event(index), rows.serialize(index)) else { continue };
+        let raw = with_bytes(event.clone(), &json.key, &json.value, &json.headers);
+
+        let (input, output) = in_order(Snapshot::of_data(&event), Snapshot::of_raw(&raw));
+        let mut trace = Trace::new(input);
+        trace.pass(Step::Converter, output);
+        tap.add_sample(trace);
     }
 }
 

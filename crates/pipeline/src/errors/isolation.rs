@@ -46,6 +46,13 @@ impl ErrorHandling {
         }
     }
 
+    /// Withdraws the suspect, which must not be offered for skipping.
+    pub(crate) fn clear_suspect(&self) {
+        if let Some(isolation) = &self.isolation {
+            *isolation.suspect.lock() = None;
+        }
+    }
+
     /// Returns whether the task is failing at a record that the search has found.
     pub(crate) fn has_isolated_record(&self) -> bool {
         self.isolation.as_ref().is_some_and(|it| it.is_active.load(Ordering::Relaxed) && it.suspect.lock().is_some())

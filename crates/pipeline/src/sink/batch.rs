@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use connect_api::sink::Offsets;
 use connect_api::{ConnectError, SinkRecord, TopicPartition};
+use connect_change_events::block;
 use tokio::time::Instant;
 
 use super::backoff::PutBackoff;
@@ -19,6 +20,7 @@ use super::partitions::AssignedPartitions;
 use super::prefetch::Prefetcher;
 use super::progress::SinkProgress;
 use super::skipped_offsets::SkippedOffsets;
+use crate::blocks;
 use crate::control::Control;
 use crate::convert::SinkConverter;
 use crate::errors::ErrorHandling;
@@ -45,7 +47,7 @@ pub(super) struct CurrentBatch {
     offsets: Offsets,
     /// The positions and end offsets to report when the batch is put.
     ends: PositionsAndEnds,
-    /// The number of records that were read, before any were filtered out or skipped.
+    /// The number of records or rows that were read, before any were filtered out or skipped.
     read_count: usize,
     /// When to continue with this batch: to retry a `put` or a conversion, or to put the rest of a batch that the
     /// bisector has split. `None` if there is nothing left to do.
@@ -94,14 +96,16 @@ impl CurrentBatch {
         self.begin(BatchStats::from_batch(read, known_end));
     }
 
-    fn begin(&mut self, BatchStats { records, bytes, offsets, ends }: BatchStats) {
-        self.metrics.count_read(records as u64, bytes as u64);
+    fn begin(&mut self, stats: BatchStats) {
+        self.prefetcher.on_new_batch(&stats);
+
+        let BatchStats { rows, bytes, offsets, ends, .. } = stats;
+        self.metrics.count_read(rows as u64, bytes as u64);
         for (partition, (_, end)) in &ends {
             self.metrics.raise_end(partition, *end);
         }
 
-        (self.offsets, self.ends, self.read_count) = (offsets, ends, records);
-        self.prefetcher.on_new_batch(records);
+        (self.offsets, self.ends, self.read_count) = (offsets, ends, rows);
     }
 
     /// Makes the next prefetched batch current. Returns `false` if its records must be read again.
@@ -156,6 +160,11 @@ impl CurrentBatch {
     /// Returns the batch's record, if it has exactly one.
     pub(super) fn only_record(&self) -> Option<&SinkRecord> {
         self.contents.records.first().filter(|_| self.contents.records.len() == 1)
+    }
+
+    /// Returns whether the batch's only record is a block.
+    pub(super) fn is_single_block(&self) -> bool {
+        self.only_record().is_some_and(|record| block::of(&record.record).is_some())
     }
 
     /// Returns whether more records must be converted before the batch can be put.
@@ -216,7 +225,8 @@ impl CurrentBatch {
     fn mark_put(&mut self, count: usize, duration: Duration, progress: &mut SinkProgress, control: &Control) {
         control.phase.stall_reasons.end(StallCause::Retries(Phase::Put));
         self.backoff.on_success();
-        let records = (count + self.contents.packed_count()) as u64;
+        let rows = self.contents.records[..count].iter().map(|record| blocks::rows_in_value(block::of(&record.record)));
+        let records = (rows.sum::<usize>() + self.contents.packed_count()) as u64;
         self.metrics.count_written(records, 0);
         match records {
             0 => self.metrics.record_empty_put_duration(duration),
@@ -247,8 +257,8 @@ impl CurrentBatch {
     }
 
     /// Handles a permanent `put` failure. If the batch had several records, the task instance that replaces the failed
-    /// one receives fewer of them. If it had a single record, that record is skipped. Returns an error if the batch was
-    /// empty, or if `max_consecutive_skips` records in a row have already been skipped.
+    /// one receives fewer of them. If it had a single record, that record is skipped. Returns an error if it is a
+    /// block, if the batch was empty, or if `max_consecutive_skips` records in a row have already been skipped.
     pub(super) fn bisect_failure(
         &mut self,
         error: ConnectError,
@@ -270,6 +280,9 @@ impl CurrentBatch {
                     );
                 }
                 self.retry_at = Some(Instant::now());
+            }
+            BisectOutcome::BadRecord if block::of(&self.contents.records[0].record).is_some() => {
+                return Err(blocks::not_skipped(failure));
             }
             BisectOutcome::BadRecord => {
                 let record = &self.contents.records[0];

@@ -6,6 +6,7 @@ use std::time::Instant;
 use connect_api::TopicPartition;
 use connect_api::sink::Offsets;
 
+use crate::blocks;
 use connect_backend::ReadBatch;
 
 /// For each partition, a position, and an end offset with the time at which it was read.
@@ -14,6 +15,10 @@ pub(super) type PositionsAndEnds = BTreeMap<TopicPartition, (i64, Option<(i64, I
 #[derive(Debug, Default)]
 pub(super) struct BatchStats {
     pub(super) records: usize,
+    /// Like `records`, but a block counts once for each of its rows.
+    pub(super) rows: usize,
+    /// Whether the records have at least half of the weight at which the read would have ended.
+    pub(super) is_heavy: bool,
     /// The total size of the keys and values.
     pub(super) bytes: usize,
     /// The offset after the last record of each partition, including records that a transformation drops.
@@ -35,7 +40,16 @@ impl BatchStats {
             let position = offsets.get(partition).map_or(*reached, |next| *next.max(reached));
             ends.insert(partition.clone(), (position, dated(known_end(partition).max(Some(position)))));
         }
-        BatchStats { records: read.count(), bytes: read.size(), offsets, ends }
+
+        let is_heavy = read.limit.as_ref().is_some_and(|limit| limit.total() >= limit.max / 2);
+        BatchStats {
+            records: read.count(),
+            rows: blocks::rows_in_batch(read),
+            is_heavy,
+            bytes: read.size(),
+            offsets,
+            ends,
+        }
     }
 
     /// Returns whether the read returned nothing, or all of its partitions have been removed.

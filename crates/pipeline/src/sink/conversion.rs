@@ -5,6 +5,7 @@ use connect_api::SinkRecord;
 use tokio::time::Instant;
 
 use super::skipped_offsets::SkippedOffsets;
+use crate::blocks;
 use crate::convert::{RetryOptions, SinkConverter};
 use crate::errors::{ErrorAction, ErrorHandling, FailedAttempts, RecordId};
 use crate::failure::Failure;
@@ -47,7 +48,8 @@ impl TolerantConversion {
             let record = &read.records[0];
             let record_id = (record.partition_index, record.offset);
             let partition = &read.partitions[record.partition_index as usize];
-            match errors.decide(&mut self.attempts, record_id, &record_error) {
+            let is_block = blocks::is_block(record.value.as_ref());
+            match errors.decide(&mut self.attempts, record_id, &record_error, is_block) {
                 ErrorAction::Retry(wait) => {
                     phase.stall_reasons.record_retry(record_error.phase(), &record_error.error);
                     self.retrying = Some(record_id);
@@ -57,6 +59,9 @@ impl TolerantConversion {
                     errors.skip_sink_record(&record_error, partition, record)?;
                     skipped.add_conversion_failure(partition, record.offset);
                     read.records.remove(0);
+                }
+                ErrorAction::Fail if is_block => {
+                    return Err(blocks::not_skipped(record_error.into_sink_failure(partition, record.offset, records)));
                 }
                 ErrorAction::Fail => {
                     errors.suspect(partition, record.offset, &record_error.error);

@@ -17,15 +17,20 @@
 //! again, so that the worker need not retain consumed records. A record that makes `put` fail is re-read in the same
 //! way, if the connector tolerates such failures. These records are collected for a second, so that one read serves
 //! many of them.
+//!
+//! A task reports a row of a block as an event with the block's offset. The sequence in the event's stamp identifies the
+//! row, and the dead letter has only that row.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::Duration;
 
 use connect_api::sink::{ErrantRecord, Offsets};
-use connect_api::{ConnectError, SinkRecord, SinkTaskContext, TopicPartition};
+use connect_api::{ConnectError, Record, SinkRecord, SinkTaskContext, TopicPartition};
+use connect_change_events::{Stamp, block};
 use tokio::time::{Instant, sleep};
 
+use crate::blocks::{self, BlockRows};
 use crate::control::{Control, Directive};
 use crate::delivery::with_deadline;
 use crate::errors::{DeadLetterQueue, ErrorHandling};
@@ -52,7 +57,10 @@ const REPORTED_MAX: usize = 10_000;
 
 /// Errant records, keyed by position to remove duplicates. A retried `put` reports the same records each time, possibly
 /// ten times a second for hours.
-type ErrantRecords = BTreeMap<(TopicPartition, i64), ErrantRecord>;
+type ErrantRecords = BTreeMap<(TopicPartition, i64, Sequence), ErrantRecord>;
+
+/// Tells the rows of one block apart. `None` if the sink reads no blocks, or the reported record has no stamp.
+type Sequence = Option<u64>;
 
 /// Collects a sink's errant records and writes them to the dead letter queue.
 pub(super) struct DeadLetterWriter {
@@ -75,11 +83,17 @@ pub(super) struct DeadLetterWriter {
     /// The number of reported records that were skipped since [`DeadLetterWriter::take_skipped_count`].
     skipped_count: u64,
     tap: Option<TaskTap>,
+    reads_blocks: bool,
 }
 
 impl DeadLetterWriter {
     /// Creates the writer for the task with this context. Must be called before the task starts.
-    pub(super) fn new(errors: ErrorHandling, context: SinkTaskContext, tap: Option<TaskTap>) -> Self {
+    pub(super) fn new(
+        errors: ErrorHandling,
+        context: SinkTaskContext,
+        tap: Option<TaskTap>,
+        reads_blocks: bool,
+    ) -> Self {
         if errors.accepts_errant_records() {
             context.accept_errant_records(errors.settings.tolerates);
         }
@@ -95,6 +109,7 @@ impl DeadLetterWriter {
             blocks_commits: false,
             skipped_count: 0,
             tap,
+            reads_blocks,
         }
     }
 
@@ -112,13 +127,18 @@ impl DeadLetterWriter {
             return Ok(());
         }
         let mut result = Ok(());
-        for errant in self.context.take_errant_records() {
-            let is_skipped = self.errors.should_skip_errant_record(&errant);
+        for mut errant in self.context.take_errant_records() {
+            // Holding on to the record would keep the buffer of its batch alive.
+            let record = errant.record.take().filter(|_| self.reads_blocks);
+            let sequence = record.as_ref().and_then(Stamp::of).map(|stamp| stamp.sequence);
+            let is_block = record.as_ref().and_then(block::of).is_some();
+
+            let is_skipped = !is_block && self.errors.should_skip_errant_record(&errant);
             self.skipped_count += u64::from(is_skipped);
             // A retried `put` reports the same records again.
-            if !self.reported.contains_key(&(errant.partition.clone(), errant.offset)) {
+            if !self.reported.contains_key(&(errant.partition.clone(), errant.offset, sequence)) {
                 self.errors.report_errant_record(&errant, is_skipped);
-                self.report_to_tap(&errant);
+                self.report_to_tap(&errant, record.as_ref().filter(|_| !is_block));
             }
             let is_already_put = current.get(&errant.partition).is_some_and(|next| errant.offset < *next);
             self.blocks_commits |= is_already_put && !is_skipped;
@@ -129,9 +149,11 @@ impl DeadLetterWriter {
                 failure.details.record = Some((errant.partition.clone(), errant.offset));
                 failure.prepend_location(&format!("the record of {} at offset {}", errant.partition, errant.offset));
 
-                result = Err(failure);
+                result = Err(if is_block { blocks::not_skipped(failure) } else { failure });
             }
-            self.enqueue(errant);
+            if !is_block {
+                self.enqueue(errant, sequence);
+            }
         }
         result
     }
@@ -145,21 +167,22 @@ impl DeadLetterWriter {
     pub(super) fn skip_record(&mut self, record: &SinkRecord, error: ConnectError) {
         let errant = ErrantRecord::new(record.original.clone(), record.original_offset, error);
         self.errors.report_errant_record(&errant, true);
-        self.report_to_tap(&errant);
-        self.enqueue(errant);
+        self.report_to_tap(&errant, None);
+        self.enqueue(errant, None);
     }
 
-    /// Makes an errant record the task's last rejected record.
-    fn report_to_tap(&self, ErrantRecord { partition, offset, error, .. }: &ErrantRecord) {
+    /// Makes an errant record the task's last rejected record. Without `content`, the tap reads it from its topic.
+    fn report_to_tap(&self, ErrantRecord { partition, offset, error, .. }: &ErrantRecord, content: Option<&Record>) {
         if let Some(tap) = &self.tap {
-            let mut trace = Trace::new(Snapshot::at_position(&partition.topic, partition.partition, *offset));
+            let at_position = || Snapshot::at_position(&partition.topic, partition.partition, *offset);
+            let mut trace = Trace::new(content.map_or_else(at_position, Snapshot::of_data));
             trace.reject(Step::Task, &join_causes(error, "\n"));
             tap.add_rejection(trace);
         }
     }
 
     /// Holds an errant record until its dead letter is sent.
-    fn enqueue(&mut self, errant: ErrantRecord) {
+    fn enqueue(&mut self, errant: ErrantRecord, sequence: Sequence) {
         if self.errors.queue.is_none() {
             return;
         }
@@ -169,7 +192,7 @@ impl DeadLetterWriter {
         if self.reported.is_empty() {
             self.send_at = Some(self.paused_until.max(Instant::now() + SEND_DELAY));
         }
-        self.reported.insert((errant.partition.clone(), errant.offset), errant);
+        self.reported.insert((errant.partition.clone(), errant.offset, sequence), errant);
     }
 
     /// Collects records that were reported outside `put` ("late"). They already count as put, so one that must not be
@@ -251,8 +274,8 @@ impl DeadLetterWriter {
     pub(super) fn set_deleted_partitions(&mut self, deleted_partitions: &[TopicPartition]) {
         self.take_late_reports();
         self.deleted_partitions = deleted_partitions.to_vec();
-        for errant in std::mem::take(&mut self.reported).into_values() {
-            self.enqueue(errant);
+        for ((.., sequence), errant) in std::mem::take(&mut self.reported) {
+            self.enqueue(errant, sequence);
         }
     }
 
@@ -260,7 +283,7 @@ impl DeadLetterWriter {
     /// different records.
     pub(super) fn forget_from(&mut self, partition: &TopicPartition, offset: i64) {
         self.take_late_reports();
-        let truncated_range = (partition.clone(), offset)..=(partition.clone(), i64::MAX);
+        let truncated_range = (partition.clone(), offset, None)..=(partition.clone(), i64::MAX, None);
         self.reported
             .extract_if(truncated_range, |_, _| true)
             .for_each(|(_, errant)| self.errors.report_errant_record_lost(&errant));
@@ -344,10 +367,11 @@ impl DeadLetterWriter {
 
     /// Returns whether the dead letters of all reported records were sent in time. Cancel-safe.
     async fn send(&mut self, deadline: Instant) -> Result<bool, Failure> {
-        let DeadLetterWriter { errors, reported, .. } = self;
+        let DeadLetterWriter { errors, reported, reads_blocks, .. } = self;
         let Some(queue) = &errors.queue else { return Ok(true) };
         while !reported.is_empty() {
-            let Some(sent) = with_deadline(deadline, send_next_batch(errors, queue, reported)).await else {
+            let Some(sent) = with_deadline(deadline, send_next_batch(errors, queue, reported, *reads_blocks)).await
+            else {
                 return Ok(false);
             };
             if !sent? {
@@ -364,8 +388,9 @@ async fn send_next_batch(
     errors: &ErrorHandling,
     queue: &DeadLetterQueue,
     reported: &mut ErrantRecords,
+    reads_blocks: bool,
 ) -> Result<bool, Failure> {
-    let Some((partition, first_offset)) = reported.keys().next().cloned() else { return Ok(true) };
+    let Some((partition, first_offset, _)) = reported.keys().next().cloned() else { return Ok(true) };
     let records = match queue.reread(&partition, first_offset).await {
         Ok(records) => records,
         Err(error) if error.is_retriable() => {
@@ -375,18 +400,43 @@ async fn send_next_batch(
         Err(error) => return Err(Failure::new(Phase::Consume, &error)),
     };
     let last_offset = records.last().map_or(first_offset, |record| record.offset);
-    let is_reported = |offset| reported.contains_key(&(partition.clone(), offset));
+    let reports_at = |offset| (partition.clone(), offset, None)..=(partition.clone(), offset, Some(u64::MAX));
+    let is_reported = |offset| reported.range(reports_at(offset)).next().is_some();
     let records = queue.as_delivered(&partition, records, is_reported).await?;
-    while let Some(entry) = reported.first_entry() {
-        let (next_partition, offset) = entry.key();
-        if *next_partition != partition || *offset > last_offset {
-            break;
-        }
-        let errant = entry.remove();
-        match records.iter().find(|record| record.offset == errant.offset) {
-            Some(record) => errors.dead_letter_errant_record(&errant, record)?,
-            None => errors.report_errant_record_lost(&errant),
+
+    while let Some(&(ref next_partition, offset, _)) = reported.keys().next()
+        && *next_partition == partition
+        && offset <= last_offset
+    {
+        let reports = reported.extract_if(reports_at(offset), |_, _| true);
+        let reports: Vec<_> = reports.map(|((.., sequence), errant)| (sequence, errant)).collect();
+
+        let Some(record) = records.iter().find(|record| record.offset == offset) else {
+            reports.iter().for_each(|(_, errant)| errors.report_errant_record_lost(errant));
+            continue;
+        };
+        match reads_blocks.then(|| BlockRows::of_consumed(&partition, record)).flatten() {
+            Some(rows) => send_rows(errors, rows, &reports)?,
+            None => errors.dead_letter_errant_record(&reports[0].1, record)?,
         }
     }
     Ok(true)
+}
+
+/// Sends a dead letter for each reported row of a block.
+fn send_rows(
+    errors: &ErrorHandling,
+    rows: connect_api::Result<BlockRows>,
+    reports: &[(Sequence, ErrantRecord)],
+) -> Result<(), Failure> {
+    let failed = |error: &ConnectError| blocks::not_skipped(Failure::new(Phase::Put, error));
+    let mut rows = rows.map_err(|error| failed(&error))?;
+
+    for (sequence, errant) in reports {
+        let index = sequence.and_then(|sequence| rows.index_of(sequence)).ok_or_else(|| failed(&errant.error))?;
+        let event = rows.serialize(index).map_err(|error| failed(&error))?;
+
+        errors.dead_letter_errant_record(errant, &event)?;
+    }
+    Ok(())
 }

@@ -78,16 +78,21 @@ impl Prefetcher {
         Prefetcher { max_records, ..Prefetcher::default() }
     }
 
-    /// Decides whether to prefetch during the `put` of a new current batch, which has `count` records.
-    pub(super) fn on_new_batch(&mut self, count: usize) {
-        let was_discarded = std::mem::take(&mut self.was_discarded);
-        self.is_due = self.is_lagging(count) && !was_discarded;
+    /// Sets the batch that reads fill, and with it their limit.
+    pub(super) fn reading_into(self, read: ReadBatch) -> Self {
+        Prefetcher { read, ..self }
     }
 
-    /// Returns whether a batch of `count` records is at least half full, which suggests that the sink is lagging. For a
-    /// sink that keeps up, prefetching would only add latency and produce more batches.
-    fn is_lagging(&self, count: usize) -> bool {
-        self.max_records.is_some_and(|max| count >= max.div_ceil(2))
+    /// Decides whether to prefetch during the `put` of a new current batch.
+    pub(super) fn on_new_batch(&mut self, stats: &BatchStats) {
+        let was_discarded = std::mem::take(&mut self.was_discarded);
+        self.is_due = self.is_lagging(stats) && !was_discarded;
+    }
+
+    /// Returns whether a batch is at least half full, which suggests that the sink is lagging. For a sink that keeps
+    /// up, prefetching would only add latency and produce more batches.
+    fn is_lagging(&self, stats: &BatchStats) -> bool {
+        self.max_records.is_some_and(|max| stats.is_heavy || stats.records >= max.div_ceil(2))
     }
 
     /// Returns the batches that may be put immediately after the current one.
@@ -110,7 +115,7 @@ impl Prefetcher {
         let Some(last) = self.batches.back() else { return true };
         let bytes: usize = self.batches.iter().map(|batch| batch.contents.packed_bytes()).sum();
         self.batches.iter().all(PrefetchedBatch::can_be_offered)
-            && self.is_lagging(last.stats.records)
+            && self.is_lagging(&last.stats)
             && self.batches.len() < 2 * OFFERED_BATCHES_MAX
             && bytes < 2 * OFFERED_BYTES_MAX
     }
@@ -239,7 +244,7 @@ mod tests {
     fn sink_without_lag_does_not_prefetch() {
         let is_due = |max_records, count| {
             let mut prefetcher = Prefetcher::new(max_records);
-            prefetcher.on_new_batch(count);
+            prefetcher.on_new_batch(&BatchStats { records: count, ..BatchStats::default() });
             prefetcher.is_due
         };
         assert_eq!([0, 1, 249, 250, 500].map(|count| is_due(Some(500), count)), [false, false, false, true, true]);

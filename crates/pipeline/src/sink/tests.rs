@@ -1,6 +1,7 @@
 //! Tests for the sink task runner, using the in-memory backend and paused time. The fixture's "script" controls the
 //! fake task and records its calls.
 
+mod blocks;
 mod commit_timer;
 mod error_handling;
 mod external_offsets;

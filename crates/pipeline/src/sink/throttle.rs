@@ -5,6 +5,7 @@ use tokio::time::Instant;
 
 use super::SinkLoop;
 use super::progress::DiscoveredTopics;
+use crate::blocks;
 use crate::control::Directive;
 use crate::failure::Failure;
 
@@ -23,20 +24,24 @@ impl SinkLoop {
         let delay = self.limiter.as_ref().map(|limiter| limiter.delay(now.into_std())).unwrap_or_default();
         let idle_put_at = self.batch.idle_put_at();
 
+        if let (Some(limiter), Some(limit)) = (&self.limiter, &mut fetched.limit) {
+            limit.max = blocks::weight_of_rows(limiter.batch_size(blocks::BATCH_ROWS));
+        }
+
         if delay.is_zero() {
             if !self.read(fetched).await? {
                 return Ok(false);
             }
         } else if now >= idle_put_at && self.control.directive() == Directive::Run {
             // Tasks rotate files and respond to their coordinators in an empty `put`.
-            *fetched = ReadBatch::default();
+            fetched.clear();
         } else {
             self.wait_for_retry(idle_put_at.min(now + delay)).await?;
             return Ok(false);
         }
 
         if let Some(limiter) = &mut self.limiter {
-            limiter.consume(fetched.count(), fetched.size(), Instant::now().into_std());
+            limiter.consume(blocks::rows_in_batch(fetched), fetched.size(), Instant::now().into_std());
         }
 
         self.fill(fetched).await

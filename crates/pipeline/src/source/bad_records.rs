@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use connect_api::{ConnectError, SourceRecord};
+use connect_change_events::block;
 
 use super::SourceTaskRunner;
 use crate::failure::Failure;
@@ -19,7 +20,9 @@ impl SourceTaskRunner {
         records: &mut Vec<SourceRecord>,
         bad: &mut BadRecords,
     ) -> Option<Box<Failure>> {
-        let (&index, error) = bad.iter().find(|(_, error)| !self.errors.should_skip_polled_record(error))?;
+        let is_block = |index: usize| block::of(&records[index].record).is_some();
+        let (&index, error) =
+            bad.iter().find(|(index, error)| is_block(**index) || !self.errors.should_skip_polled_record(error))?;
 
         self.errors.report_polled_record(error, &records[index]);
         let failure = Failure::new(Phase::Poll, error);

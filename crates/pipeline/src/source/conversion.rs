@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use connect_api::SourceRecord;
+use connect_change_events::block;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -63,8 +64,9 @@ impl SourceTaskRunner {
                 return Ok(Some(converted));
             };
             let record = &records[converted.len()];
+            let is_block = block::of(&record.record).is_some();
             // A source record has no partition index, so its index in the batch alone identifies it.
-            let decision = self.errors.decide(&mut attempts, (0, converted.len() as i64), &record_error);
+            let decision = self.errors.decide(&mut attempts, (0, converted.len() as i64), &record_error, is_block);
             resume = matches!(decision, ErrorAction::Retry(_));
             match decision {
                 ErrorAction::Retry(wait) => {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use connect_api::{SourceRecord, TransactionEnd};
 
 use super::bad_records::BadRecords;
+use crate::blocks;
 
 /// The unsent part of a batch returned by `poll`.
 #[derive(Debug, Default)]
@@ -37,11 +38,25 @@ impl PolledBatch {
         self.records.len()
     }
 
-    /// Removes and returns at most `max` records up to the next boundary, together with their errors, and with that
-    /// boundary if they reach it.
+    /// Returns the number of leading records that it takes to reach `rows` rows, or of all records.
+    fn count_for_rows(&self, rows: usize) -> usize {
+        if rows == usize::MAX {
+            return self.records.len();
+        }
+
+        let mut total = 0;
+        let last = self.records.iter().position(|source| {
+            total += blocks::rows_in_record(&source.record);
+            total >= rows
+        });
+        last.map_or(self.records.len(), |index| index + 1)
+    }
+
+    /// Removes and returns the records up to the next boundary, together with their errors, and with that boundary if
+    /// they reach it. Stops earlier, after the record that reaches `max` rows.
     pub fn next_part(&mut self, max: usize) -> (Vec<SourceRecord>, BadRecords, Option<TransactionEnd>) {
         let available = self.ends.keys().next().map_or(self.records.len(), |boundary| boundary - self.taken);
-        let count = available.min(max);
+        let count = available.min(self.count_for_rows(max));
         self.taken += count;
 
         let records = match count == self.records.len() {
@@ -71,6 +86,14 @@ mod tests {
             record: Record { timestamp: Some(number), ..Record::new("t", SchemaAndValue::NULL) },
         };
         PolledBatch::new((0..records).map(numbered).collect(), ends.into_iter().collect(), BadRecords::new())
+    }
+
+    #[test]
+    fn part_ends_with_the_block_that_reaches_its_rows() {
+        let mut polled = polled(5, []);
+        polled.records[1].record = blocks::testing::polled(blocks::testing::block_of(10, 0));
+
+        assert_eq!([5, 2, 2].map(|rows| polled.next_part(rows).0.len()), [2, 2, 1]);
     }
 
     #[test]

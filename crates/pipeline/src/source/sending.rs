@@ -8,6 +8,7 @@ use tokio::time::sleep;
 use super::bad_records::BadRecords;
 use super::polled::PolledBatch;
 use super::{SEND_RETRY_DELAY, SourceTaskRunner, await_while_delivering};
+use crate::blocks;
 use crate::control::{Control, Directive};
 use crate::delivery::{Delivery, time_left, with_deadline};
 use crate::failure::Failure;
@@ -68,7 +69,8 @@ impl SourceTaskRunner {
             return Ok(());
         }
 
-        self.metrics.count_read(records.len() as u64, 0);
+        let rows: usize = records.iter().map(|source| blocks::rows_in_record(&source.record)).sum();
+        self.metrics.count_read(rows as u64, 0);
         let retained = self.task.wants_commit_record().then(|| records.clone());
         let converted = match bad.is_empty() {
             true => self.convert(records).await?,
@@ -79,9 +81,9 @@ impl SourceTaskRunner {
             self.delivery.mark_batch_discarded();
             return Ok(());
         };
-        self.metrics.count_finished(batch.len() as u64);
+        self.metrics.count_finished(rows as u64);
         if let Some(throttle) = &mut self.throttle {
-            throttle.count(&batch);
+            throttle.count(rows, &batch);
         }
         // An interceptor may change the topic, so it runs before the topics are checked and created.
         let hooks = self.delivery.hooks();

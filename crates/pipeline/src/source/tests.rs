@@ -32,7 +32,7 @@ use crate::test_converters;
 use crate::transform_chain::TransformChain;
 use connect_backend::memory::{self, Faults, Request};
 use connect_backend::{Backend, BackendError, ClientSettings, Isolation, NewTopic, SendPermit};
-use connect_metrics::{Metrics, TaskKind};
+use connect_metrics::{Metrics, TaskKind, TaskMetrics};
 use connect_storage::offset_store::{OffsetEntry, OffsetError, OffsetStore};
 use connect_storage::topic_log::LogError;
 
@@ -228,6 +228,7 @@ struct SourceFixture {
     delivery: Arc<Delivery>,
     script: Arc<TaskScript>,
     connector_offsets: Arc<ConnectorOffsets>,
+    metrics: Arc<TaskMetrics>,
     runner: JoinHandle<Result<(), Failure>>,
 }
 
@@ -326,7 +327,7 @@ impl SourceFixture {
             flush_timeout: 5 * SECOND,
             throttle: None,
             control,
-            metrics,
+            metrics: metrics.clone(),
         };
         let faults = memory::faults(&name);
         let connector_offsets = fixture_offsets;
@@ -339,7 +340,18 @@ impl SourceFixture {
                 }
             }
         });
-        SourceFixture { backend, faults, offsets, directive, leased, delivery, script, connector_offsets, runner }
+        SourceFixture {
+            backend,
+            faults,
+            offsets,
+            directive,
+            leased,
+            delivery,
+            script,
+            connector_offsets,
+            metrics,
+            runner,
+        }
     }
 
     /// Gives the task another batch to return.

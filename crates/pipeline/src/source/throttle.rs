@@ -28,16 +28,16 @@ impl SourceThrottle {
         (!limit.is_unlimited()).then(|| Box::new(SourceThrottle { limiter, has_skipped_commit: false }))
     }
 
-    /// Counts a batch, including the records that a transformation has dropped.
-    pub(super) fn count(&mut self, batch: &[Option<OutgoingRecord>]) {
+    /// Counts a batch. `rows` includes those that a transformation has dropped.
+    pub(super) fn count(&mut self, rows: usize, batch: &[Option<OutgoingRecord>]) {
         let bytes = batch.iter().flatten().map(|outgoing| outgoing.record.size()).sum();
 
-        self.limiter.consume(batch.len(), bytes, Instant::now().into_std());
+        self.limiter.consume(rows, bytes, Instant::now().into_std());
     }
 }
 
 impl SourceTaskRunner {
-    /// Returns how many records to send at once. A stopping task sends all that it has polled.
+    /// Returns how many records or rows to send at once. A stopping task sends all that it has polled.
     pub(super) fn records_per_send(&self) -> usize {
         match &self.throttle {
             Some(throttle) if !self.delivery.is_transactional() && self.control.directive() == Directive::Run => {

@@ -3,6 +3,7 @@ use std::sync::Arc;
 use connect_api::{ConfigDef, ConnectError, Predicate, Props, TimestampType, Transformation, Value};
 
 use super::*;
+use crate::blocks::testing as blocks;
 use crate::test_converters::{self, BAD};
 use crate::transform_chain::TransformChain;
 use connect_tap::{Content, Outcome, Sample, Taps};
@@ -212,5 +213,38 @@ async fn sink_checks_a_closed_tap_once_per_batch() {
     for sample_count in [0, 3] {
         converter.convert(&mut batch(&[(0, ""); 3]), &mut Vec::new(), &phase).unwrap();
         assert_eq!(taps.poll("c").samples_after(0).len(), sample_count);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn tap_shows_the_rows_of_a_block_within_its_rate() {
+    let block = blocks::block_of(100, 0);
+
+    for is_sink in [false, true] {
+        let taps = Taps::default();
+        let tap = taps.poll("c");
+
+        if is_sink {
+            let mut read = ReadBatch { records: vec![blocks::consumed(block.clone())], ..batch(&[]) };
+            let mut records = Vec::new();
+            let mut converter = SinkConverter::new(TransformChain::default(), blocks::converters());
+            converter.convert(&mut read, &mut records, &phase_of(&taps)).unwrap();
+            assert_eq!(records[0].record.value.value, Value::Bytes(block.clone()));
+        } else {
+            let source = SourceRecord { record: blocks::polled(block.clone()), ..polled(&[0]).remove(0) };
+            let mut converter = SourceConverter::new(TransformChain::default(), blocks::converters());
+            let converted = converter.convert(vec![source], &phase_of(&taps)).unwrap();
+            assert_eq!(converted[0].as_ref().unwrap().record.value, Some(block.clone()));
+        }
+
+        let samples = tap.samples_after(0);
+        assert_eq!(samples.len(), 5);
+
+        let Trace { input, steps, .. } = &samples[4].trace;
+        let [(Step::Converter, Outcome::Passed(output))] = &steps[..] else { panic!("{steps:?}") };
+        let (raw, event) = if is_sink { (&input.record, &output.record) } else { (&output.record, &input.record) };
+
+        assert!(matches!(&raw.key.value, Value::Bytes(key) if key.ends_with(br#""payload":{"id":4}}"#)), "{raw:?}");
+        assert!(matches!(event.value.value, Value::Struct(_)), "{event:?}");
     }
 }

@@ -94,6 +94,8 @@ pub struct TaskScript {
     /// `pre_commit`.
     pub reported_in_put: Vec<i64>,
     pub reported_in_pre_commit: Vec<i64>,
+    /// The rows that `put` reports, each as the offset of its block and its index there.
+    pub reported_rows: Vec<(i64, usize)>,
     /// Whether `pre_commit` waits for the dead letters.
     pub awaits_dead_letters: bool,
     /// Whether the next `put` reports the `reported_in_pre_commit` records, unless `pre_commit` has already done so.
@@ -199,6 +201,18 @@ impl ScriptedTask {
         reporter.report(record, ConnectError::data("it is not wanted"))
     }
 
+    fn report_rows(&self, records: &[SinkRecord]) -> connect_api::Result<()> {
+        let rows = self.script().reported_rows.clone();
+
+        for (offset, index) in rows {
+            let Some(sink) = records.iter().find(|record| record.original_offset == offset) else { continue };
+            let block = crate::BlockRows::of_polled(&sink.record).expect("the record is a block")?;
+
+            self.report(&SinkRecord { record: block.event(index)?, ..sink.clone() })?;
+        }
+        Ok(())
+    }
+
     fn script(&self) -> MutexGuard<'_, TaskScript> {
         self.script.lock().unwrap()
     }
@@ -226,6 +240,7 @@ impl SinkTask for ScriptedTask {
     }
 
     async fn put(&mut self, records: &[SinkRecord]) -> connect_api::Result<()> {
+        self.report_rows(records)?;
         let duration = {
             let mut script = self.script();
             if records.is_empty() { None } else { script.next_put_duration.take().or(script.put_duration) }
@@ -382,6 +397,7 @@ pub struct SinkFixture {
     /// How many consecutive records that make `put` fail may be skipped.
     pub put_tolerance: Option<u32>,
     pub max_poll_records: usize,
+    pub reads_blocks: bool,
     pub rate_limit: connect_backoff::RateLimit,
     /// Where to start in partitions without a committed offset.
     pub reset: OffsetReset,
@@ -425,6 +441,7 @@ impl SinkFixture {
             queue: None,
             put_tolerance: None,
             max_poll_records: 500,
+            reads_blocks: false,
             rate_limit: Default::default(),
             reset: OffsetReset::Earliest,
             other_sink: Arc::default(),
@@ -613,6 +630,7 @@ impl SinkFixture {
                 group: GROUP.into(),
                 reset: self.reset,
                 max_poll_records: self.max_poll_records,
+                reads_blocks: self.reads_blocks,
                 rate_limit: self.rate_limit,
                 refresh_interval: Duration::from_secs(30),
                 commit_interval: Duration::from_secs(60),

@@ -5,6 +5,7 @@ use std::sync::OnceLock;
 use connect_api::ConnectError;
 
 use super::*;
+use crate::blocks;
 use crate::convert::Converters;
 
 /// Values for `is_retriable`.
@@ -108,6 +109,38 @@ async fn oversized_record_is_skipped_or_fails_the_task() {
         let failure = start(tolerates, error).join().await.unwrap_err();
         assert!(failure.message.starts_with("Kafka rejected a record: "), "{failure:?}");
     }
+}
+
+/// Returns a tolerant source whose only record is a block of ten rows.
+fn source_with_block(converters: Converters, faults: impl FnOnce(&Faults)) -> SourceFixture {
+    let converter = SourceConverter::new(TransformChain::default(), converters).into();
+    let errors = (settings(TOLERANT, Some(Duration::ZERO)), Some("letters"));
+    let fixture = SourceFixture::with_error_handling(errors, converter, 0, faults);
+
+    let record = blocks::testing::polled(blocks::testing::block_of(10, 0));
+    fixture.script.batches.lock().unwrap().push_back(vec![SourceRecord { record, ..batch(1).remove(0) }]);
+    fixture.script.batch_added.notify_one();
+    fixture
+}
+
+#[tokio::test(start_paused = true)]
+async fn block_counts_as_its_rows() {
+    let fixture = source_with_block(blocks::testing::converters(), |_| ());
+
+    fixture.wait_until("it is stored", async || fixture.stored_count().await == 1 && fixture.delivery.is_idle()).await;
+
+    assert_eq!((fixture.metrics.records_read(), fixture.metrics.records_written()), (10, 10));
+}
+
+#[tokio::test(start_paused = true)]
+async fn block_is_never_skipped() {
+    let value = Box::new(test_converters::HookConverter(|| Err(ConnectError::data("never"))));
+    let failing = source_with_block(Converters { value, ..blocks::testing::converters() }, |_| ());
+    assert_eq!(failing.join().await.unwrap_err().message, "the value of a record for topic t: never");
+
+    let too_large = |faults: &Faults| faults.reject_appends(1, BackendError::RecordTooLarge("by far".into()));
+    let failure = source_with_block(blocks::testing::converters(), too_large).join().await.unwrap_err();
+    assert!(failure.message.starts_with("Kafka rejected a record: "), "{failure:?}");
 }
 
 /// A dead letter takes its record's position in the send order.

@@ -1,0 +1,110 @@
+//! Counts the rows of [blocks](connect_change_events::block), and limits the batches that have some.
+//!
+//! A block is one record, but metrics and rate limits count its rows. It is never skipped as a whole.
+
+mod rows;
+#[cfg(test)]
+pub(crate) mod testing;
+
+use bytes::Bytes;
+use connect_api::{Record, Value};
+use connect_backend::{ConsumerRecord, ReadBatch, WeightLimit};
+use connect_change_events::block::{self, BlockDecoder};
+
+pub use self::rows::BlockRows;
+use crate::failure::Failure;
+
+/// A sink's batch ends with the record that reaches one of these three limits.
+const BATCH_BYTES: usize = 8 << 20;
+pub(crate) const BATCH_ROWS: usize = 50_000;
+/// A null has one byte in a block, but about 40 once it is decoded.
+const BATCH_CELLS: usize = 1 << 20;
+
+const ROW_WEIGHT: usize = BATCH_BYTES.div_ceil(BATCH_ROWS);
+const CELL_WEIGHT: usize = BATCH_BYTES / BATCH_CELLS;
+
+/// The schema in a block of this many rows outweighs their cells, so they need not be counted.
+const FEW_ROWS: usize = 3;
+
+/// Explains why an error is not tolerated.
+pub(crate) const NOT_SKIPPED: &str = "the record is a block of many rows, which is never skipped as a whole";
+
+/// Adds that explanation to the failure that a block has caused.
+pub(crate) fn not_skipped(failure: Failure) -> Failure {
+    Failure { message: format!("{}\n{NOT_SKIPPED}", failure.message), ..failure }
+}
+
+/// Returns whether a serialized value is a block.
+#[inline]
+pub(crate) fn is_block(value: Option<&Bytes>) -> bool {
+    value.is_some_and(|value| block::row_count(value).is_some())
+}
+
+/// Returns the number of rows in a serialized value, which is 1 unless it is a block.
+#[inline]
+pub(crate) fn rows_in_value(value: Option<&Bytes>) -> usize {
+    value.and_then(|value| block::row_count(value)).map_or(1, |rows| rows.clamp(1, block::ROWS_MAX))
+}
+
+/// Returns the number of rows in a source's record, which is 1 unless it is a block.
+#[inline]
+pub(crate) fn rows_in_record(record: &Record) -> usize {
+    match &record.value.value {
+        Value::Bytes(bytes) => rows_in_value(Some(bytes)),
+        _ => 1,
+    }
+}
+
+/// Returns the number of rows that a sink has read. Only a sink that decodes blocks has a limit on its batches.
+pub(crate) fn rows_in_batch(batch: &ReadBatch) -> usize {
+    match batch.limit {
+        Some(_) => batch.records.iter().map(|record| rows_in_value(record.value.as_ref())).sum(),
+        None => batch.count(),
+    }
+}
+
+/// Returns the limit for the batches of a sink that decodes blocks.
+pub(crate) fn batch_limit() -> WeightLimit {
+    let mut decoder = BlockDecoder::default();
+
+    WeightLimit::new(BATCH_BYTES, move |record| weigh(record, &mut decoder))
+}
+
+/// Returns the weight of a batch that is full with this many rows.
+pub(crate) fn weight_of_rows(rows: usize) -> usize {
+    rows.saturating_mul(ROW_WEIGHT).min(BATCH_BYTES)
+}
+
+/// Returns the largest share that a record takes of the three limits, scaled to bytes.
+fn weigh(record: &ConsumerRecord, decoder: &mut BlockDecoder) -> usize {
+    let bytes: usize = [&record.key, &record.value].into_iter().flatten().map(Bytes::len).sum();
+    let rows = rows_in_value(record.value.as_ref());
+
+    let large_block = record.value.as_ref().filter(|_| rows > FEW_ROWS);
+    let cells = large_block.and_then(|block| decoder.cell_count(block)).unwrap_or(0);
+
+    bytes.max(rows * ROW_WEIGHT).max(cells.saturating_mul(CELL_WEIGHT))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::testing::{block_of, consumed};
+    use super::*;
+
+    #[test]
+    fn record_weighs_its_largest_share_of_the_limits() {
+        let weight = |value: Bytes| weigh(&consumed(value), &mut BlockDecoder::default());
+
+        assert_eq!(weight(vec![b'x'; 5000].into()), 5000);
+        assert_eq!(weight(block_of(1000, 1)), 1000 * ROW_WEIGHT);
+        assert_eq!(weight(block_of(1000, 199)), 1000 * 201 * CELL_WEIGHT);
+    }
+
+    #[test]
+    fn row_count_of_a_damaged_block_is_bounded() {
+        let rows = |value: &'static [u8]| rows_in_value(Some(&Bytes::from_static(value)));
+
+        assert_eq!(rows(b"\0CNB\x01\xff\xff\xff\xff"), block::ROWS_MAX);
+        assert_eq!([rows(b"\0CNB\x01\0\0\0\0"), rows(b"{}"), rows_in_value(None)], [1; 3]);
+    }
+}
