@@ -13,8 +13,8 @@ use super::errors::{broker_error, redact_secrets};
 use super::{HerderError, HerderResult, RequestContext};
 use crate::runtime::clients;
 use crate::runtime::limits::{TopicLimits, TopicUse};
-use connect_backend::{Backend, BackendError, ReadBatch, RecordReader, StartOffset};
-use connect_pipeline::{TopicSubscription, consumed_record};
+use connect_backend::{Backend, BackendError, ConsumerRecord, ReadBatch, RecordReader, StartOffset};
+use connect_pipeline::{BlockRows, TopicSubscription, consumed_record};
 
 /// The number of partitions that are searched for records.
 const PARTITIONS_MAX: usize = 1000;
@@ -24,6 +24,9 @@ const RECORDS_PER_READ: usize = 100;
 
 /// The size of the records that are kept from one read of a topic's ends.
 const RECORDS_BYTES_MAX: usize = 32 << 20;
+
+/// The number of rows at the end of a block that stand for it.
+const ROWS_PER_BLOCK: usize = 20;
 
 /// The time limit for finding and reading the newest records.
 const NEWEST_TIMEOUT: Duration = Duration::from_secs(8);
@@ -182,7 +185,9 @@ pub(super) async fn read_ranges(
         for record in &batch.records {
             let partition = batch.partition(record);
             if ranges.get(partition).is_some_and(|offsets| offsets.contains(&record.offset)) {
-                records.push(consumed_record(partition, record));
+                let rows = last_rows(partition, record);
+                let shown = rows.as_deref().unwrap_or(std::slice::from_ref(record));
+                records.extend(shown.iter().map(|record| consumed_record(partition, record)));
             }
         }
         drop_excess(records, RECORDS_BYTES_MAX);
@@ -195,6 +200,13 @@ pub(super) async fn read_ranges(
         }
     }
     Ok(())
+}
+
+/// Returns the last rows of a block as events, or `None` if the record is not an intact block.
+fn last_rows(partition: &TopicPartition, record: &ConsumerRecord) -> Option<Vec<ConsumerRecord>> {
+    let mut rows = BlockRows::of_consumed(partition, record)?.ok()?;
+
+    rows.serialize_from(rows.count().saturating_sub(ROWS_PER_BLOCK), RECORDS_BYTES_MAX)
 }
 
 /// Drops raw records from the front until the rest has at most `bytes_max` bytes. The last one always stays.

@@ -25,7 +25,9 @@ use connect_backend::{
     Ack, BackendError, ConsumerRecord, NewTopic, ProducerRecord, ReadBatch, RecordReader, RecordWriter, StartOffset,
     TopicAdmin, TopicDescription, TopicPartition,
 };
+use connect_change_events::block;
 use connect_config::WorkerConfig;
+use connect_pipeline::BlockRows;
 use connect_rest_model::{
     AlterTopicRequest, CreateTopicRequest, ProduceRequest, RecordData, TopicInfo, TopicList, TopicRecords,
 };
@@ -38,6 +40,9 @@ pub const TOPIC_WAIT_MAX: Duration = Duration::from_secs(8);
 
 /// A response ends with the record that exceeds this size.
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
+
+/// A block whose rows exceed this size as JSON is returned as it is.
+const EXPANDED_BYTES_MAX: usize = 32 << 20;
 
 const KAFKA_INTERNAL_TOPICS: [&str; 4] =
     ["__consumer_offsets", "__transaction_state", "__share_group_state", "__cluster_metadata"];
@@ -237,13 +242,21 @@ async fn read_records(
         }
         reader.read(&mut batch, query.limit, wait).await?;
         for record in &batch.records {
-            if bytes >= RESPONSE_BYTES_MAX {
+            // A client continues at an offset, so a page has all rows of a block or none.
+            let rows = record.value.as_deref().and_then(block::row_count);
+            let exceeds_limit = !page.records.is_empty() && page.records.len() + rows.unwrap_or(1) > query.limit;
+            if bytes >= RESPONSE_BYTES_MAX || exceeds_limit {
                 return Ok(page);
             }
-            let (partition, headers) = (batch.partition(record), record.headers.iter().map(|(_, value)| value));
-            bytes += [&record.key, &record.value].into_iter().chain(headers).flatten().map(Bytes::len).sum::<usize>();
+
+            let partition = batch.partition(record);
+            let events = if rows.is_some() { expand_block(partition, record).await } else { None };
+            for shown in events.as_deref().unwrap_or(std::slice::from_ref(record)) {
+                let headers = shown.headers.iter().map(|(_, value)| value);
+                bytes += [&shown.key, &shown.value].into_iter().chain(headers).flatten().map(Bytes::len).sum::<usize>();
+                page.records.push(content_of(partition, shown, &shown.headers));
+            }
             page.next[partition.partition as usize] = record.offset + 1;
-            page.records.push(content_of(partition, record, &record.headers));
         }
         // Transaction markers may follow the last record.
         for (partition, end) in &batch.ends {
@@ -252,6 +265,14 @@ async fn read_records(
         }
     }
     Ok(page)
+}
+
+/// Returns the rows of a block as events, or `None` if it is damaged or too large.
+async fn expand_block(partition: &TopicPartition, record: &ConsumerRecord) -> Option<Vec<ConsumerRecord>> {
+    let (partition, record) = (partition.clone(), record.clone());
+    let expand = move || BlockRows::of_consumed(&partition, &record)?.ok()?.serialize_from(0, EXPANDED_BYTES_MAX);
+
+    tokio::task::spawn_blocking(expand).await.ok()?
 }
 
 async fn send_all(writer: &dyn RecordWriter, mut records: &[ProducerRecord]) -> Result<(), BackendError> {
@@ -304,4 +325,53 @@ fn internal_topic(name: &str) -> HerderError {
 
 fn bad_settings(error: connect_api::ConnectError) -> HerderError {
     HerderError::BadRequest(format!("the worker's client settings are invalid: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use connect_api::{SchemaBuilder, Value, schema};
+    use connect_backend::{ClientSettings, Isolation};
+    use connect_change_events::block::{BlockWriter, Layout, RowHeader, SnapshotPart};
+    use connect_change_events::{Operation, SourceTable};
+
+    use super::*;
+
+    fn block_of(rows: i64) -> Bytes {
+        let table = SourceTable { connector: "postgresql", database: "shop", schema: None, name: "orders" };
+        let row = SchemaBuilder::new_struct().field("id", schema::INT64.clone()).build();
+        let header =
+            RowHeader { operation: Operation::Read, snapshot: SnapshotPart::Middle, position: None, has_before: false };
+
+        let mut writer = BlockWriter::new(Arc::new(Layout::new(table, None, row)), 0);
+        for id in 0..rows {
+            let pushed = writer.push_row(&header, &[], |cells| {
+                cells.push(&Value::from(id));
+                Ok(())
+            });
+            pushed.unwrap();
+        }
+        writer.finish()
+    }
+
+    #[tokio::test]
+    async fn page_has_the_rows_of_whole_blocks() {
+        let backend = connect_backend::open("memory:pages-of-blocks", &ClientSettings::new()).unwrap();
+        let topic = NewTopic { name: "t".into(), partitions: 1, replication_factor: 1, config: BTreeMap::new() };
+        backend.admin().create_topic(&topic).await.unwrap();
+
+        let values = [block_of(3), "{}".into(), block_of(2), block_of(2).slice(..12)];
+        let writer = backend.writer(&ClientSettings::new(), usize::MAX).unwrap();
+        send_all(&*writer, &values.map(|value| ProducerRecord::keyed("t", "", Some(value)))).await.unwrap();
+
+        for (limit, offsets, next) in [(1, &[0, 0, 0][..], 1), (5, &[0, 0, 0, 1], 2), (50, &[0, 0, 0, 1, 2, 2, 3], 4)] {
+            let mut reader = backend.reader(&ClientSettings::new(), Isolation::ReadCommitted).unwrap();
+            let ranges = vec![OffsetRange { partition: TopicPartition::new("t", 0), from: 0, to: 4 }];
+            let query = TopicQuery { start: TopicStart::Earliest, limit, wait: Duration::ZERO };
+
+            let page = read_records(&mut *reader, ranges, &query).await.unwrap();
+
+            assert_eq!(Vec::from_iter(page.records.iter().filter_map(|record| record.offset)), offsets);
+            assert_eq!(page.next, [next]);
+        }
+    }
 }

@@ -7,6 +7,7 @@ use anyhow::Result;
 use crate::cli::dlq::{escape_bytes, json_line};
 use crate::service::content_of;
 use connect_backend::{ConsumerRecord, TopicPartition};
+use connect_pipeline::BlockRows;
 
 pub(super) struct RecordPrinter {
     out: BufWriter<StdoutLock<'static>>,
@@ -21,7 +22,17 @@ impl RecordPrinter {
         RecordPrinter { out: BufWriter::new(io::stdout().lock()), keys, json, is_terminal: io::stdout().is_terminal() }
     }
 
+    /// Prints a record, or each of its rows if it is an intact block.
     pub(super) fn print(&mut self, partition: &TopicPartition, record: &ConsumerRecord) -> Result<()> {
+        match BlockRows::of_consumed(partition, record) {
+            Some(Ok(mut rows)) => {
+                (0..rows.count()).try_for_each(|row| self.print_one(partition, &rows.serialize(row)?))
+            }
+            Some(Err(_)) | None => self.print_one(partition, record),
+        }
+    }
+
+    fn print_one(&mut self, partition: &TopicPartition, record: &ConsumerRecord) -> Result<()> {
         if self.json {
             return Ok(self.out.write_all(json_line(&content_of(partition, record, &record.headers))?.as_bytes())?);
         }

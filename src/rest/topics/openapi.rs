@@ -36,7 +36,10 @@ pub fn topics() -> Vec<Operation> {
             .empty(204, "The topic was deleted.")
             .fails(404, NO_TOPIC),
         Operation::new("GET /topics/{topic}/records", "readRecords", "Read the committed records of a topic")
-            .details("The status is 403 for an internal topic.")
+            .details(
+                "A block of `connect-node copy` is returned as its rows, even if they exceed the limit. The status is \
+                 403 for an internal topic.",
+            )
             .query("from", start, "`earliest`, `latest`, or the `next` of the previous response, joined by commas.")
             .query("limit", page_size(100, TOPIC_RECORDS_MAX), "The maximum number of records.")
             .query("wait", unsigned(), "The milliseconds to wait for new records, of which at most 8000 are used.")
