@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use connect_api::sink::Offsets;
 use connect_api::tables::{Difference, TableReporter};
-use connect_api::{Result, SinkRecord, SinkTaskContext, TopicPartition};
+use connect_api::{ConnectError, Result, SinkRecord, SinkTaskContext, TopicPartition};
 use connect_change_events::block::BlockDecoder;
 use connect_change_events::{DecodedRecord, Entry, Placeholder};
 use connect_copy::memo_keys::{EARLIER_ROWS_SUFFIX, POSITION_PREFIX, UNCHECKED_SUFFIX};
@@ -30,6 +30,8 @@ use crate::store::{Failure, FailureKind, Store};
 
 /// Replaces the row's ID in the memo of a position, if the sink has run without positions since it last wrote the row.
 const OFF: &str = "off";
+
+const OPEN: &str = "the partition is open";
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// The check before an offset commit is skipped if the last one is younger than this.
@@ -86,6 +88,8 @@ pub struct Replica<S> {
     store: S,
     decoder: BlockDecoder,
     partitions: BTreeMap<TopicPartition, Partition>,
+    /// The partitions that a call visits. All others are [idle](Partition::is_idle) and have no records.
+    active: BTreeSet<TopicPartition>,
     checked_at: Instant,
     /// Whether the check before the last offset commit has failed.
     is_check_overdue: bool,
@@ -103,6 +107,7 @@ impl<S: Store> Replica<S> {
             store,
             decoder: BlockDecoder::default(),
             partitions: BTreeMap::new(),
+            active: BTreeSet::new(),
             checked_at: Instant::now(),
             is_check_overdue: false,
             rests_until: Instant::now(),
@@ -123,6 +128,7 @@ impl<S: Store> Replica<S> {
     pub async fn open(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         for name in partitions {
             self.partitions.insert(name.clone(), Partition::new(&self.context, &self.settings, name));
+            self.active.insert(name.clone());
         }
 
         self.run(&[], false).await
@@ -130,6 +136,7 @@ impl<S: Store> Replica<S> {
 
     pub fn close(&mut self, partitions: &[TopicPartition]) {
         for partition in partitions.iter().filter_map(|name| self.partitions.remove(name)) {
+            self.active.remove(&partition.name);
             partition.close();
         }
     }
@@ -168,23 +175,37 @@ impl<S: Store> Replica<S> {
         let decoded: Vec<_> = records.iter().map(|record| DecodedRecord::new(record, &mut self.decoder)).collect();
         let groups = group_by_partition(&decoded);
 
+        if let Some(name) = groups.keys().find(|name| !self.partitions.contains_key(name)) {
+            return Err(ConnectError::fatal(format!("the task got records of {name}, which is not open")));
+        }
+
+        self.active.extend(groups.keys().cloned());
+        if checks_all {
+            self.active.extend(self.partitions.keys().cloned());
+        }
+
         self.apply_resets();
-        self.partitions.values_mut().for_each(Partition::end_deferral_if_due);
+        for name in &self.active {
+            self.partitions.get_mut(name).expect(OPEN).end_deferral_if_due();
+        }
         self.check(checks_all).await?;
 
         self.write(groups).await?;
 
         // A new table's identity is stored at once.
-        if self.partitions.values().any(Partition::has_new_table) {
+        if self.active_partitions().any(Partition::has_new_table) {
             self.check(false).await?;
             self.write(Groups::new()).await?;
         }
 
-        for partition in self.partitions.values_mut() {
-            partition.end_put(&self.store);
-        }
+        self.active.retain(|name| {
+            let partition = self.partitions.get_mut(name).expect(OPEN);
 
-        let retries = self.partitions.values().filter_map(Partition::retry_at);
+            partition.end_put(&self.store);
+            !partition.is_idle()
+        });
+
+        let retries = self.active_partitions().filter_map(Partition::retry_at);
         if let Some(next) = retries.chain(self.checks_while_idle().then(|| self.checked_at + CHECK_INTERVAL)).min() {
             self.context.timeout(next.saturating_duration_since(Instant::now()).max(Duration::from_millis(1)));
         }
@@ -195,6 +216,7 @@ impl<S: Store> Replica<S> {
         for (name, offset) in self.context.take_resets() {
             if let Some(partition) = self.partitions.get_mut(&name) {
                 partition.on_reset(offset);
+                self.active.insert(name);
             }
         }
     }
@@ -221,7 +243,7 @@ impl<S: Store> Replica<S> {
         // All tables share one attempt to connect.
         let attempts = match failure.kind {
             FailureKind::Unreachable => 1,
-            _ => self.partitions.values().filter(|partition| partition.is_waiting()).count(),
+            _ => self.active_partitions().filter(|partition| partition.is_waiting()).count(),
         };
 
         let delay = retry_delay(started.elapsed(), attempts, self.settings.backoff);
@@ -229,7 +251,11 @@ impl<S: Store> Replica<S> {
     }
 
     fn partition(&mut self, name: &TopicPartition) -> &mut Partition {
-        self.partitions.get_mut(name).expect("the partition is open")
+        self.partitions.get_mut(name).expect(OPEN)
+    }
+
+    fn active_partitions(&self) -> impl Iterator<Item = &Partition> {
+        self.active.iter().map(|name| &self.partitions[name])
     }
 
     fn progress(&mut self, name: &TopicPartition) -> &mut Progress {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use connect_api::{ConnectError, TopicPartition};
 use tokio::time::Instant;
 
-use super::{OFF, Replica};
+use super::{OFF, OPEN, Replica};
 use crate::progress::Progress;
 use crate::state::{Facts, History, State};
 use crate::store::{Failure, FailureKind, Row, Store};
@@ -27,7 +27,9 @@ impl<S: Store> Replica<S> {
         let started = Instant::now();
         let mut names = Vec::new();
 
-        for (name, partition) in &mut self.partitions {
+        for name in &self.active {
+            let partition = self.partitions.get_mut(name).expect(OPEN);
+
             match partition.progress {
                 Some(_) if checks_all || partition.has_new_table() => names.push(name.clone()),
                 None if self.store.is_busy(&partition.id) => partition.retry_soon(),
@@ -68,6 +70,10 @@ impl<S: Store> Replica<S> {
         for partition in self.partitions.values_mut() {
             let marks = partition.progress.as_ref().map(|progress| progress.marks.clone());
             partition.queue_marks(&marks.unwrap_or_default());
+
+            if !partition.is_idle() {
+                self.active.insert(partition.name.clone());
+            }
         }
     }
 

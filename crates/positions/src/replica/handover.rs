@@ -225,9 +225,9 @@ impl<S: Store> Replica<S> {
     /// Gives up each parked table that has a name again, or has been dropped. Usually its new topic has taken it, but a
     /// crash of the source can lose the shape that would have.
     pub(super) fn release_parked_tables<'a>(&mut self, rows: impl Iterator<Item = &'a Row>) {
-        let running = self.partitions.values_mut().filter_map(|partition| partition.progress.as_mut());
+        let running = self.partitions.iter_mut().filter_map(|(name, it)| Some((name, it.progress.as_mut()?)));
         let holders: Vec<_> =
-            running.filter(|it| it.state.tables.iter().any(|table| !table.parked.is_empty())).collect();
+            running.filter(|(_, it)| it.state.tables.iter().any(|table| !table.parked.is_empty())).collect();
         if holders.is_empty() {
             return;
         }
@@ -239,8 +239,9 @@ impl<S: Store> Replica<S> {
         let tables = states.flat_map(|state| state.tables).filter(|table| !table.is_absent || table.is_dropped);
         let settled: HashSet<String> = tables.filter_map(|table| Some(table.shape?.id.clone())).collect();
 
-        for progress in holders {
+        for (name, progress) in holders {
             progress.release_parked(|id| settled.contains(id));
+            self.active.insert(name.clone());
         }
     }
 

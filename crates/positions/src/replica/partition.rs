@@ -152,6 +152,14 @@ impl Partition {
         self.wait.is_some()
     }
 
+    /// Returns whether a call without its records has nothing to do for it.
+    pub fn is_idle(&self) -> bool {
+        let is_settled =
+            |progress: &Progress| !progress.is_dirty && !progress.is_deferring && progress.conflicts.is_empty();
+
+        self.progress.as_ref().is_some_and(is_settled) && !self.is_waiting() && !self.has_new_table()
+    }
+
     pub fn is_due(&self) -> bool {
         self.retry_at <= Instant::now()
     }

@@ -7,7 +7,7 @@ use connect_api::{ConnectError, TopicPartition};
 use connect_change_events::{CopyMarker, Entry, Operation};
 use tokio::time::Instant;
 
-use super::{Groups, Replica};
+use super::{Groups, OPEN, Replica};
 use crate::claim::{Claim, SourceDatabase};
 use crate::progress::Found;
 use crate::row_offset::RowOffset;
@@ -31,16 +31,13 @@ struct Pending<'a> {
 impl<S: Store> Replica<S> {
     pub(super) async fn write(&mut self, mut groups: Groups<'_>) -> connect_api::Result<()> {
         let mut work = Vec::new();
-        for (name, partition) in &mut self.partitions {
+        for name in &self.active {
+            let partition = self.partitions.get_mut(name).expect(OPEN);
             let records = groups.remove(name).unwrap_or_default();
             partition.check_offsets(&records);
 
             let records = partition.take_work(records);
             work.extend(records.map(|records| (name.clone(), records)));
-        }
-
-        if let Some(name) = groups.keys().next() {
-            return Err(ConnectError::fatal(format!("the task got records of {name}, which is not open")));
         }
 
         let mut pending: Vec<_> = work.iter().map(|(name, records)| Pending { name, records }).collect();
@@ -469,7 +466,7 @@ impl<S: Store> Replica<S> {
     ) -> Result<Treatment, Failure> {
         let name = pending.name;
         let record = &pending.records[0];
-        let held: usize = self.partitions.values().flat_map(|it| &it.progress).map(|it| it.conflicts.len()).sum();
+        let held: usize = self.active_partitions().flat_map(|it| &it.progress).map(|it| it.conflicts.len()).sum();
 
         let progress = self.progress(name);
         let is_recopying = progress.is_recopying();
