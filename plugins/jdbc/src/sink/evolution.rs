@@ -35,6 +35,13 @@ impl Evolution<'_> {
         self.target.change.origin.is_some()
     }
 
+    /// Returns whether each column has the type that the source has stated, and so holds all of its values.
+    fn has_source_types(&self) -> bool {
+        self.has_shapes
+            && self.dialect.product == Product::Postgres
+            && self.target.change.origin == Some(Origin::Postgres)
+    }
+
     /// Returns the statement that creates the table with native types. The source enforces its constraints, so only
     /// the key is repeated.
     pub fn create_table(&self, columns: &[NewColumn]) -> String {
@@ -91,7 +98,8 @@ impl Evolution<'_> {
     }
 
     /// Returns the alterations that the rows need. A trigger may satisfy `NOT NULL`, so it is only dropped once a write
-    /// `has_failed` for a null. For the built-in MySQL source, it is dropped before the write.
+    /// `has_failed` for a null. For the built-in MySQL source, it is dropped before the write. Stated shapes decide
+    /// the key, but their `NOT NULL` may be ahead of the rows.
     pub fn alterations(&self, rows: &StatementRows<'_>, details: &TableDetails, has_failed: bool) -> Vec<Alteration> {
         if !self.target.change.is_captured || self.target.is_delete || self.target.change.is_definition {
             return vec![];
@@ -100,7 +108,12 @@ impl Evolution<'_> {
         // Staged rows would only fail at the end of their copy, and MariaDB replaces a null in a `TIMESTAMP`.
         let relaxes = has_failed || self.target.is_from_binlog();
 
+        let checks_types = !self.has_source_types();
         let new_key = self.new_key(rows, details);
+        if !(checks_types || relaxes) {
+            return vec![];
+        }
+
         let values = rows.values();
         let mut alterations = vec![];
         let mut nullable: Vec<&Column> = vec![];
@@ -108,18 +121,9 @@ impl Evolution<'_> {
         for (position, binding) in rows.bindings(self.dialect.product) {
             let cells = || values.iter().copied().skip(position).step_by(rows.columns.len());
 
-            if let (FieldType::ServerText(source_type), Product::Postgres) =
-                (&binding.field.field_type, binding.product)
-            {
-                alterations.extend(widen_for_server_text(&binding, source_type, cells()));
-            } else {
-                let unfit = cells().find(|value| !self.fits(&binding, value));
-                let unfit = unfit.or_else(|| self.is_unfit_key(&binding, new_key.is_some()).then_some(&Value::Null));
-                alterations.extend(unfit.and_then(|value| self.widen(&rows.table, &binding, value)));
-            }
-
-            if let Some(labels) = details.enum_labels.get(&binding.column.name) {
-                alterations.extend(cells().find_map(|value| new_label(binding.column, labels, value)));
+            if checks_types {
+                let changes = self.type_changes(rows, details, &binding, new_key.is_some(), cells());
+                alterations.extend(changes.into_iter().flatten());
             }
             if relaxes && !binding.column.is_nullable && cells().any(Value::is_null) {
                 nullable.push(binding.column);
@@ -133,9 +137,33 @@ impl Evolution<'_> {
         }
         nullable.retain(|column| !rows.table.primary_key.contains(&column.name));
 
-        alterations.extend(new_key);
+        alterations.extend(new_key.filter(|_| !self.has_shapes));
         alterations.extend(nullable.into_iter().cloned().map(Alteration::DropNotNull));
         alterations
+    }
+
+    /// Returns the wider type and the new label that a column needs for these values.
+    fn type_changes<'v>(
+        &self,
+        rows: &StatementRows<'_>,
+        details: &TableDetails,
+        binding: &Binding<'_>,
+        is_new_key: bool,
+        mut cells: impl Iterator<Item = &'v Value> + Clone,
+    ) -> [Option<Alteration>; 2] {
+        let wider = match (&binding.field.field_type, binding.product) {
+            (FieldType::ServerText(source_type), Product::Postgres) => {
+                widen_for_server_text(binding, source_type, cells.clone())
+            }
+            _ => {
+                let unfit = cells.clone().find(|value| !self.fits(binding, value));
+                let unfit = unfit.or_else(|| self.is_unfit_key(binding, is_new_key).then_some(&Value::Null));
+                unfit.and_then(|value| self.widen(&rows.table, binding, value))
+            }
+        };
+
+        let labels = details.enum_labels.get(&binding.column.name);
+        [wider, labels.and_then(|labels| cells.find_map(|value| new_label(binding.column, labels, value)))]
     }
 
     /// Returns whether `auto.evolve` makes an alteration. Outside replicate mode, it only prevents a failed task or a

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 use connect_api::Value;
 use connect_api::tables::Difference;
 use connect_sql::dialect::postgres_names::preferred;
-use connect_sql::dialect::{Alteration, Origin, mysql_size};
+use connect_sql::dialect::{Alteration, mysql_size};
 use connect_sql::table::TableDetails;
 use connect_sql::{Database, ErrorReason, NewColumn, Product, Result, SqlError, Table, TableName, WriteAction, grants};
 
@@ -334,10 +334,6 @@ impl TableCache {
         let details = self.details(&target.table);
         let mut unmet = vec![];
         for alteration in self.evolution(database, target).alterations(&rows, details, self.has_rejected_null) {
-            if self.has_shapes && is_decided_by_shape(product, target, &alteration) {
-                continue;
-            }
-
             let is_same =
                 |rejection: &&Rejection| rejection.table == target.table && rejection.alteration == alteration;
             match self.rejections.iter().find(is_same) {
@@ -552,17 +548,6 @@ async fn mysql_trigger(database: &Database, table: &TableName) -> Result<Option<
     let params = [table.schema.as_deref().unwrap_or_default(), &table.name].map(Value::text);
 
     Ok(grants::query(database, sql, params.into()).await?.first().map(|row| grants::text(row, 0).to_owned()))
-}
-
-/// A stated `NOT NULL` may be ahead of the rows, and a type of another database may not hold all values.
-fn is_decided_by_shape(product: Product, target: &SinkTarget, alteration: &Alteration) -> bool {
-    match alteration {
-        Alteration::SetKey(_) => true,
-        Alteration::Widen { .. } | Alteration::AddLabel { .. } => {
-            product == Product::Postgres && target.change.origin == Some(Origin::Postgres)
-        }
-        Alteration::DropNotNull(_) | Alteration::ShortenRows(_) => false,
-    }
 }
 
 /// Fails if a write in replicate mode would fire triggers or foreign keys.

@@ -1,7 +1,7 @@
 //! Writes the rows of several partitions in one transaction, which also stores their positions.
 
 use connect_sql::write::Prelude;
-use connect_sql::{Product, Result, SqlError, Write};
+use connect_sql::{Result, SqlError, Write};
 
 use super::{BatchWriter, Transaction, with_remedy};
 use crate::sink::batch::Batch;
@@ -28,12 +28,7 @@ impl BatchWriter {
         let mut transaction = Transaction { may_split: !is_one_update, is_guarded: true, ..Transaction::default() };
         let mut truncation = None;
 
-        // The size of a `put` bounds a run of blocks, and PostgreSQL takes any number of rows in one statement.
-        let has_blocks = batch.records.iter().any(|record| record.block_row().is_some());
-        let is_unlimited = has_blocks && self.database.dialect().product == Product::Postgres;
-        let rows_max = if is_unlimited { usize::MAX } else { self.batch_rows };
-
-        for run in batch.runs(0..batch.rows.len(), rows_max) {
+        for run in batch.runs(0..batch.rows.len(), self.batch_rows) {
             let target = batch.target(run.start);
             let record = batch.rows.record_index(run.start);
 
