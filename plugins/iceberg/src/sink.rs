@@ -5,6 +5,7 @@
 //! * `writer` decides what a partition's table needs, and does its I/O.
 //! * `changes` converts events, `draft` collects them, and `keys` finds the rows that they remove.
 
+mod block_rows;
 mod changes;
 mod draft;
 mod key_collisions;
@@ -13,6 +14,8 @@ mod omitted;
 mod reports;
 mod slot;
 mod store;
+#[cfg(test)]
+mod tests;
 mod writer;
 
 use std::time::Duration;

@@ -11,6 +11,7 @@ use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::Instrument;
 
+use super::block_rows::BlockRows;
 use super::reports::waiting_status;
 use super::writer::{Job, Shared, Unpublished, Writer};
 use crate::error::ErrorKind;
@@ -39,6 +40,7 @@ pub(super) struct Slot {
     pub accepted_offset: i64,
     /// The records before this offset are to be published without waiting for the interval.
     pub requested_offset: i64,
+    pub block_rows: BlockRows,
 }
 
 enum State {
@@ -68,7 +70,14 @@ pub(super) struct Progress {
 
 impl Slot {
     pub fn new(shared: Arc<Shared>, partition: TopicPartition, writer: Writer) -> Slot {
-        Slot { shared, partition, state: State::Idle(Box::new(writer)), accepted_offset: 0, requested_offset: 0 }
+        Slot {
+            shared,
+            partition,
+            state: State::Idle(Box::new(writer)),
+            accepted_offset: 0,
+            requested_offset: 0,
+            block_rows: BlockRows::default(),
+        }
     }
 
     /// Returns `None` during a job.
@@ -138,6 +147,14 @@ impl Slot {
         {
             self.finish(result);
         }
+    }
+
+    /// Returns the number of accepted events that readers cannot see yet.
+    pub fn backlog(&mut self) -> u64 {
+        let durable_offset = self.progress().durable_offset.unwrap_or(0);
+        self.block_rows.remove_before(durable_offset);
+
+        (self.accepted_offset - durable_offset).max(0) as u64 + self.block_rows.count()
     }
 
     /// Waits until the job has ended or failed, or until the deadline.

@@ -205,6 +205,7 @@ impl Store for IcebergStore {
 
         let slot = self.slot(&work.row.id);
         slot.accepted_offset = work.row.next_offset;
+        work.writes.iter().for_each(|index| slot.block_rows.add(&work.records[*index]));
 
         loop {
             let writer = slot.wait_for_writer().await.ok_or_else(outdated)?;

@@ -144,9 +144,11 @@ impl IcebergStore {
         self.slots.values().filter_map(limit).collect()
     }
 
-    pub fn report(&self) {
+    pub fn report(&mut self) {
+        let backlog = self.backlog();
+
         let health = self.shared.context.health();
-        health.set_backlog(Some(self.backlog()));
+        health.set_backlog(Some(backlog));
 
         match self.slots.values().filter(|slot| is_slow(slot)).find_map(Slot::table) {
             Some(table) => {
@@ -160,12 +162,19 @@ impl IcebergStore {
         }
     }
 
-    fn backlog(&self) -> Backlog {
-        let count = |slot: &Slot| (slot.accepted_offset - slot.progress().durable_offset.unwrap_or(0)).max(0) as u64;
-        let backlog = Backlog::default().with_records(self.slots.values().map(count).sum());
+    fn backlog(&mut self) -> Backlog {
+        let mut total = 0;
+        let mut drafts = Vec::new();
 
-        let drafts = self.slots.values().filter(|slot| count(slot) > 0).filter_map(|slot| slot.progress().unpublished);
-        match drafts.map(|unpublished| unpublished.first).min() {
+        for slot in self.slots.values_mut() {
+            let count = slot.backlog();
+
+            total += count;
+            drafts.extend(slot.progress().unpublished.filter(|_| count > 0));
+        }
+
+        let backlog = Backlog::default().with_records(total);
+        match drafts.iter().map(|unpublished| unpublished.first).min() {
             Some(first) => backlog.with_oldest(SystemTime::now() - first.elapsed()),
             None => backlog,
         }
