@@ -1,5 +1,8 @@
 //! Presents ordinary records and the rows of blocks to a sink in one form.
 
+#[cfg(test)]
+mod tests;
+
 use std::borrow::Cow;
 use std::ops::Deref;
 use std::sync::Arc;

@@ -2,6 +2,7 @@
 //!
 //! `CONNECT_NODE_COPY_SEEDS` sets the number of seeds.
 
+mod blocks;
 mod late_key;
 mod lost_state;
 mod renames;
@@ -72,6 +73,8 @@ struct World {
     /// The highest counter that a reader has seen in each row.
     counters: BTreeMap<i64, i64>,
     has_second_copy: bool,
+    /// The number of records that the source sends before it switches to blocks.
+    events_before_blocks: usize,
 }
 
 impl World {
@@ -103,6 +106,7 @@ impl World {
             backups: vec![empty],
             counters: BTreeMap::new(),
             has_second_copy: false,
+            events_before_blocks: usize::MAX,
             random,
             faults,
             database,
@@ -189,13 +193,7 @@ impl World {
     }
 
     fn rows(&self, table: &str) -> Vec<Cells> {
-        let contents = self.target.lock();
-        let rows = contents.tables.get(table).into_iter().flat_map(|table| &table.rows);
-
-        let mut rows: Vec<Cells> =
-            rows.map(|(_, row)| [0, 1, 2].map(|it| row.values()[it].as_i64().unwrap())).collect();
-        rows.sort_unstable();
-        rows
+        rows_of(&self.target, table)
     }
 
     /// Lets time pass, forwards the sink's wishes, and reads the target.
@@ -235,6 +233,15 @@ impl World {
 
     fn deliver(&mut self, count: usize) {
         let records: Vec<Record> = self.source.buffer.drain(..count.min(self.source.buffer.len())).collect();
+
+        self.produce(records);
+    }
+
+    fn produce(&mut self, mut records: Vec<Record>) {
+        match self.events_before_blocks {
+            0 => records = blocks::pack(records, &mut self.random),
+            count => self.events_before_blocks = count.saturating_sub(records.len()),
+        }
 
         records.into_iter().for_each(|record| self.append(record));
     }
@@ -283,7 +290,9 @@ impl World {
     }
 
     async fn thaw(&mut self) {
-        self.frozen_source.take().into_iter().flat_map(|task| task.buffer).for_each(|record| self.append(record));
+        if let Some(task) = self.frozen_source.take() {
+            self.produce(task.buffer.into());
+        }
 
         if let Some((mut task, batch)) = self.frozen_sink.take() {
             task.put(&batch, i64::MAX).await;
@@ -312,7 +321,7 @@ impl World {
                 let batch = self.sink.read(&self.topics, amount);
                 self.frozen_sink = Some((self.replace_sink().await, batch));
             }
-            RepeatRecord => self.source.buffer.clone().into_iter().for_each(|record| self.append(record)),
+            RepeatRecord => self.produce(self.source.buffer.clone().into()),
             LoseRecord => self.lose_record(),
             Retention => {
                 let log = self.random.choice(self.topics.values_mut()).unwrap();
@@ -366,6 +375,15 @@ impl World {
 
         self.has_second_copy = true;
     }
+}
+
+fn rows_of(target: &MemoryStore, table: &str) -> Vec<Cells> {
+    let contents = target.lock();
+    let rows = contents.tables.get(table).into_iter().flat_map(|table| &table.rows);
+
+    let mut rows: Vec<Cells> = rows.map(|(_, row)| [0, 1, 2].map(|it| row.values()[it].as_i64().unwrap())).collect();
+    rows.sort_unstable();
+    rows
 }
 
 async fn first_failure(faults: &[Fault], seeds: u64) -> Option<String> {

@@ -41,12 +41,23 @@ impl Task {
         context.set_topic_ids(topics.iter().map(|(name, log)| (name.topic.to_string(), log.id)).collect());
 
         let messages_left = Arc::new(AtomicI64::new(i64::MAX));
-        let connection = Connection { store: store.clone(), messages_left: messages_left.clone() };
+        let connection = Connection { store: store.clone(), messages_left: messages_left.clone(), rejected_id: None };
 
         let mut replica = Replica::new(context.clone(), settings.clone(), connection);
         replica.open(&topics.keys().cloned().collect::<Vec<_>>()).await.unwrap();
 
         Task { replica, context, positions, paused: BTreeSet::new(), messages_left }
+    }
+
+    /// Makes the target reject the rows with this ID.
+    pub fn reject_id(&mut self, id: i64) {
+        self.replica.store().rejected_id = Some(id);
+    }
+
+    /// Returns the context, from which the caller takes the dead letters.
+    pub fn tolerate_errors(&self) -> SinkTaskContext {
+        self.context.accept_errant_records(true);
+        self.context.clone()
     }
 
     pub fn read(&mut self, topics: &Topics, count: usize) -> Vec<SinkRecord> {
@@ -95,6 +106,7 @@ impl Task {
 struct Connection {
     store: MemoryStore,
     messages_left: Arc<AtomicI64>,
+    rejected_id: Option<i64>,
 }
 
 impl Connection {
@@ -104,6 +116,12 @@ impl Connection {
             _ => Err(Failure::new(FailureKind::Unreachable, ConnectError::retriable("the connection is broken"))),
         }
     }
+}
+
+fn writes_id(work: &Work<'_>, id: i64) -> bool {
+    let mut rows = work.writes.iter().filter_map(|index| work.records[*index].event().ok()??.after);
+
+    rows.any(|row| row.values()[0].as_i64() == Some(id))
 }
 
 #[async_trait]
@@ -129,6 +147,10 @@ impl Store for Connection {
     }
 
     async fn commit(&mut self, works: &[Work<'_>]) -> Result<(), Failure> {
+        if self.rejected_id.is_some_and(|id| works.iter().any(|work| writes_id(work, id))) {
+            return Err(Failure::new(FailureKind::BadRecord, ConnectError::data("the row violates a check")));
+        }
+
         self.pass()?.commit(works).await?;
         self.pass().map(drop)
     }

@@ -204,6 +204,7 @@ impl Task {
 pub fn event(table: &'static str, operation: &'static str, before: Option<Cells>, after: Option<Cells>) -> Record {
     static ROW: LazyLock<SchemaRef> =
         LazyLock::new(|| struct_schema(&["id", UNIQUE_COLUMN, "counter"].map(|name| (name, &*schema::INT64))));
+    static KEY: LazyLock<SchemaRef> = LazyLock::new(|| struct_schema(&[("id", &schema::INT64)]));
     static SOURCE: LazyLock<SchemaRef> = LazyLock::new(|| struct_schema(&[("table", &schema::STRING)]));
     static ENVELOPE: LazyLock<SchemaRef> = LazyLock::new(|| {
         struct_schema(&[("before", &ROW), ("after", &ROW), ("source", &SOURCE), ("op", &schema::STRING)])
@@ -217,7 +218,7 @@ pub fn event(table: &'static str, operation: &'static str, before: Option<Cells>
 
     let mut record = Record::new(table, SchemaAndValue::new(ENVELOPE.clone(), envelope));
     if let Some([id, ..]) = after.or(before).filter(|_| table == KEYED) {
-        record.key = SchemaAndValue::new(schema::INT64.clone(), id);
+        record.key = SchemaAndValue::new(KEY.clone(), structure(&KEY, vec![id.into()]));
     }
     record
 }

@@ -1,5 +1,6 @@
 //! Tests for the JDBC sink task, which run against a temporary SQLite database.
 
+mod blocks;
 mod connection_test;
 
 use std::path::PathBuf;
