@@ -162,7 +162,10 @@ async fn store_read_fills_most_of_a_batch_with_a_limit() {
     let disk = SimulatedDisk::new();
     let backend = start(&disk).unwrap();
     create_topic(&backend, &[]).await;
-    send(&writer(&backend), &vec![keyed("k", Some(&"v".repeat(RECORD_BYTES)), i64::MAX >> 1); 25]).await;
+    let records = vec![keyed("k", Some(&"v".repeat(RECORD_BYTES)), i64::MAX >> 1); 5];
+    for _ in 0..5 {
+        send(&writer(&backend), &records).await;
+    }
     drop(backend);
 
     // After reopening, no rows are cached.
