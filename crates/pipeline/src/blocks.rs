@@ -12,6 +12,7 @@ use connect_backend::{ConsumerRecord, ReadBatch, WeightLimit};
 use connect_change_events::block::{self, BlockDecoder};
 
 pub use self::rows::BlockRows;
+pub(crate) use self::rows::serialize_headers;
 use crate::failure::Failure;
 
 /// A sink's batch ends with the record that reaches one of these three limits.

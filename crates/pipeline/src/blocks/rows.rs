@@ -73,9 +73,6 @@ impl BlockRows {
 
         let mut to_json =
             |data: &SchemaAndValue| self.json.from_connect_data(&event.topic, &[], data.schema.as_deref(), &data.value);
-        let raw_header = |Header { key, value }: &Header| {
-            (key.clone(), value.value.as_str().map(|text| Bytes::copy_from_slice(text.as_bytes())))
-        };
 
         Ok(ConsumerRecord {
             partition_index: 0,
@@ -84,7 +81,7 @@ impl BlockRows {
             timestamp_type: self.timestamp_type,
             key: to_json(&event.key)?,
             value: to_json(&event.value)?,
-            headers: event.headers.iter().map(raw_header).collect(),
+            headers: serialize_headers(&event),
         })
     }
 
@@ -103,6 +100,15 @@ impl BlockRows {
         }
         Some(events)
     }
+}
+
+/// Serializes the headers of a change event, which are all text. The result shares no buffer with the event.
+pub(crate) fn serialize_headers(event: &Record) -> Vec<connect_backend::Header> {
+    let serialize = |Header { key, value }: &Header| {
+        ((**key).into(), value.value.as_str().map(|text| Bytes::copy_from_slice(text.as_bytes())))
+    };
+
+    event.headers.iter().map(serialize).collect()
 }
 
 #[cfg(test)]

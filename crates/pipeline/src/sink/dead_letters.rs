@@ -37,6 +37,7 @@ use crate::errors::{DeadLetterQueue, ErrorHandling};
 use crate::failure::{Failure, join_causes};
 use crate::phase::Phase;
 use crate::phase_cell::PhaseCell;
+use connect_backend::{ConsumerRecord, Header};
 use connect_tap::{Snapshot, Step, TaskTap, Trace};
 
 /// How often to recheck dead letters that are waiting for capacity.
@@ -57,10 +58,17 @@ const REPORTED_MAX: usize = 10_000;
 
 /// Errant records, keyed by position to remove duplicates. A retried `put` reports the same records each time, possibly
 /// ten times a second for hours.
-type ErrantRecords = BTreeMap<(TopicPartition, i64, Sequence), ErrantRecord>;
+type ErrantRecords = BTreeMap<(TopicPartition, i64, Sequence), Report>;
 
 /// Tells the rows of one block apart. `None` if the sink reads no blocks, or the reported record has no stamp.
 type Sequence = Option<u64>;
+
+/// An errant record that waits for its dead letter.
+struct Report {
+    errant: ErrantRecord,
+    /// The headers of a reported row. They may say that a value only looks like the placeholder for an omitted one.
+    row_headers: Vec<Header>,
+}
 
 /// Collects a sink's errant records and writes them to the dead letter queue.
 pub(super) struct DeadLetterWriter {
@@ -152,7 +160,8 @@ impl DeadLetterWriter {
                 result = Err(if is_block { blocks::not_skipped(failure) } else { failure });
             }
             if !is_block {
-                self.enqueue(errant, sequence);
+                let row_headers = record.as_ref().map(blocks::serialize_headers).unwrap_or_default();
+                self.enqueue(Report { errant, row_headers }, sequence);
             }
         }
         result
@@ -168,7 +177,7 @@ impl DeadLetterWriter {
         let errant = ErrantRecord::new(record.original.clone(), record.original_offset, error);
         self.errors.report_errant_record(&errant, true);
         self.report_to_tap(&errant, None);
-        self.enqueue(errant, None);
+        self.enqueue(Report { errant, row_headers: Vec::new() }, None);
     }
 
     /// Makes an errant record the task's last rejected record. Without `content`, the tap reads it from its topic.
@@ -182,17 +191,18 @@ impl DeadLetterWriter {
     }
 
     /// Holds an errant record until its dead letter is sent.
-    fn enqueue(&mut self, errant: ErrantRecord, sequence: Sequence) {
+    fn enqueue(&mut self, report: Report, sequence: Sequence) {
+        let errant = &report.errant;
         if self.errors.queue.is_none() {
             return;
         }
         if self.deleted_partitions.contains(&errant.partition) {
-            return self.errors.report_errant_record_lost(&errant);
+            return self.errors.report_errant_record_lost(errant);
         }
         if self.reported.is_empty() {
             self.send_at = Some(self.paused_until.max(Instant::now() + SEND_DELAY));
         }
-        self.reported.insert((errant.partition.clone(), errant.offset, sequence), errant);
+        self.reported.insert((errant.partition.clone(), errant.offset, sequence), report);
     }
 
     /// Collects records that were reported outside `put` ("late"). They already count as put, so one that must not be
@@ -274,8 +284,8 @@ impl DeadLetterWriter {
     pub(super) fn set_deleted_partitions(&mut self, deleted_partitions: &[TopicPartition]) {
         self.take_late_reports();
         self.deleted_partitions = deleted_partitions.to_vec();
-        for ((.., sequence), errant) in std::mem::take(&mut self.reported) {
-            self.enqueue(errant, sequence);
+        for ((.., sequence), report) in std::mem::take(&mut self.reported) {
+            self.enqueue(report, sequence);
         }
     }
 
@@ -286,7 +296,7 @@ impl DeadLetterWriter {
         let truncated_range = (partition.clone(), offset, None)..=(partition.clone(), i64::MAX, None);
         self.reported
             .extract_if(truncated_range, |_, _| true)
-            .for_each(|(_, errant)| self.errors.report_errant_record_lost(&errant));
+            .for_each(|(_, report)| self.errors.report_errant_record_lost(&report.errant));
     }
 
     /// Awaits a task callback, concurrently sending any dead letters that the callback is waiting for.
@@ -409,15 +419,15 @@ async fn send_next_batch(
         && offset <= last_offset
     {
         let reports = reported.extract_if(reports_at(offset), |_, _| true);
-        let reports: Vec<_> = reports.map(|((.., sequence), errant)| (sequence, errant)).collect();
+        let reports: Vec<_> = reports.map(|((.., sequence), report)| (sequence, report)).collect();
 
         let Some(record) = records.iter().find(|record| record.offset == offset) else {
-            reports.iter().for_each(|(_, errant)| errors.report_errant_record_lost(errant));
+            reports.iter().for_each(|(_, report)| errors.report_errant_record_lost(&report.errant));
             continue;
         };
         match reads_blocks.then(|| BlockRows::of_consumed(&partition, record)).flatten() {
             Some(rows) => send_rows(errors, rows, &reports)?,
-            None => errors.dead_letter_errant_record(&reports[0].1, record)?,
+            None => errors.dead_letter_errant_record(&reports[0].1.errant, record)?,
         }
     }
     Ok(true)
@@ -427,16 +437,16 @@ async fn send_next_batch(
 fn send_rows(
     errors: &ErrorHandling,
     rows: connect_api::Result<BlockRows>,
-    reports: &[(Sequence, ErrantRecord)],
+    reports: &[(Sequence, Report)],
 ) -> Result<(), Failure> {
     let failed = |error: &ConnectError| blocks::not_skipped(Failure::new(Phase::Put, error));
     let mut rows = rows.map_err(|error| failed(&error))?;
 
-    for (sequence, errant) in reports {
+    for (sequence, Report { errant, row_headers }) in reports {
         let index = sequence.and_then(|sequence| rows.index_of(sequence)).ok_or_else(|| failed(&errant.error))?;
         let event = rows.serialize(index).map_err(|error| failed(&error))?;
 
-        errors.dead_letter_errant_record(errant, &event)?;
+        errors.dead_letter_errant_record(errant, &ConsumerRecord { headers: row_headers.clone(), ..event })?;
     }
     Ok(())
 }

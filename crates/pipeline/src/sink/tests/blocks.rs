@@ -74,6 +74,7 @@ async fn each_reported_row_gets_one_dead_letter() {
 
         assert!(value.contains(&format!(r#""after":{{"id":{id},"c0":null}}"#)), "{value}");
         assert_eq!(letter.headers[0].1.as_deref(), Some(stamp_text(FIRST_SEQUENCE + id).as_bytes()));
+        assert_eq!(letter.headers[1], ("note".into(), Some("of the task".into())));
     }
     assert_eq!(counter(&fixture, "task_error_records_skipped_total"), "3");
     fixture.stop().await;

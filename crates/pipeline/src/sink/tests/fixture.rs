@@ -208,7 +208,11 @@ impl ScriptedTask {
             let Some(sink) = records.iter().find(|record| record.original_offset == offset) else { continue };
             let block = crate::BlockRows::of_polled(&sink.record).expect("the record is a block")?;
 
-            self.report(&SinkRecord { record: block.event(index)?, ..sink.clone() })?;
+            let mut record = block.event(index)?;
+            let value = connect_api::SchemaAndValue::new(None, connect_api::Value::text("of the task"));
+            record.headers.push(connect_api::Header { key: "note".into(), value });
+
+            self.report(&SinkRecord { record, ..sink.clone() })?;
         }
         Ok(())
     }
