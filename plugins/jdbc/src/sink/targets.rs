@@ -26,6 +26,9 @@ const MAX_TOPIC_TARGETS: usize = 64;
 /// The targets for what an event deletes and for what it writes. An update without a key does both.
 type EventTargets = [Option<Arc<SinkTarget>>; 2];
 
+/// A row's operation, whether it has an old row, and its omitted fields.
+type RowKind<'a> = (Operation, bool, &'a [usize]);
+
 /// A destination table and the columns that records write to it.
 #[derive(Debug, PartialEq)]
 pub(super) struct SinkTarget {
@@ -230,7 +233,7 @@ impl TargetCache {
     ) -> Result<()> {
         for run in indexes.chunk_by(|one, next| records[*one].shares_block(&records[*next])) {
             // The rows of a block that agree in these properties have the same targets.
-            let mut known: Vec<((Operation, bool, &[usize]), EventTargets)> = Vec::new();
+            let mut known: Vec<(RowKind<'_>, EventTargets)> = Vec::new();
 
             for &index in run {
                 let record = &records[index];

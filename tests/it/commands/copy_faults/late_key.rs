@@ -93,7 +93,7 @@ async fn key_that_cannot_be_built_is_reported_and_stops_no_other_table() {
     let fixture = Fixture::new("").await;
     let Fixture { source, target, copy } = &fixture;
 
-    target.run(HINDER_KEYS);
+    postgres().run_script(&target.name, HINDER_KEYS).unwrap();
     target.run(&format!("ALTER DATABASE {} SET statement_timeout = '900ms'", target.name));
     fixture.create_copy().await;
 
