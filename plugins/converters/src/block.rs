@@ -82,7 +82,7 @@ mod tests {
         converter.configure(&settings, false).unwrap();
         json.configure(&settings, false).unwrap();
 
-        let with_default = SchemaBuilder::like(&schema::OPTIONAL_STRING).default_value("none").build();
+        let with_default = SchemaBuilder::like(&schema::STRING).optional().default_value("none").build();
         for data in [
             SchemaAndValue::NULL,
             SchemaAndValue::new(with_default, Value::Null),
