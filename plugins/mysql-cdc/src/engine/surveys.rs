@@ -1,15 +1,16 @@
 //! Reads the catalog, and applies it once the stream has reached that moment.
 
+mod background;
+
 use std::collections::{BTreeMap, HashSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use connect_api::ConnectError;
 use connect_api::tables::{TableState, TableStatus};
 use connect_sql::{ErrorReason, SqlError};
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use self::background::{BackgroundReader, Outcome};
 use super::Result;
 use super::checkpoints::Progress;
 use super::emitter::Emitter;
@@ -18,7 +19,7 @@ use crate::catalog::{self, CatalogTable};
 use crate::connection_test::server_problem;
 use crate::ledger::{Entry, Ledger};
 use crate::records::WITHHELD;
-use crate::session::{Endpoint, Session};
+use crate::session::Session;
 use crate::settings::{Settings, is_shadow_table};
 use crate::table::{TableDefinition, TableName};
 
@@ -47,26 +48,16 @@ struct CatalogState {
 }
 
 impl CatalogState {
-    async fn read(session: &mut Session, settings: &Settings, known: &[TableName]) -> Result<CatalogState> {
+    async fn read(
+        session: &mut Session,
+        settings: &Settings,
+        known: &[TableName],
+    ) -> connect_sql::Result<CatalogState> {
         let started_at = Instant::now();
         let tables = catalog::survey(session, &settings.tables, known).await?;
         let logs_cascades = catalog::logs_cascades(session).await?;
 
         Ok(CatalogState { tables, logs_cascades, duration: started_at.elapsed() })
-    }
-
-    /// Returns `None` after any problem, including a limit on connections.
-    async fn read_in_new_session(
-        endpoint: Endpoint,
-        settings: Arc<Settings>,
-        known: Vec<TableName>,
-    ) -> Option<CatalogState> {
-        let mut session = endpoint.open().await.ok()?;
-        if server_problem(&mut session, &settings.tables).await.ok()?.is_some() {
-            return None;
-        }
-
-        CatalogState::read(&mut session, &settings, &known).await.ok()
     }
 }
 
@@ -102,8 +93,7 @@ impl Survey {
 pub(super) struct Surveys {
     /// The survey that the stream has yet to reach.
     pub pending: Option<Survey>,
-    /// The periodic read of the catalog, if one is running or its result has not been taken.
-    background: JoinSet<Option<CatalogState>>,
+    background: BackgroundReader,
     /// The definitions from the catalog that hold at the stream's position.
     definitions: BTreeMap<TableName, TableDefinition>,
     /// The listed tables that are not copied.
@@ -114,10 +104,10 @@ pub(super) struct Surveys {
 }
 
 impl Surveys {
-    /// Cancels a read in the background, which may have preceded the cause of the request.
+    /// Outdates a read in the background, which may have preceded the cause of the request.
     pub fn request(&mut self) {
         self.is_requested = true;
-        self.background = JoinSet::new();
+        self.background.outdate();
     }
 
     pub fn is_requested(&self) -> bool {
@@ -146,6 +136,11 @@ impl Surveys {
         }
     }
 
+    /// Only blocks permit the additional connection, because other configurations may have no room for it.
+    fn reads_in_background(&self, writes_blocks: bool) -> bool {
+        writes_blocks && !self.is_requested && !self.background.has_failed()
+    }
+
     fn is_due(&self) -> bool {
         let Some((applied_at, duration)) = self.last else { return false };
 
@@ -162,6 +157,10 @@ impl Surveys {
 pub(super) async fn check_server(session: &mut Session, settings: &Settings, ledger: &mut Ledger) -> Result<()> {
     let Some(problem) = server_problem(session, &settings.tables).await? else { return Ok(()) };
 
+    fail_for_server_problem(problem, ledger)
+}
+
+fn fail_for_server_problem(problem: String, ledger: &mut Ledger) -> Result<()> {
     ledger.doubt_all("the server's settings have kept changes out of its binary log");
     Err(ConnectError::retriable(problem).into())
 }
@@ -169,34 +168,30 @@ pub(super) async fn check_server(session: &mut Session, settings: &Settings, led
 impl Run<'_> {
     /// The caller then reads the end of the log, at which the survey is applied.
     pub(super) async fn take_survey_if_due(&mut self) -> Result<()> {
-        if self.surveys.is_due() && !self.surveys.is_requested {
-            self.advance_periodic_survey();
+        match self.surveys.background.take_outcome() {
+            Some(Outcome::Catalog(state)) => {
+                self.surveys.pending = Some(Survey::new(state, self.emitter));
+                return Ok(());
+            }
+            Some(Outcome::ServerProblem(problem)) => return fail_for_server_problem(problem, &mut self.emitter.ledger),
+            None => {}
         }
 
-        if self.surveys.is_due() && self.surveys.is_requested {
+        if !self.surveys.is_due() {
+            return Ok(());
+        }
+
+        if self.surveys.reads_in_background(self.context.settings.writes_blocks) {
+            let known = self.emitter.ledger.present_tables();
+
+            self.surveys.background.start(self.session.endpoint(), &self.context.settings, known);
+        } else {
             check_server(&mut self.session, &self.context.settings, &mut self.emitter.ledger).await?;
 
             self.surveys.is_requested = false;
             self.surveys.pending = Some(Survey::take(&mut self.session, &self.context.settings, self.emitter).await?);
         }
         Ok(())
-    }
-
-    /// Reads the catalog while the stream continues. After a failure, a requested survey finds and reports the cause.
-    fn advance_periodic_survey(&mut self) {
-        if self.surveys.background.is_empty() {
-            let endpoint = self.session.endpoint().clone();
-            let settings = self.context.settings.clone();
-            let known = self.emitter.ledger.present_tables();
-
-            self.surveys.background.spawn(CatalogState::read_in_new_session(endpoint, settings, known));
-        }
-
-        match self.surveys.background.try_join_next() {
-            Some(Ok(Some(state))) => self.surveys.pending = Some(Survey::new(state, self.emitter)),
-            Some(_) => self.surveys.request(),
-            None => {}
-        }
     }
 
     pub(super) fn apply_survey(&mut self, progress: &mut Vec<Progress>) -> Result<()> {
