@@ -66,7 +66,7 @@ pub(super) struct CheckedDigests {
 }
 
 impl CheckedDigests {
-    /// `digest` is `None` if it could not be read.
+    /// `digest` is `None` if it was skipped or could not be read.
     pub fn on_begin(&mut self, digest: Option<CatalogDigest>) {
         self.begun = digest;
         self.is_settled = false;
@@ -119,6 +119,8 @@ mod tests {
         assert_eq!(after_checks(&[OLD, OLD]).expected(false), OLD);
         assert_eq!(after_checks(&[OLD, OLD, NEW]).expected(false), None);
         assert_eq!(after_checks(&[OLD, OLD, None, None]).expected(false), None);
+        assert_eq!(after_checks(&[None, None, OLD]).expected(false), None);
+        assert_eq!(after_checks(&[None, None, OLD, OLD]).expected(false), OLD);
     }
 
     #[test]

@@ -336,7 +336,10 @@ impl RunningTask {
 
                 if is_due && !streaming.start_background_check(&self.opener) {
                     self.survey.take_if(|survey| survey.extended_to.is_some());
-                    Box::pin(streaming.begin_full_check()).await?;
+
+                    let digest_started_at = Instant::now();
+                    Box::pin(streaming.begin_full_check(settings)).await?;
+                    self.watch.set_digest_duration(digest_started_at.elapsed());
 
                     if let Some(session) = streaming.catalog()
                         && self.opener.failover.check(session).await?
@@ -462,6 +465,7 @@ fn with_progress(error: &ConnectError, snapshot: &SnapshotReader) -> ConnectErro
 /// Schedules the next check. Returns the extended survey if the catalog is unchanged.
 fn on_background_check(watch: &mut PublicationWatcher, check: BackgroundCheck) -> Option<PendingSurvey> {
     let BackgroundCheck { started_at, duration, outcome } = check;
+    watch.set_digest_duration(Duration::ZERO);
     watch.schedule_next_check(duration);
 
     match outcome {

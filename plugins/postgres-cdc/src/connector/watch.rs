@@ -76,6 +76,8 @@ struct Findings<'a> {
 pub(super) struct PublicationWatcher {
     interval: Duration,
     next_check_at: Option<Instant>,
+    /// How long the stream has stood still for the digest of the current check.
+    digest_duration: Duration,
     operations: Option<Operations>,
     had_all_tables: bool,
     /// The tables that were published at the last check. Partitions are not tracked, because they legitimately leave a
@@ -116,9 +118,15 @@ impl PublicationWatcher {
         self.next_check_at = None;
     }
 
-    /// Schedules the check after one that has taken `duration`.
+    pub fn set_digest_duration(&mut self, duration: Duration) {
+        self.digest_duration = duration;
+    }
+
+    /// Schedules the check after one that has taken `duration`, in addition to its digest.
     pub fn schedule_next_check(&mut self, duration: Duration) {
-        self.next_check_at = Some(Instant::now() + self.interval.max(duration * INTERVAL_PER_CHECK_DURATION));
+        let pause = (self.digest_duration + duration) * INTERVAL_PER_CHECK_DURATION;
+
+        self.next_check_at = Some(Instant::now() + self.interval.max(pause));
     }
 
     /// Returns whether the last check has left nothing to do for as long as the catalog stays the same.
@@ -628,6 +636,18 @@ mod tests {
             .compare(&publication, filter, &ExistingPublication::empty(operations), after)
             .err()
             .map(|error| error.to_string())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn pause_after_a_check_counts_its_digest() {
+        let mut watch = PublicationWatcher::new(INTERVAL_MAX);
+
+        watch.schedule_next_check(Duration::from_millis(100));
+        assert_eq!(watch.time_to_next_check(), INTERVAL_MAX);
+
+        watch.set_digest_duration(Duration::from_millis(900));
+        watch.schedule_next_check(Duration::from_millis(100));
+        assert_eq!(watch.time_to_next_check(), Duration::from_secs(20));
     }
 
     #[test]

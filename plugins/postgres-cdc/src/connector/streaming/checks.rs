@@ -79,28 +79,25 @@ impl StreamReader {
         let expected = self.digests.expected(self.has_survey())?;
         let ledger = self.processor.ledger();
 
-        let is_copying = self.has_rows_to_copy(settings)
-            || self.awaits_partitions()
-            || ledger.reporter().has_state(TableState::awaits_rows);
         let awaits_survey = !self.is_survey_complete || self.needs_survey() || ledger.awaits_survey();
-        let has_work = is_copying || ledger.has_changed() || (awaits_survey && !self.has_survey());
+        let has_work = self.is_copying(settings) || ledger.has_changed() || (awaits_survey && !self.has_survey());
 
         (self.catalog().is_some() && !has_work).then_some(expected)
     }
 
+    fn is_copying(&self, settings: &ConnectorSettings) -> bool {
+        self.has_rows_to_copy(settings)
+            || self.awaits_partitions()
+            || self.processor.ledger().reporter().has_state(TableState::awaits_rows)
+    }
+
     /// Must precede the queries of a full check, so that any change which they miss leads to another digest.
-    pub async fn begin_full_check(&mut self) -> Result<()> {
+    pub async fn begin_full_check(&mut self, settings: &ConnectorSettings) -> Result<()> {
         self.digests.require_full_check();
         let Some(session) = self.catalog() else { return Ok(()) };
 
-        let digest = match CatalogDigest::load(session).await {
-            Ok(digest) => Some(digest),
-            Err(error) if error.reason() == ErrorReason::Unreachable => return Err(error.into()),
-            Err(error) => {
-                tracing::debug!(%error, "cannot read the digest of the catalog; checking it in full");
-                None
-            }
-        };
+        // No background check runs while rows are copied, so a digest would be of no use.
+        let digest = if self.is_copying(settings) { None } else { load_digest(session).await? };
 
         self.digests.on_begin(digest);
         self.processor.ledger().forget_changes();
@@ -110,6 +107,17 @@ impl StreamReader {
     /// `is_idle` says that the check has left nothing to retry.
     pub fn complete_full_check(&mut self, is_idle: bool) {
         self.digests.on_complete(is_idle);
+    }
+}
+
+async fn load_digest(session: &SqlSession) -> Result<Option<CatalogDigest>> {
+    match CatalogDigest::load(session).await {
+        Ok(digest) => Ok(Some(digest)),
+        Err(error) if error.reason() == ErrorReason::Unreachable => Err(error.into()),
+        Err(error) => {
+            tracing::debug!(%error, "cannot read the digest of the catalog; checking it in full");
+            Ok(None)
+        }
     }
 }
 
