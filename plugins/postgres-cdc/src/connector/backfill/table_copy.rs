@@ -345,7 +345,7 @@ impl TableCopy {
 
         // Only their size limits the rows of blocks.
         let rows_max = if processor.blocks().is_enabled() { usize::MAX } else { records_max.saturating_sub(out.len()) };
-        self.append_rows(processor, rows_max)?;
+        self.append_rows(processor, rows_max, records_max)?;
 
         if let Some(range) = self.ranges.front().filter(|range| range.rows.is_finished()) {
             self.cursor.next = range.end;
@@ -363,7 +363,8 @@ impl TableCopy {
         Ok(())
     }
 
-    fn append_rows(&mut self, processor: &mut ChangeProcessor, rows_max: usize) -> Result<()> {
+    /// `records_max` bounds the rows that do not fit into a block, and become events.
+    fn append_rows(&mut self, processor: &mut ChangeProcessor, rows_max: usize, records_max: usize) -> Result<()> {
         let [first, middle, last] = self.snapshot_markers(processor);
         let scan = &self.plan.scan;
         let is_last_range = self.ranges.len() == 1 && scan.is_exhausted();
@@ -391,7 +392,7 @@ impl TableCopy {
 
             self.cursor.rows += 1;
             bytes += line.len();
-            if bytes >= BATCH_BYTES_MAX {
+            if bytes >= BATCH_BYTES_MAX || processor.pending_count() >= records_max {
                 break;
             }
         }

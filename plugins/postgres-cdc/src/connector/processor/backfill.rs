@@ -22,6 +22,11 @@ impl ChangeProcessor {
         self.has_unreported_offset |= self.offset.copies.update(change);
     }
 
+    /// Returns how many records wait for [`ChangeProcessor::emit_pending`]. Open blocks do not count.
+    pub fn pending_count(&self) -> usize {
+        self.pending.len()
+    }
+
     /// Buffers the records for a row that was read or found absent, until [`ChangeProcessor::emit_pending`].
     pub fn append_existing_row(
         &mut self,
