@@ -215,9 +215,10 @@ impl SnapshotReader {
         if let (Some(shape), Some(definition)) = (shape, self.record_buffer.last_mut()) {
             shape.attach(definition);
 
-            // Only topics with blocks are private, so others keep their headers.
+            // Only topics with blocks are private, so others keep their headers. The sink then builds the key after the
+            // rows, which could fail forever for a named key that repeats or is null.
             let is_large = self.estimated_rows.get(&scan.table.oid).is_some_and(|rows| *rows >= LARGE_TABLE_ROWS_MIN);
-            if is_large && self.blocks.is_enabled() {
+            if is_large && self.blocks.is_enabled() && records.is_keyed_by_primary_key() {
                 announce_large_snapshot(definition);
             }
         }

@@ -252,6 +252,13 @@ impl TableRecordBuilder {
         self.has_named_key
     }
 
+    /// Returns whether the key is the table's primary key, and so is unique and never null.
+    pub(crate) fn is_keyed_by_primary_key(&self) -> bool {
+        let mut details = self.relation.columns.iter().filter_map(|column| column.details.as_ref());
+
+        !self.has_named_key && details.any(|details| details.primary_key_position.is_some())
+    }
+
     /// Returns an enum label in the row that did not exist when the table was described. The server sends no
     /// notification when a label is added.
     pub fn unknown_enum_label<'a>(&self, row: &'a [Datum]) -> Option<&'a str> {

@@ -174,6 +174,21 @@ fn key_comes_from_setting_primary_key_or_replica_identity() {
 }
 
 #[test]
+fn named_key_and_replica_identity_are_not_primary_keys() {
+    let is_primary = |records: &RecordFactory, relation: &Relation| {
+        records.table(relation, &TypeCatalog::default()).unwrap().is_keyed_by_primary_key()
+    };
+    let mut relation = users(ReplicaIdentity::Default);
+
+    assert!(is_primary(&records([]), &relation));
+    assert!(is_primary(&records([("message.key.columns", "public.orders:note")]), &relation));
+    assert!(!is_primary(&records([("message.key.columns", "public.users:note")]), &relation));
+
+    relation.columns[0].details.as_mut().unwrap().primary_key_position = None;
+    assert!(!is_primary(&records([]), &relation));
+}
+
+#[test]
 fn partial_old_key_is_not_treated_as_key_change() {
     let records = records([("message.key.columns", "public.users:name")]);
     let table = records.table(&users(ReplicaIdentity::Default), &TypeCatalog::default()).unwrap();
