@@ -49,6 +49,9 @@ const MESSAGE_BYTES: usize = 64 * 1024;
 
 /// Checks that `COPY` is equivalent to `INSERT` for a table. `$1` is the quoted table name, `$2` lists `TYPE:NAME` for
 /// each written column, and `$3` says that an insert would override identities. A domain counts as the type below it.
+///
+/// `COPY` parses an interval with its type modifier, and `INSERT` applies that afterwards. So `12:30` would be minutes
+/// and seconds in one, and hours and minutes in the other. The modifier may come from any domain around the type.
 const COPY_MATCHES_INSERT: &str = "\
     SELECT c.relkind IN ('r', 'p') AND NOT c.relhasrules AND NOT c.relrowsecurity \
     AND pg_catalog.has_table_privilege(c.oid, 'INSERT') AND (\
@@ -56,6 +59,11 @@ const COPY_MATCHES_INSERT: &str = "\
     FILTER (WHERE $3 OR attidentity <> 'a') FROM (SELECT t.typtype, a.attidentity, \
     pg_catalog.format_type(coalesce(nullif(t.typbasetype, 0::oid), t.oid), -1) || ':' || a.attname AS entry \
     FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type t ON t.oid = a.atttypid WHERE a.attrelid = c.oid) a) \
+    AND NOT EXISTS (WITH RECURSIVE layers (type_id, modifier) AS (\
+    SELECT atttypid, atttypmod FROM pg_catalog.pg_attribute WHERE attrelid = c.oid AND attnum > 0 UNION ALL \
+    SELECT coalesce(nullif(t.typbasetype, 0::oid), t.typelem), greatest(modifier, t.typtypmod) \
+    FROM layers JOIN pg_catalog.pg_type t ON t.oid = type_id) \
+    SELECT 1 FROM layers WHERE type_id = 'pg_catalog.interval'::pg_catalog.regtype::oid AND modifier >= 0) \
     FROM pg_catalog.pg_class c WHERE c.oid = pg_catalog.to_regclass($1)::oid";
 
 /// Why a copy has written nothing. The caller then repeats the transaction with inserts, which either write the rows or

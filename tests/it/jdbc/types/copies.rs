@@ -100,6 +100,31 @@ async fn server_text_is_copied_exactly_in_both_formats() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn interval_with_a_type_modifier_is_not_copied() {
+    let db = SchemaFixture::with_copy().await;
+    db.run("CREATE DOMAIN lap AS interval minute to second; CREATE DOMAIN laps AS interval minute to second[]");
+
+    let cases = [
+        ("interval minute to second", "12:30", "INSERT"),
+        ("interval minute to second[]", "{12:30}", "INSERT"),
+        ("lap", "12:30", "INSERT"),
+        ("laps", "{12:30}", "INSERT"),
+        ("interval", "12:30", "COPY\nINSERT"),
+    ];
+    for (index, (column_type, text, commands)) in cases.into_iter().enumerate() {
+        let name = format!("t{index}");
+        db.run(&format!("CREATE TABLE {name} (id int, value {column_type}, {COMMAND_COLUMN})"));
+
+        let values = large_batch(&[Value::text(text)]);
+        db.insert(&name, &values[..1]).await.unwrap();
+        db.insert(&name, &values).await.unwrap();
+
+        let distinct_values = db.run(&format!("SELECT count(DISTINCT value::text) FROM {name}"));
+        assert_eq!([distinct_values, db.commands(&name)], ["1", commands], "{column_type}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn copy_enforces_the_domain_of_a_written_column() {
     let db = SchemaFixture::with_copy().await;
     db.run("CREATE TABLE t (id int, value quantity)");
