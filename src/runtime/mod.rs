@@ -1,6 +1,7 @@
 //! Builds connectors and tasks from their configuration and runs their plugin code outside the actors.
 
 pub(crate) mod backtraces;
+pub(crate) mod block_sinks;
 pub mod broker_watch;
 pub mod chain_plugins;
 pub(crate) mod client_hooks;

@@ -528,7 +528,9 @@ fn prepare_sink(
         error_handling::for_sink(deps, &id, &connector_props, errors, make_reader, metrics.clone(), skipped_records);
     let search = task_set.and_then(|set| error_handling::isolation(&set, &id.connector));
     let errors = ErrorHandling { replay, isolation: search, ..errors.map_err(config_failure)? };
-    let reads_blocks = uses_block_converter(&deps.registry(), &deps.config, &connector_props);
+    let worker_converter = Some(deps.config.value_converter.class.as_str());
+    let reads_blocks = super::block_sinks::reads_blocks(&deps.registry(), worker_converter, &connector_props);
+    let reads_blocks = reads_blocks.map_err(config_failure)?;
     let put_tolerance =
         max_consecutive_skips.map(|max_consecutive_skips| PutTolerance { create_task: make, max_consecutive_skips });
     let channels = UnitChannels::Sink(errors.queue.as_deref().map(DeadLetterQueue::delivery));
@@ -633,13 +635,6 @@ fn build_chain<T>(
         Chain::Remote(remote) => Ok(Chain::Remote(remote)),
         Chain::InTask => Ok(Chain::InTask),
     }
-}
-
-fn uses_block_converter(registry: &Registry, worker: &WorkerConfig, connector: &Props) -> bool {
-    let class = connector.get("value.converter").unwrap_or(&worker.value_converter.class);
-    let plugin = registry.find_installed(PluginCategory::Converter, class);
-
-    plugin.is_ok_and(|plugin| *plugin.class == *connect_converters::block::CLASS)
 }
 
 /// Creates and configures the transformations and converters. Converters that the connector does not set use the

@@ -16,6 +16,7 @@ use self::redaction::{redact_errors, redact_failure, redact_messages, restore_re
 use super::errors::reference_error;
 use super::plugin_calls::{PluginCall, call_plugin, plugin_failure};
 use crate::plugins::{Availability, InstalledPlugin, LookupError, PluginCategory, PluginFactory, Registry};
+use crate::runtime::block_sinks;
 use crate::runtime::chain_plugins::{self, not_in_jar_message};
 use crate::runtime::client_hooks::missing_classes;
 use crate::runtime::clients;
@@ -378,8 +379,12 @@ fn validate_settings(
         exactly_once_support,
         can_define_transaction_boundaries,
     };
+    let is_sink = described.kind == ConnectorKind::Sink;
     let mut infos = validate_connector(described, &props, &null_setting_names(config), &available, worker);
     mirror::clear_inherited_values(plugin, &props, &mut infos);
+    if is_sink && let Err(error) = block_sinks::reads_blocks(registry, worker.value_converter.as_deref(), &props) {
+        infos.replace_errors(block_sinks::TRANSFORMS, vec![error.message().to_owned()]);
+    }
     if is_strict {
         available.reject_broken_plugins(&props, &mut infos);
     }

@@ -176,6 +176,9 @@ async fn conversion_names_other_readers_and_continues_after_an_interruption() {
     shop.update("copy", &[]).await.expect(0, &["shop-sink exists already", "has caught up"]);
     assert!(shop.has_private_topics().await);
 
+    let filter = ["transforms=f", "transforms.f.type=org.apache.kafka.connect.transforms.Filter"];
+    shop.run(&[&["set", "shop-sink", "--yes"], &filter[..]].concat()).await.expect(1, &["cannot have transformations"]);
+
     shop.end().await;
 }
 
