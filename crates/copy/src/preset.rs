@@ -10,6 +10,14 @@ pub const BLOCK_CONVERTER: &str = "connect.node.BlockConverter";
 
 const BLOCKS: &str = "blocks";
 const VALUE_CONVERTER: &str = "value.converter";
+const HEADER_CONVERTER: &str = "header.converter";
+
+/// The class of the default header converter, and its aliases.
+const SIMPLE_HEADERS: [&str; 3] =
+    ["org.apache.kafka.connect.storage.SimpleHeaderConverter", "SimpleHeaderConverter", "Simple"];
+
+/// The worker reads the position of a block from the bytes of its header, so its own converter must not apply.
+const HEADERS: Settings = &[(HEADER_CONVERTER, SIMPLE_HEADERS[0])];
 
 const SOURCE: Settings = &[(VALUE_CONVERTER, BLOCK_CONVERTER), (RECORD_FORMAT, BLOCKS)];
 const SINK: Settings = &[(VALUE_CONVERTER, BLOCK_CONVERTER)];
@@ -35,12 +43,12 @@ pub struct Preset {
 impl Preset {
     /// Returns what the built-in CDC connectors have in common.
     pub fn source() -> Preset {
-        Preset { required: SOURCE, defaults: Props::new() }.with_defaults(PRODUCER)
+        Preset { required: SOURCE, defaults: Props::new() }.with_defaults(HEADERS).with_defaults(PRODUCER)
     }
 
     /// Returns what the built-in sinks have in common.
     pub fn sink() -> Preset {
-        Preset { required: SINK, defaults: Props::new() }.with_defaults(CONSUMER)
+        Preset { required: SINK, defaults: Props::new() }.with_defaults(HEADERS).with_defaults(CONSUMER)
     }
 
     #[must_use]
@@ -89,11 +97,34 @@ pub fn per_record_setting(config: &Props) -> Option<&'static str> {
         ("transforms", &[""]),
         ("key.converter", &[JSON_CONVERTER]),
         (VALUE_CONVERTER, &[JSON_CONVERTER, BLOCK_CONVERTER]),
-        ("header.converter", &[]),
+        (HEADER_CONVERTER, &SIMPLE_HEADERS),
     ];
     let is_incompatible = |name: &str, values: &[&str]| config.get(name).is_some_and(|it| !values.contains(&it.trim()));
 
     compatible_values.into_iter().find(|(name, values)| is_incompatible(name, values)).map(|(name, _)| name)
+}
+
+/// Returns whether a connector uses the default header converter on a worker that has this one.
+pub fn has_default_headers(config: &Props, worker_class: &str) -> bool {
+    let class = config.get(HEADER_CONVERTER).map_or(worker_class, String::as_str);
+
+    SIMPLE_HEADERS.contains(&class.trim())
+}
+
+/// Returns the first setting with which a source may create topics that have several partitions or are compacted.
+/// Blocks have no key, so the former would reorder the changes of a row, and the latter reject them.
+pub fn keyed_topic_setting(source: &Props) -> Option<&str> {
+    let needs_keys = |name: &str, value: &str| {
+        (name.ends_with(".partitions") && value.trim() != "1") || (name.ends_with(".cleanup.policy") && compacts(value))
+    };
+
+    let found = source.iter().find(|(name, value)| name.starts_with("topic.creation.") && needs_keys(name, value));
+    found.map(|(name, _)| name.as_str())
+}
+
+/// Returns whether a topic's `cleanup.policy` includes compaction.
+pub fn compacts(policy: &str) -> bool {
+    policy.split(',').any(|part| part.trim().eq_ignore_ascii_case("compact"))
 }
 
 fn has_value(config: &Props, setting: &str, expected: &str) -> bool {
@@ -143,6 +174,7 @@ mod tests {
             (VALUE_CONVERTER, "AvroConverter", true),
             (VALUE_CONVERTER, JSON_CONVERTER, false),
             ("header.converter", JSON_CONVERTER, true),
+            ("header.converter", "SimpleHeaderConverter", false),
             ("column.mask.with.8.chars", "public.people.mail", false),
         ] {
             assert_eq!(per_record_setting(&props([(name, value)])), is_named.then_some(name), "{name}={value}");

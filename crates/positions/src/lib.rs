@@ -31,7 +31,8 @@ pub use claim::{Claim, SourceDatabase};
 pub use conflicts::supersede;
 pub use offset_change::{AlteredRows, add_topic_ids};
 pub use replica::{
-    Replica, Settings, are_stored, retry_delay, stored_partition, topic_with_earlier_rows, turn_off, unchecked_position,
+    Replica, Settings, are_stored, retry_delay, stored_partition, topic_with_earlier_rows, turn_off,
+    unchecked_position, unordered_block,
 };
 pub use state::{Facts, Recopy, TargetName};
 pub use store::{Failure, FailureKind, Marker, Row, Store, Work};

@@ -18,7 +18,7 @@ use std::time::Duration;
 use connect_api::sink::Offsets;
 use connect_api::tables::{Difference, TableReporter};
 use connect_api::{ConnectError, Result, SinkRecord, SinkTaskContext, TopicPartition};
-use connect_change_events::block::BlockDecoder;
+use connect_change_events::block::{self, BlockDecoder};
 use connect_change_events::{DecodedRecord, Entry, Placeholder};
 use connect_copy::memo_keys::{EARLIER_ROWS_SUFFIX, POSITION_PREFIX, UNCHECKED_SUFFIX};
 use tokio::time::Instant;
@@ -279,6 +279,20 @@ fn group_by_partition<'a>(records: &'a [DecodedRecord<'a>]) -> Groups<'a> {
         run.iter().for_each(|record| group.extend(record.entries()));
     }
     groups
+}
+
+/// Returns an error for a block in a topic with several partitions. Blocks have no key, so the changes of one row may
+/// be in any of them.
+pub fn unordered_block(context: &SinkTaskContext, record: &SinkRecord) -> Option<ConnectError> {
+    block::of(record)?;
+
+    let topic = &record.original.topic;
+    let count = context.partition_count(topic).filter(|count| *count > 1)?;
+
+    Some(ConnectError::config(format!(
+        "the topic {topic} has {count} partitions, so its blocks of rows may be out of order. End the copy and create \
+         it again, which gives it topics with one partition, or use `connect-node replicate` for several"
+    )))
 }
 
 /// Returns a delay with which the retries of all waiting tables leave most of the time to the others.

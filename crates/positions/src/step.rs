@@ -38,7 +38,7 @@ pub(crate) struct Step<'a> {
     pub progress: Progress,
     pub work: Work<'a>,
     /// The number of records that the step covers. It ends before the first record of an unknown table, and
-    /// before a block that cannot be decoded.
+    /// before a block that cannot be decoded or whose topic has several partitions.
     pub count: usize,
     /// Whether it is a marker, a truncation or a new shape, which gets a transaction of its own.
     pub is_alone: bool,
@@ -109,7 +109,7 @@ impl Planner<'_> {
 
     /// Returns false if the record belongs to a later step.
     fn add(&self, step: &mut Step<'_>, record: &Entry<'_>) -> bool {
-        if record.block_error().is_some() {
+        if record.block_error().is_some() || (self.partitions > 1 && record.block_row().is_some()) {
             return false;
         }
 

@@ -59,6 +59,11 @@ impl CopyContext {
         self.adopt_both(&planner, &mut plan)?;
         if request.private_topics && !plan.source.exists {
             self.require_block_support(&planner.mapper(), &plan)?;
+
+            // The topics of an earlier copy are deleted first.
+            if !naming::replaces_earlier_copy(&plan) {
+                self.require_topics_for_blocks(&StoredCopy::named(&plan.name)).boxed().await?;
+            }
         }
         planner.mapper().explain(&mut plan, self.deps.config.topic_creation_enable);
 

@@ -7,7 +7,7 @@ use connect_api::{ConnectError, TopicPartition};
 use connect_change_events::{CopyMarker, Entry, Operation};
 use tokio::time::Instant;
 
-use super::{Groups, OPEN, Replica};
+use super::{Groups, OPEN, Replica, unordered_block};
 use crate::claim::{Claim, SourceDatabase};
 use crate::progress::Found;
 use crate::row_offset::RowOffset;
@@ -128,6 +128,9 @@ impl<S: Store> Replica<S> {
             let records = &pending.records[..size.min(pending.records.len())];
             if let Some(failure) = records.first().and_then(unreadable_block) {
                 return Err(failure);
+            }
+            if let Some(error) = records.first().and_then(|record| unordered_block(&self.context, record)) {
+                return Err(Failure::new(FailureKind::Blocked, error));
             }
 
             if let Some(CopyMarker::End(_)) = records.first().and_then(|record| CopyMarker::of(record)) {

@@ -240,3 +240,18 @@ async fn table_waits_at_a_block_of_a_later_version() {
     assert_eq!(copy.ids(), [0, 1]);
     assert!(copy.problem().unwrap().contains("version 2"), "{:?}", copy.problem());
 }
+
+#[tokio::test(start_paused = true)]
+async fn table_waits_at_a_block_once_its_topic_has_several_partitions() {
+    let mut copy = OneBlock::new(KEYED, u128::MAX, &ROWS[..2]);
+    let mut task = copy.start().await;
+    task.tolerate_errors();
+    assert_eq!(copy.run(&mut task).await, 1);
+
+    task.set_partition_count(KEYED, 2);
+    copy.send_block(vec![source::event(KEYED, "c", None, Some(ROWS[2]))]);
+
+    assert_eq!(copy.run(&mut task).await, 1);
+    assert_eq!(copy.ids(), [0, 1]);
+    assert!(copy.problem().unwrap().contains("has 2 partitions"), "{:?}", copy.problem());
+}

@@ -54,6 +54,10 @@ impl Task {
         self.replica.store().rejected_id = Some(id);
     }
 
+    pub fn set_partition_count(&self, topic: &str, count: usize) {
+        self.context.set_partition_counts([(topic.to_owned(), count)].into());
+    }
+
     /// Returns the context, from which the caller takes the dead letters.
     pub fn tolerate_errors(&self) -> SinkTaskContext {
         self.context.accept_errant_records(true);

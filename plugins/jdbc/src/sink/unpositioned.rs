@@ -19,7 +19,7 @@ use connect_api::{ConnectError, SinkRecord, SinkTaskContext, TopicPartition};
 use connect_change_events::{
     ChangeEvent, CopyMarker, Entry, Operation, ShapeEvent, Stamp, expand_blocks, is_own_table,
 };
-use connect_positions::{retry_delay, supersede};
+use connect_positions::{retry_delay, supersede, unordered_block};
 use connect_sql::failure::waiting_status;
 use connect_sql::login::JDBC_LOGIN;
 use connect_sql::{ErrorReason, Result, SqlError};
@@ -128,6 +128,10 @@ impl Replication {
     pub async fn put(&mut self, records: &[SinkRecord]) -> connect_api::Result<()> {
         self.claims.reload_if_due(&mut self.writer.reports.generated).await;
         self.recopies.load().await?;
+
+        if let Some(error) = records.iter().find_map(|record| unordered_block(&self.context, record)) {
+            return Err(error);
+        }
 
         // The worker skips no records after an error of this kind.
         let unreadable = |error: ConnectError| ConnectError::config(error.to_string());

@@ -8,11 +8,15 @@ use connect_copy::preset::reads_blocks;
 use connect_health::checks::list;
 use connect_rest_model::{CheckOutcome, PlannedConnector, ReplicationPlan};
 use connect_storage::config_records::TargetState;
+use futures_util::FutureExt;
+use futures_util::future::try_join_all;
 
 use super::older_workers::supports_blocks;
 use super::options::OptionMapper;
-use super::private_topics::check_implementation;
+use super::private_topics::{check_implementation, check_topic};
+use super::retention::REQUESTS_MAX;
 use super::stored::StoredCopy;
+use crate::runtime::limits::{TopicLimits, TopicUse};
 use crate::runtime::sink_groups::may_be_sink;
 use crate::service::copies::CopyContext;
 use crate::service::{HerderError, HerderResult};
@@ -35,6 +39,25 @@ impl CopyContext {
              `connect-node workers` lists, or use `connect-node replicate` until then"
                 .to_owned(),
         ))
+    }
+
+    /// Fails if one of the copy's existing topics cannot take blocks.
+    pub(super) async fn require_topics_for_blocks(&self, copy: &StoredCopy) -> HerderResult<()> {
+        let topics = self.read_topic("the list of topics", self.deps.backend.admin().list_topics()).await?;
+
+        // The names of other teams' topics must not appear in a response.
+        let limits = TopicLimits::of(&self.deps.config, &copy.source);
+        let mut names = Vec::from_iter(topics.into_keys());
+        names.retain(|topic| copy.has_prefix_of(topic) && limits.allows(topic, TopicUse::Write));
+
+        let admin = self.admin_of(copy)?;
+        for chunk in names.chunks(REQUESTS_MAX) {
+            let lookups = Vec::from_iter(chunk.iter().map(|name| admin.describe_topic(name)));
+            let described = self.read_topic("the settings of the topics", try_join_all(lookups).boxed()).await?;
+
+            described.iter().flatten().try_for_each(check_topic).map_err(HerderError::BadRequest)?;
+        }
+        Ok(())
     }
 
     /// Names the other sinks that subscribe to the copy's topics, as far as the caller may see them.

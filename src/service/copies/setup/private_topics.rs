@@ -1,9 +1,12 @@
 //! Gives a copy the preset of `connect-node copy`, with which its topics have blocks of rows. It does no I/O.
 
 use connect_api::Props;
+use connect_backend::TopicDescription;
 use connect_config::WorkerConfig;
 use connect_copy::CopyConnector;
-use connect_copy::preset::{Preset, per_record_setting, writes_blocks};
+use connect_copy::preset::{
+    Preset, compacts, has_default_headers, keyed_topic_setting, per_record_setting, writes_blocks,
+};
 use connect_copy::settings::set;
 use connect_rest_model::ReplicationPlan;
 
@@ -32,7 +35,32 @@ pub(super) fn preset_of(plugin: &dyn CopyConnector) -> Result<Preset, String> {
 pub(super) fn check_requested(plugin: &dyn CopyConnector, requested: &Props) -> Result<(), String> {
     let overridden = preset_of(plugin)?.overridden_setting(requested);
 
-    reject_setting(overridden.or_else(|| per_record_setting(requested)))
+    reject_setting(overridden.or_else(|| per_record_setting(requested)))?;
+    check_topic_creation(requested)
+}
+
+fn check_topic_creation(config: &Props) -> Result<(), String> {
+    match keyed_topic_setting(config) {
+        Some(setting) => Err(topic_rejection(&format!("the setting {setting} allows others"))),
+        None => Ok(()),
+    }
+}
+
+/// Fails if an existing topic would reorder or reject blocks, which have no key.
+pub(super) fn check_topic(topic: &TopicDescription) -> Result<(), String> {
+    let TopicDescription { name, partitions, .. } = topic;
+
+    if *partitions > 1 {
+        return Err(topic_rejection(&format!("{name} has {partitions} partitions")));
+    }
+    if topic.setting("cleanup.policy").is_some_and(compacts) {
+        return Err(topic_rejection(&format!("{name} is compacted")));
+    }
+    Ok(())
+}
+
+fn topic_rejection(finding: &str) -> String {
+    rejection(&format!("they need topics with one partition and no compaction, and {finding}"))
 }
 
 fn reject_setting(setting: Option<&str>) -> Result<(), String> {
@@ -107,6 +135,14 @@ impl OptionMapper<'_> {
 
         for (plugin, connector) in [(source, &mut plan.source), (self.target, &mut plan.sink)] {
             reject_setting(per_record_setting(&connector.config))?;
+            check_topic_creation(&connector.config)?;
+
+            // The preset's converter could not read the headers that are already in the topics.
+            if !has_default_headers(&connector.config, &worker.header_converter.class) {
+                return Err(rejection(
+                    "they need the default header.converter, and this copy uses the worker's other one",
+                ));
+            }
 
             let earlier = connector.config.clone();
             apply_preset(plugin, &mut connector.config);

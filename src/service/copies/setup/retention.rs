@@ -28,7 +28,7 @@ const WEEK_MS: &str = "604800000";
 const HOUR_MS: &str = "3600000";
 
 /// The number of topics that are described or changed at once.
-const REQUESTS_MAX: usize = 32;
+pub(super) const REQUESTS_MAX: usize = 32;
 
 fn limits(topics: TopicStorage<'_>) -> Settings<'static> {
     match topics {

@@ -41,6 +41,7 @@ impl CopyContext {
         let begins_blocks = writes_blocks(&plan.source.config) && !writes_blocks(&stored.source);
         if begins_blocks {
             self.require_block_support(&mapper, &plan)?;
+            self.require_topics_for_blocks(&copy).boxed().await?;
         }
 
         if plan.source.config != stored.source || plan.sink.config != stored.sink {
@@ -193,6 +194,9 @@ pub(super) fn plan_update(
         (Some(true), _) => notes = mapper.manage_in_place(&copy.source, &mut configs)?,
         (Some(false), _) if mapper.has_private_topics(stored) => {
             return Err("private topics stay private; end the copy, and create another".to_owned());
+        }
+        (None, Some(true)) if mapper.has_private_topics(stored) => {
+            notes = mapper.manage_in_place(&copy.source, &mut configs)?;
         }
         (_, managed) => mapper.apply(&CopyOptions { managed, ..CopyOptions::default() }, &mut configs)?,
     }

@@ -135,3 +135,17 @@ async fn block_fails_a_task_in_another_mode_although_it_tolerates_errors() {
     assert_eq!(error.kind(), ErrorKind::Config);
     assert!(error.message().contains("insert.mode=replicate"), "{error}");
 }
+
+#[tokio::test]
+async fn block_in_a_topic_with_several_partitions_fails_a_task_without_positions() {
+    let db = TestDatabase::new();
+    let mut task = replica(&db, "false").await;
+    task.put(&[block_at(0, 0, true, &[(Create, 1, "a")])]).await.unwrap();
+
+    task.context().set_partition_counts([(orders().topic.to_string(), 2)].into());
+    let error = task.put(&[block_at(1, 1, true, &[(Create, 2, "b")])]).await.unwrap_err();
+
+    assert_eq!(error.kind(), ErrorKind::Config);
+    assert!(error.message().contains("has 2 partitions"), "{error}");
+    assert_eq!(db.names(), ["1 a"]);
+}

@@ -1,4 +1,5 @@
 use connect_api::Props;
+use connect_backend::TopicDescription;
 use connect_copy::preset::{BLOCK_CONVERTER, reads_blocks, writes_blocks};
 use connect_rest_model::CopyOptions;
 
@@ -6,7 +7,7 @@ use super::*;
 use crate::service::copies::setup::explain::configs_of;
 use crate::service::copies::setup::older_workers::supports_blocks;
 use crate::service::copies::setup::options::CopyConfigs;
-use crate::service::copies::setup::private_topics::check_implementation;
+use crate::service::copies::setup::private_topics::{check_implementation, check_topic};
 use crate::service::copies::setup::stored::StoredCopy;
 use crate::service::copies::setup::update::plan_update;
 
@@ -139,4 +140,62 @@ fn connectors_from_jars_are_rejected() {
 #[test]
 fn only_workers_from_0_6_0_support_blocks() {
     assert_eq!(["", "0.5.0", "0.6.0", "0.10.1", "1.0.0"].map(supports_blocks), [false, false, true, true, true]);
+}
+
+#[test]
+fn managing_a_converted_copy_does_not_copy_its_tables_again() {
+    let stored = configs_of(&convert(&replicated(false)).unwrap());
+    let options = CopyOptions { managed: Some(true), ..CopyOptions::default() };
+    let plan = update_on(&worker(&[]), &stored, &options).unwrap();
+
+    assert!(!plan.source.config.contains_key("exact.values"));
+    assert_eq!((&plan.source.config, &plan.sink.config), (&stored.source, &stored.sink));
+}
+
+#[test]
+fn settings_for_partitioned_or_compacted_topics_are_rejected() {
+    for (setting, value, is_rejected) in [
+        ("topic.creation.default.partitions", "1", false),
+        ("topic.creation.default.partitions", "3", true),
+        ("topic.creation.large.partitions", "-1", true),
+        ("topic.creation.default.cleanup.policy", "delete", false),
+        ("topic.creation.default.cleanup.policy", "delete, compact", true),
+    ] {
+        let mut request = copy_request();
+        request.source.settings = props([(setting, value)]);
+
+        let mut stored = replicated(true);
+        stored.source.extend(props([(setting, value)]));
+
+        for result in [plan_request(&request, &[]), convert(&stored)] {
+            let names_remedy = result.err().map(|error| error.contains(setting) && error.contains("replicate"));
+            assert_eq!(names_remedy, is_rejected.then_some(true), "{setting}={value}");
+        }
+    }
+}
+
+#[test]
+fn partitioned_or_compacted_topics_are_rejected() {
+    let check = |partitions, policy: &str| {
+        let settings = Some([("cleanup.policy".to_owned(), policy.to_owned())].into());
+
+        check_topic(&TopicDescription { name: "shop.a".to_owned(), partitions, settings })
+    };
+
+    assert_eq!(check(1, "delete"), Ok(()));
+    assert!(check(2, "delete").unwrap_err().contains("shop.a has 2 partitions; use `connect-node replicate`"));
+    assert!(check(1, "compact").unwrap_err().contains("shop.a is compacted; use `connect-node replicate`"));
+}
+
+#[test]
+fn header_converter_of_the_worker_is_overridden_in_a_new_copy_and_prevents_a_conversion() {
+    let settings = [("header.converter", "JsonConverter")];
+    let update = |stored: &CopyConfigs| update_on(&worker(&settings), stored, &copy_request().options());
+
+    let new = configs_of(&plan_request(&copy_request(), &settings).unwrap());
+    assert!([&new.source, &new.sink].iter().all(|it| it["header.converter"].ends_with(".SimpleHeaderConverter")));
+    assert!(update(&new).is_ok());
+
+    let error = update(&replicated(true)).unwrap_err();
+    assert!(error.contains("header.converter") && error.contains("replicate"), "{error}");
 }
