@@ -310,7 +310,7 @@ impl StreamReader {
             reader_mark::set(&self.catalog_session, &settings.rules.slot, &settings.name).await;
         }
         if Instant::now() >= self.next_wal_poll_at {
-            self.poll_wal_end();
+            self.poll_wal_end().await;
             self.check_silence().await?;
         }
         if let Some(end) = self.wal_end_query.take_result().flatten() {
@@ -522,13 +522,18 @@ impl StreamReader {
         }
     }
 
-    /// Starts to query the end of the WAL. A failure only makes the lag metrics stale.
-    fn poll_wal_end(&mut self) {
+    /// Starts to query the end of the WAL, and waits for it only while the backlog is unknown. A failure only makes the
+    /// lag metrics stale.
+    async fn poll_wal_end(&mut self) {
         self.next_wal_poll_at = Instant::now() + WAL_END_POLL_INTERVAL;
 
         if self.wal_end_query.is_idle() {
             let session = self.catalog_session.clone();
             self.wal_end_query.start(async move { wal_end(&session).await.ok().flatten() });
+
+            if self.lag.backlog(self.offset().resume_lsn()).is_none() {
+                _ = timeout(POLL_TIMEOUT, self.wal_end_query.wait()).await;
+            }
         }
     }
 
