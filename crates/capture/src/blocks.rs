@@ -29,6 +29,8 @@ const SPARE_BYTES: usize = 1 << 10;
 const LINGER: Duration = Duration::from_millis(5);
 /// The same while the source has a backlog.
 const BACKLOG_LINGER: Duration = Duration::from_millis(200);
+/// How long such a batch waits for the next row. A source may pause between its reads for half of this time.
+const BACKLOG_SILENCE: Duration = Duration::from_millis(40);
 
 /// One version of a table.
 pub struct BlockTable {
@@ -232,8 +234,11 @@ impl BlockBuilder {
         let first_row_at = self.first_row_at?;
         let now = Instant::now();
 
-        let deadline =
-            if has_backlog { (now + LINGER).min(first_row_at + BACKLOG_LINGER) } else { first_row_at + LINGER };
+        let deadline = if has_backlog {
+            (now + BACKLOG_SILENCE).min(first_row_at + BACKLOG_LINGER)
+        } else {
+            first_row_at + LINGER
+        };
         (now < deadline).then_some(deadline)
     }
 }

@@ -89,9 +89,9 @@ pub struct StreamOptions {
     pub max_queued_messages: usize,
     /// The corresponding limit for the memory used by queued messages.
     pub max_queued_bytes: usize,
-    /// How long to let messages accumulate once all have been read. The server sends each one by itself, and waking up
+    /// Whether to let messages accumulate once all have been read. The server sends each one by itself, and waking up
     /// for it costs more than processing it.
-    pub read_pause: Duration,
+    pub pauses_reads: bool,
 }
 
 impl StreamOptions {
@@ -105,7 +105,7 @@ impl StreamOptions {
             status_interval: Duration::from_secs(10),
             max_queued_messages: 8192,
             max_queued_bytes: 16 << 20,
-            read_pause: Duration::ZERO,
+            pauses_reads: false,
         }
     }
 }
@@ -140,7 +140,7 @@ impl ChangeStream {
             connection: wire,
             parser: StreamParser::default(),
             sender,
-            read_pause: options.read_pause,
+            pauses_reads: options.pauses_reads,
             schedule: StatusSchedule::new(options.status_interval, Instant::now()),
             flushed: flushed.clone(),
             shutdown: shutdown_rx,

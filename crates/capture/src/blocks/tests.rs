@@ -172,7 +172,7 @@ async fn only_a_backlog_extends_the_wait_for_more_rows() {
         while fixture.push(&a, "p")
             && let Some(deadline) = fixture.blocks.linger_deadline(has_backlog)
         {
-            assert!(deadline <= Instant::now() + LINGER);
+            assert!(deadline <= Instant::now() + BACKLOG_SILENCE);
             tokio::time::advance(Duration::from_millis(1)).await;
         }
         assert_eq!(start.elapsed(), expected);

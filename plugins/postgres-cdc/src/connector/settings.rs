@@ -44,8 +44,6 @@ pub const NULL_REMEDY: &str = "internal.null.remedy";
 /// Hard limit on the memory used by buffered messages, regardless of the settings.
 const QUEUE_BYTES_MAX: usize = 1 << 30;
 const SNAPSHOT_SESSIONS_MAX: usize = 32;
-/// See [`StreamOptions::read_pause`]. It is well below the time for which a block waits for more rows anyway.
-const BLOCK_READ_PAUSE: Duration = Duration::from_millis(1);
 
 /// pgoutput options that the connector sets itself, or that enable messages it cannot decode.
 const RESERVED_OPTIONS: &[&str] =
@@ -185,13 +183,14 @@ impl ConnectorSettings {
         let provides_positions = provides_positions(config)?;
         let provides_shapes = provides_shapes(config, &[SIGNAL_DATA_COLLECTION])?;
         let writes_blocks = writes_blocks(config, props, &[PROVIDE_TRANSACTION_METADATA, SIGNAL_DATA_COLLECTION])?;
-        if writes_blocks {
-            stream_options.read_pause = BLOCK_READ_PAUSE;
-        }
+        let server = server(config, props)?;
+
+        // The buffer of a Unix socket is too small for a pause.
+        stream_options.pauses_reads = writes_blocks && server.socket.is_none();
 
         Ok(ConnectorSettings {
             name: props.get("name").cloned().unwrap_or_default(),
-            server: server(config, props)?,
+            server,
             // Debezium separates statements with `;` and escapes a literal semicolon as `;;`.
             statements: text(DATABASE_INITIAL_STATEMENTS).map(|statements| statements.replace(";;", ";")),
             rules: StartupRules {

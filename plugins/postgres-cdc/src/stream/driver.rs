@@ -19,13 +19,19 @@ use super::queue::{Batch, QueueSender};
 use super::status::{StatusSchedule, status_update};
 use super::wire::WireConnection;
 
+/// This is well below the time for which a block waits for more rows anyway.
+const READ_PAUSE: Duration = Duration::from_millis(1);
+/// In this time, the server's kernel starts to combine messages into large packets. That saves the server about 40 % of
+/// its CPU time. A batch of blocks outlasts this pause.
+const BACKLOG_READ_PAUSE: Duration = Duration::from_millis(20);
+
 /// Drives a replication connection in streaming mode.
 pub(super) struct StreamDriver {
     pub connection: WireConnection,
     pub parser: StreamParser,
     pub sender: QueueSender,
-    /// See [`StreamOptions::read_pause`](super::StreamOptions::read_pause).
-    pub read_pause: Duration,
+    /// See [`StreamOptions::pauses_reads`](super::StreamOptions::pauses_reads).
+    pub pauses_reads: bool,
     pub schedule: StatusSchedule,
     /// The LSN that the connector has acknowledged.
     pub flushed: Arc<AtomicU64>,
@@ -72,6 +78,8 @@ impl StreamDriver {
         loop {
             let can_read = self.sender.has_capacity();
             let due = self.schedule.due(can_read).min(self.schedule.ping_due(*self.last_received_at.borrow()));
+            let pause = read_pause(self.pauses_reads, self.parser.has_backlog);
+
             tokio::select! {
                 biased;
                 _ = &mut self.shutdown => return self.terminate().await,
@@ -82,7 +90,7 @@ impl StreamDriver {
                     self.send_status_update().await?;
                 }
                 () = self.sender.wait_for_dequeue(), if !can_read => {}
-                received = self.connection.receive_with_pause(self.read_pause), if can_read => {
+                received = self.connection.receive_with_pause(pause), if can_read => {
                     received?;
                     self.last_received_at.send_replace(Instant::now());
                     self.process_incoming()?;
@@ -123,5 +131,13 @@ impl StreamDriver {
             self.connection.incoming.clear();
             self.connection.receive().await?;
         }
+    }
+}
+
+fn read_pause(pauses_reads: bool, has_backlog: bool) -> Duration {
+    match (pauses_reads, has_backlog) {
+        (false, _) => Duration::ZERO,
+        (true, false) => READ_PAUSE,
+        (true, true) => BACKLOG_READ_PAUSE,
     }
 }

@@ -31,7 +31,7 @@ pub(super) struct StreamParser {
     last_keepalive_lsn: Lsn,
     /// Whether the server has requested a status update.
     pub is_reply_requested: bool,
-    has_backlog: bool,
+    pub has_backlog: bool,
 }
 
 impl StreamParser {
