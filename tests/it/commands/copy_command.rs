@@ -169,7 +169,11 @@ async fn conversion_names_other_readers_and_continues_after_an_interruption() {
     shop.run(&["delete", "audit", "--yes"]).await.expect(0, &[]);
 
     // This is the state after a conversion that has ended between the two connectors.
-    let converted = ["value.converter=connect.node.BlockConverter", "key.after.snapshot=true"];
+    let converted = [
+        "value.converter=connect.node.BlockConverter",
+        "header.converter=org.apache.kafka.connect.storage.SimpleHeaderConverter",
+        "key.after.snapshot=true",
+    ];
     shop.run(&[&["set", "shop-sink", "--yes"], &converted[..]].concat()).await.expect(0, &[]);
     shop.start("copy", &[]).await.expect(1, &["--update"]);
 

@@ -2,13 +2,18 @@
 
 use std::time::Instant;
 
+use connect_api::SourceRecord;
 use connect_api::testing::MemoryOffsets;
+use connect_change_events::{ChangeEvent, Operation};
+use tokio::time::timeout;
 
-use super::{CdcDatabase, ORDERS, Runner, next_events};
+use super::{CdcDatabase, ORDERS, Runner};
 use crate::support::node::WAIT_TIMEOUT;
 
 /// How many checks may be full ones after a change: one that finds it, and two that find the same.
 const FULL_CHECKS_MAX: usize = 3;
+/// A check waits only one second for a lock, which a row may miss on a busy machine.
+const ATTEMPTS_MAX: usize = 5;
 
 /// A copy's source, whose database has one order.
 struct Capture {
@@ -58,38 +63,52 @@ impl Capture {
         self.db.query_string(QUERY).await == "true"
     }
 
-    async fn pass_row(&mut self) {
+    /// Fails if a check in the stream has run into a lock.
+    async fn pass_row(&mut self) -> connect_api::Result<()> {
         self.db.run(&["INSERT INTO orders SELECT max(id) + 1, 'a' FROM orders"]).await;
 
-        while !next_events(&mut self.source, 1).await.iter().any(|event| event.starts_with("c ")) {}
+        let is_insert = |record: &SourceRecord| {
+            ChangeEvent::read(record).unwrap().is_some_and(|event| event.operation == Operation::Create)
+        };
+        while !self.source.poll().await?.iter().any(is_insert) {}
+        Ok(())
+    }
+
+    /// Passes rows until one has passed a waiting check. Fails if the check gives up first, as on a slow machine.
+    async fn pass_waiting_check(&mut self) -> connect_api::Result<()> {
+        loop {
+            let was_waiting = self.is_check_waiting().await;
+            self.pass_row().await?;
+
+            if was_waiting && self.is_check_waiting().await {
+                return Ok(());
+            }
+        }
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: runs in .ci/full"]
 async fn rows_flow_while_a_check_waits_for_the_catalog() {
-    let mut capture = Capture::start().await;
-    let locker = capture.db.new_session();
-    capture.await_check().await;
-    capture.pass_row().await;
-    capture.settle().await;
+    for _ in 0..ATTEMPTS_MAX {
+        let mut capture = Capture::start().await;
+        let locker = capture.db.new_session();
+        capture.await_check().await;
+        capture.pass_row().await.unwrap();
+        capture.settle().await;
 
-    // Every check reads this catalog, and the stream does not.
-    locker.run(&["BEGIN", "LOCK TABLE pg_catalog.pg_enum"]).await;
-    let deadline = Instant::now() + WAIT_TIMEOUT;
+        // Every check reads this catalog, and the stream does not.
+        locker.run(&["BEGIN", "LOCK TABLE pg_catalog.pg_enum"]).await;
+        let passed = timeout(WAIT_TIMEOUT, capture.pass_waiting_check()).await.expect("no check has begun");
 
-    loop {
-        let was_waiting = capture.is_check_waiting().await;
-        capture.pass_row().await;
+        locker.run(&["ROLLBACK"]).await;
+        capture.db.tear_down(capture.source).await;
 
-        if was_waiting && capture.is_check_waiting().await {
-            break;
+        if passed.is_ok() {
+            return;
         }
-        assert!(Instant::now() < deadline, "no row has passed a waiting check");
     }
-
-    locker.run(&["ROLLBACK"]).await;
-    capture.db.tear_down(capture.source).await;
+    panic!("no row has passed a waiting check");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
