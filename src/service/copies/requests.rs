@@ -104,6 +104,9 @@ impl CopyContext {
         copy_requests::add(&*self.stores.offsets, name, requests).await.map_err(|error| offset_write_error(&error))?;
 
         entry.record(name, Action::CopyRequested, &format!("requested a copy of {subject}")).await;
+
+        // The list of tables waits only briefly for the store, and would show them as done until it has the requests.
+        _ = copy_requests::all(&*self.stores.offsets, name).await;
         Ok(())
     }
 
@@ -184,5 +187,26 @@ impl CopyContext {
         tables
             .retain(|marked| known.contains(marked) || !marked.rsplit_once('.').is_some_and(|it| known.contains(it.0)));
         tables
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::actors::herder::tests::with_worker;
+
+    #[test]
+    fn stored_request_is_listed_at_once() {
+        with_worker(async |fixture| {
+            fixture.wait_joined().await;
+            let copies = CopyContext::new(fixture.service.context().unwrap());
+
+            for table in (0..50).map(|number| Some(format!("t{number}"))) {
+                let request = StoredRequest::new(table.clone(), None, 7);
+                copies.store_copy_requests("source", &[request], "a table").await.unwrap();
+
+                assert_eq!(copies.copy_request_times("source").get(&table), Some(&7));
+            }
+        });
     }
 }

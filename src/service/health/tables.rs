@@ -82,9 +82,18 @@ impl RequestContext {
     pub(in crate::service) async fn tables(&self, name: &str) -> HerderResult<TableList> {
         let entry = self.state.connector(name).ok_or_else(|| connector_not_found(name))?;
 
+        // A task reports a copy before it removes the request, so in this order at least one of them is seen.
+        self.catch_up_on_marks(name).await;
+        let copies = CopyContext::new(self.clone());
+        let stored = StoredTables {
+            marks: self.marks_of(name),
+            requests: copies.copy_request_times(name),
+            verifications: self.last_verifications(name),
+        };
+
         let holders: BTreeSet<&str> = self.statuses.tasks(name).map(|(_, it)| &*it.reported.worker_id).collect();
         let query = |worker: &str| holders.contains(worker).then(|| ReadTables { connector: name.to_owned() });
-        let (gathered, ()) = tokio::join!(self.gather_from(query), self.catch_up_on_marks(name));
+        let gathered = self.gather_from(query).await;
 
         let mut reported = Vec::new();
         for (task, status) in self.statuses.tasks(name) {
@@ -99,13 +108,6 @@ impl RequestContext {
                 reported.push(table);
             }
         }
-
-        let copies = CopyContext::new(self.clone());
-        let stored = StoredTables {
-            marks: self.marks_of(name),
-            requests: copies.copy_request_times(name),
-            verifications: self.last_verifications(name),
-        };
 
         let time_ms = wall_clock_ms();
         let tables = merge(reported, stored, time_ms);
