@@ -261,7 +261,7 @@ impl UnitActor {
             }),
         );
         let (deps, settings) = (self.deps.clone(), spec.connector_settings().clone());
-        let PreparedRunner { blocking, run, channels, commit, registration, kill_handle, plugin } = match spec {
+        let PreparedRunner { threading, run, channels, commit, registration, kill_handle, plugin } = match spec {
             UnitSpec::Connector { name, config } => {
                 let reporter = self.deps.metrics.register_reporter(&name, ReporterRole::Instance);
                 self.phase.stall_reasons.follow(&reporter);
@@ -305,7 +305,7 @@ impl UnitActor {
         };
         let runner = executor::start(
             &self.deps.executor,
-            blocking,
+            threading,
             &self.run.unit.to_string(),
             self.phase.clone(),
             run,

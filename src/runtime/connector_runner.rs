@@ -19,7 +19,7 @@ use tokio::sync::Notify;
 
 use crate::plugins::{InstalledPlugin, PluginCategory, PluginFactory, Registry};
 use crate::runtime::connector_plugin;
-use crate::runtime::executor::RunnerResult;
+use crate::runtime::executor::{RunnerResult, Threading};
 use crate::runtime::mirror;
 use crate::runtime::panics;
 use crate::runtime::plan::ConnectorPlan;
@@ -141,7 +141,7 @@ pub fn prepare(
         control,
     };
     Ok(PreparedRunner {
-        blocking,
+        threading: Threading::new(blocking, false),
         run: Box::pin(async move { runner.run().await }),
         channels: UnitChannels::Connector(wakeup),
         commit: None,

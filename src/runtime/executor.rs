@@ -1,5 +1,5 @@
 //! Executes plugin code, which never runs on an actor. Each task or connector runner is a future on a dedicated tokio
-//! runtime, or gets its own named thread if the plugin blocks. A runner's result, error or panic is delivered as a
+//! runtime, or gets its own named thread; see [`Threading`]. A runner's result, error or panic is delivered as a
 //! single message.
 //!
 //! A runner that does not stop in time is *abandoned*. If it still occupies a thread, that thread is reported as a
@@ -17,6 +17,7 @@ use std::task::{Context as TaskContext, Poll, Wake, Waker};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use futures_util::future::{AbortHandle, abortable};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -426,29 +427,58 @@ pub type RunnerResult = Result<(), Failure>;
 
 /// A handle to a started runner.
 pub struct RunnerHandle {
-    /// Set for a non-blocking runner, which can be aborted at its next await point. A dedicated thread cannot be
-    /// stopped from outside.
-    future: Option<JoinHandle<()>>,
+    /// Set for a non-blocking runner, which can be aborted at its next await point. A blocking one cannot be stopped
+    /// from outside.
+    abort: Option<Abort>,
     usage: Arc<ThreadUsage>,
     zombies: Zombies,
+}
+
+enum Abort {
+    Task(JoinHandle<()>),
+    Thread(AbortHandle),
 }
 
 impl RunnerHandle {
     /// Abandons a runner that does not stop. Its channels must already be closed. Any thread that its code still
     /// occupies is reported as `zombie`.
     pub fn abandon(&self, zombie: Zombie) {
-        if let Some(future) = &self.future {
-            future.abort();
+        match &self.abort {
+            Some(Abort::Task(task)) => task.abort(),
+            Some(Abort::Thread(future)) => future.abort(),
+            None => {}
         }
         self.usage.abandon(&self.zombies, zombie);
     }
 }
 
-/// Starts `future` as a runner. If it is `blocking`, it gets its own thread, called `name`. `on_exit` is called once,
-/// on the runner's thread, unless the runner is abandoned.
+/// Where a runner is polled.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Threading {
+    /// On the threads of the runtime.
+    Shared,
+    /// On its own thread, although it does not block. The allocator keeps free memory for each thread, so a runner with
+    /// large batches would otherwise leave that much on every thread of the runtime.
+    Dedicated,
+    /// On its own thread, which its plugin blocks.
+    Blocking,
+}
+
+impl Threading {
+    pub fn new(is_blocking: bool, has_large_batches: bool) -> Threading {
+        match (is_blocking, has_large_batches) {
+            (true, _) => Threading::Blocking,
+            (false, true) => Threading::Dedicated,
+            (false, false) => Threading::Shared,
+        }
+    }
+}
+
+/// Starts `future` as a runner. If it gets its own thread, that is called `name`. `on_exit` is called once, on the
+/// runner's thread, unless the runner is abandoned.
 pub fn start(
     executor: &PluginExecutor,
-    blocking: bool,
+    threading: Threading,
     name: &str,
     phase: Arc<PhaseCell>,
     future: impl Future<Output = RunnerResult> + Send + 'static,
@@ -463,7 +493,7 @@ pub fn start(
         };
         on_exit(result);
     };
-    if !blocking {
+    if threading == Threading::Shared {
         let wrapped = HangTolerant {
             runner: Box::pin(guarded.instrument(span)),
             poll_slots: executor.poll_slots.clone(),
@@ -473,8 +503,10 @@ pub fn start(
         };
         // The future is boxed, because tokio rounds each task allocation up to a multiple of 128 bytes, and there may
         // be thousands of runners.
-        return Ok(RunnerHandle { future: Some(executor.runtime.spawn(Box::pin(wrapped))), usage, zombies });
+        let task = executor.runtime.spawn(Box::pin(wrapped));
+        return Ok(RunnerHandle { abort: Some(Abort::Task(task)), usage, zombies });
     }
+    let (guarded, abort) = abortable(guarded);
     let (runtime, shared_usage) = (executor.runtime.clone(), usage.clone());
     let reserved = executor.thread_budget.reserve(1)?;
     // Linux shows the first 15 bytes of the name.
@@ -483,7 +515,8 @@ pub fn start(
         let _guard = shared_usage.begin();
         let _ = std::panic::catch_unwind(AssertUnwindSafe(|| runtime.block_on(guarded.instrument(span))));
     })?;
-    Ok(RunnerHandle { future: None, usage, zombies })
+    let abort = (threading == Threading::Dedicated).then_some(Abort::Thread(abort));
+    Ok(RunnerHandle { abort, usage, zombies })
 }
 
 /// Converts a panic into the runner's failure, unless the runner had already failed.
@@ -639,12 +672,12 @@ mod tests {
         panics::install_panic_hook();
         let runtime = plugin_tokio_runtime().unwrap();
         let executor = PluginExecutor::new(runtime.handle().clone(), Metrics::new());
-        for blocking in [false, true] {
+        for threading in [Threading::Shared, Threading::Dedicated, Threading::Blocking] {
             let (result_sender, ended) = mpsc::channel();
             let phase = Arc::<PhaseCell>::default();
             phase.enter(Phase::Put);
             let panics = Box::pin(async { panic!("on purpose") });
-            super::start(&executor, blocking, "pump", phase, panics, move |end| result_sender.send(end).unwrap())
+            super::start(&executor, threading, "pump", phase, panics, move |end| result_sender.send(end).unwrap())
                 .unwrap();
             let end: RunnerResult = ended.recv_timeout(Duration::from_secs(20)).expect("the runner reports its end");
             let failure = end.unwrap_err();
@@ -660,7 +693,7 @@ mod tests {
         let executor = PluginExecutor::new(runtime.handle().clone(), Metrics::new());
         let start = |future: Pin<Box<dyn Future<Output = RunnerResult> + Send>>,
                      ended: Box<dyn FnOnce(RunnerResult) + Send>| {
-            super::start(&executor, false, "pump", Arc::default(), future, ended).unwrap()
+            super::start(&executor, Threading::Shared, "pump", Arc::default(), future, ended).unwrap()
         };
         for _ in 0..50 {
             start(Box::pin(async { hang() }), Box::new(|_| unreachable!("the runner hangs")));
@@ -729,7 +762,7 @@ mod tests {
                 coop::consume_budget().await;
             }
             // This becomes the next task on this thread.
-            super::start(&executor, false, "pump", Arc::default(), async { hang() }, |_| {}).unwrap();
+            super::start(&executor, Threading::Shared, "pump", Arc::default(), async { hang() }, |_| {}).unwrap();
             coop::consume_budget().await;
         });
     }
@@ -742,10 +775,12 @@ mod tests {
         let runtime = plugin_tokio_runtime().unwrap();
         let executor = PluginExecutor::new(runtime.handle().clone(), Metrics::new());
         let (result_sender, ended) = mpsc::channel();
-        super::start(&executor, false, "pump", Arc::default(), neighbour, |_| {}).unwrap();
+        super::start(&executor, Threading::Shared, "pump", Arc::default(), neighbour, |_| {}).unwrap();
         let runner = runner(executor.clone()).map(Ok);
-        super::start(&executor, false, "pump", Arc::default(), runner, move |end| result_sender.send(end).unwrap())
-            .unwrap();
+        super::start(&executor, Threading::Shared, "pump", Arc::default(), runner, move |end| {
+            result_sender.send(end).unwrap()
+        })
+        .unwrap();
         let end = (0..200).find_map(|_| {
             executor.rescue_stuck_runners();
             ended.recv_timeout(Duration::from_millis(100)).ok()
@@ -775,8 +810,10 @@ mod tests {
             notified.await;
             Ok(())
         });
-        super::start(&executor, false, "pump", Arc::default(), waiter, move |end| result_sender.send(end).unwrap())
-            .unwrap();
+        super::start(&executor, Threading::Shared, "pump", Arc::default(), waiter, move |end| {
+            result_sender.send(end).unwrap()
+        })
+        .unwrap();
         waiting.recv_timeout(Duration::from_secs(20)).unwrap();
         start(&executor, wakes);
         let end = ended.recv_timeout(Duration::from_secs(20));
@@ -788,7 +825,7 @@ mod tests {
     fn thread_of_abandoned_runner_is_zombie_until_it_returns() {
         let runtime = plugin_tokio_runtime().unwrap();
         let executor = PluginExecutor::new(runtime.handle().clone(), Metrics::new());
-        for blocking in [false, true] {
+        for threading in [Threading::Shared, Threading::Dedicated, Threading::Blocking] {
             let zombies = || executor.zombies.count();
             let (enters, entered) = mpsc::channel();
             let (returns, returned) = mpsc::channel::<()>();
@@ -798,11 +835,11 @@ mod tests {
                 let _ = returned.recv();
                 Ok(())
             });
-            let runner = super::start(&executor, blocking, "pump", Arc::default(), stuck, |_| {}).unwrap();
+            let runner = super::start(&executor, threading, "pump", Arc::default(), stuck, |_| {}).unwrap();
             entered.recv_timeout(Duration::from_secs(20)).unwrap();
             assert_eq!(zombies(), 0);
             runner.abandon(zombie());
-            assert_eq!(zombies(), 1, "blocking: {blocking}");
+            assert_eq!(zombies(), 1, "{threading:?}");
             runner.abandon(zombie());
             assert_eq!(zombies(), 1);
             returns.send(()).unwrap();
@@ -814,11 +851,29 @@ mod tests {
         }
         // A runner that is awaiting occupies no thread.
         let waits = Box::pin(std::future::pending());
-        let runner = super::start(&executor, false, "pump", Arc::default(), waits, |_| {}).unwrap();
+        let runner = super::start(&executor, Threading::Shared, "pump", Arc::default(), waits, |_| {}).unwrap();
         runner.abandon(zombie());
-        let ended = runner.future.unwrap();
+        let Some(Abort::Task(ended)) = runner.abort else { panic!("the runner has no task") };
         assert!(runtime.block_on(ended).unwrap_err().is_cancelled());
         assert_eq!(executor.zombies.count(), 0);
+        runtime.shutdown_background();
+    }
+
+    #[test]
+    fn dedicated_runner_has_its_own_thread_and_can_be_aborted() {
+        let runtime = plugin_tokio_runtime().unwrap();
+        let executor = PluginExecutor::new(runtime.handle().clone(), Metrics::new());
+        let (sender, names) = mpsc::channel();
+        let waits = async move {
+            sender.send(thread::current().name().map(str::to_owned)).unwrap();
+            future::pending().await
+        };
+
+        let runner = super::start(&executor, Threading::Dedicated, "own", Arc::default(), waits, |_| {}).unwrap();
+        assert_eq!(names.recv_timeout(Duration::from_secs(20)).unwrap().as_deref(), Some("own"));
+
+        runner.abandon(zombie());
+        assert_eq!(names.recv_timeout(Duration::from_secs(20)), Err(mpsc::RecvTimeoutError::Disconnected));
         runtime.shutdown_background();
     }
 }

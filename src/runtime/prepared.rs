@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::sync::Notify;
 
 use crate::runtime::commit_target::CommitTarget;
-use crate::runtime::executor::RunnerResult;
+use crate::runtime::executor::{RunnerResult, Threading};
 use crate::runtime::plugin_runtime::LoadedPlugin;
 use connect_backend::SendPermit;
 use connect_java_host::KillHandle;
@@ -14,8 +14,7 @@ use connect_metrics::TaskRegistration;
 use connect_pipeline::Delivery;
 
 pub struct PreparedRunner {
-    /// Whether the runner needs a dedicated thread.
-    pub blocking: bool,
+    pub threading: Threading,
     /// The runner's future.
     pub run: Pin<Box<dyn Future<Output = RunnerResult> + Send>>,
     pub channels: UnitChannels,

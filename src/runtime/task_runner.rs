@@ -20,7 +20,7 @@ use crate::runtime::deps::Deps;
 use crate::runtime::differences;
 use crate::runtime::error_handling;
 use crate::runtime::exactly_once::{self, TaskSetRef};
-use crate::runtime::executor::{self, RunnerResult};
+use crate::runtime::executor::{self, RunnerResult, Threading};
 use crate::runtime::java_chain::{self, ChainObservers};
 use crate::runtime::java_task::JavaTask;
 use crate::runtime::lease::Lease;
@@ -38,6 +38,7 @@ use connect_backoff::RateLimit;
 use connect_config::WorkerConfig;
 use connect_config::connector::TopicCreationGroups;
 use connect_config::worker::ConverterConfig;
+use connect_copy::preset::writes_blocks;
 use connect_metrics::{Metrics, TaskKind, TaskMetrics, TaskRegistration};
 use connect_pipeline::{
     Chain, CommitSignal, Control, Converters, DeadLetterQueue, Delivery, ErrorHandling, Failure, GroupSharing,
@@ -199,7 +200,8 @@ pub fn prepare(
                         None => (java.as_ref().map_or_else(|| make(), |java| java.source())?, None),
                     };
                 let buffer_bytes = mirror::buffer_bytes(&deps.config, plugin, &inputs.connector_props);
-                Ok(NewSourceTask { blocking: task.blocking(), task, buffer_bytes, attach_mirror })
+                let threading = Threading::new(task.blocking(), writes_blocks(&inputs.connector_props));
+                Ok(NewSourceTask { threading, task, buffer_bytes, attach_mirror })
             })?;
             prepare_source((task, *plan, hooks), inputs, chain, deps, offsets, lease, control)?
         }
@@ -220,7 +222,7 @@ pub fn prepare(
 
     // A blocking task would hold up a commit that runs on its thread.
     if let Some(CommitTarget::Source { delivery, .. }) = &prepared.commit
-        && prepared.blocking
+        && prepared.threading == Threading::Blocking
     {
         delivery.forbid_polling_ahead();
     }
@@ -278,7 +280,7 @@ struct PendingChain {
 /// A source task that has been created but not initialized.
 struct NewSourceTask {
     task: Box<dyn SourceTask>,
-    blocking: bool,
+    threading: Threading,
     /// Replaces the default of `buffer.memory`, for at-least-once delivery.
     buffer_bytes: Option<usize>,
     /// Set for the task that copies topics.
@@ -286,7 +288,7 @@ struct NewSourceTask {
 }
 
 fn prepare_source(
-    (NewSourceTask { task, blocking, buffer_bytes, attach_mirror }, plan, hooks): (
+    (NewSourceTask { task, threading, buffer_bytes, attach_mirror }, plan, hooks): (
         NewSourceTask,
         SourcePlan,
         Option<Arc<ProducerHooks>>,
@@ -366,7 +368,7 @@ fn prepare_source(
         })
     });
     Ok(PreparedRunner {
-        blocking,
+        threading,
         run: Box::pin(run_source(make)),
         channels,
         commit: Some(commit),
@@ -588,7 +590,7 @@ fn prepare_sink(
     };
     let run = Box::pin(run);
     Ok(PreparedRunner {
-        blocking,
+        threading: Threading::new(blocking, reads_blocks),
         run,
         channels,
         commit: commit_target,

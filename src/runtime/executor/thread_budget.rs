@@ -34,19 +34,20 @@ impl ThreadBudget {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runtime::executor::{self, PluginExecutor};
+    use crate::runtime::executor::{self, PluginExecutor, Threading};
     use connect_metrics::Metrics;
 
     #[test]
     fn blocking_plugin_does_not_start_beyond_the_thread_limit() {
         let runtime = executor::plugin_tokio_runtime().unwrap();
         let executor = PluginExecutor::new(runtime.handle().clone(), Metrics::new());
-        let start =
-            |blocking| executor::start(&executor, blocking, "pump", Arc::default(), async { Ok(()) }, |_| {}).map(drop);
+        let start = |threading| {
+            executor::start(&executor, threading, "pump", Arc::default(), async { Ok(()) }, |_| {}).map(drop)
+        };
         let all = executor.thread_budget.reserve(THREADS_MAX).unwrap();
-        assert!(start(true).unwrap_err().to_string().contains("lower tasks.max"));
-        start(false).unwrap();
+        assert!(start(Threading::Blocking).unwrap_err().to_string().contains("lower tasks.max"));
+        start(Threading::Shared).unwrap();
         drop(all);
-        start(true).unwrap();
+        start(Threading::Blocking).unwrap();
     }
 }

@@ -59,11 +59,11 @@ impl ReplayInstance {
         let control = Control::new(directive.subscribe(), phase.clone(), lease_left, Box::new(drop));
         let (offsets, lease) = (ConnectorOffsets::new(host.store.clone(), &*host.connector), host.lease.clone());
         let offsets = Arc::new(offsets.with_lease(move || lease.remaining()));
-        let PreparedRunner { blocking, run, channels, commit, .. } =
+        let PreparedRunner { threading, run, channels, commit, .. } =
             task_runner::prepare(inputs, &host.deps, offsets, &host.lease, control)?;
         let (exited, exit) = oneshot::channel();
         let (name, on_exit) = (format!("{}-replay", host.connector), move |result| drop(exited.send(result)));
-        let runner = executor::start(&host.deps.executor, blocking, &name, phase.clone(), run, on_exit)
+        let runner = executor::start(&host.deps.executor, threading, &name, phase.clone(), run, on_exit)
             .map_err(|error| Failure::from_message(Phase::Configure, format!("cannot start a thread: {error}")))?;
         let unit = UnitId::Task(host.connector.clone(), 0);
         Ok(ReplayInstance { unit, directive, phase, commit, channels, runner, exit: Some(exit) })
