@@ -53,7 +53,10 @@ struct ContextState {
     tolerates: Option<bool>,
     errant_records: Vec<ErrantRecord>,
     dead_letters: DeadLetterProgress,
+    prefetch_listener: Option<Arc<PrefetchListener>>,
 }
+
+type PrefetchListener = dyn Fn(&[SinkRecord]) + Send + Sync;
 
 /// Tracks the progress of writing reported records to the dead letter queue.
 #[derive(Default)]
@@ -239,6 +242,21 @@ impl SinkTaskContext {
     /// Runtime use only. Adds to [`SinkTaskContext::take_resets`].
     pub fn add_resets(&self, resets: impl IntoIterator<Item = (TopicPartition, i64)>) {
         self.lock().resets.extend(resets);
+    }
+
+    /// Sets a function that gets the next batch while `put` is waiting, so that it can prepare those records. It is
+    /// not called for every batch, and the records may never be put. Java has no equivalent.
+    pub fn on_prefetch(&self, listener: impl Fn(&[SinkRecord]) + Send + Sync + 'static) {
+        self.lock().prefetch_listener = Some(Arc::new(listener));
+    }
+
+    /// Runtime use only. Calls the function of [`SinkTaskContext::on_prefetch`].
+    pub fn notify_prefetch(&self, records: &[SinkRecord]) {
+        let listener = self.lock().prefetch_listener.clone();
+
+        if let Some(listener) = listener {
+            listener(records);
+        }
     }
 
     /// Returns a reporter for records that the task cannot write.

@@ -16,10 +16,10 @@ pub(crate) use self::rows::serialize_headers;
 use crate::failure::Failure;
 
 /// A sink's batch ends with the record that reaches one of these three limits.
-const BATCH_BYTES: usize = 8 << 20;
-pub(crate) const BATCH_ROWS: usize = 50_000;
+const BATCH_BYTES: usize = 4 << 20;
+pub(crate) const BATCH_ROWS: usize = 25_000;
 /// A null has one byte in a block, but about 40 once it is decoded.
-const BATCH_CELLS: usize = 1 << 20;
+const BATCH_CELLS: usize = 1 << 19;
 
 const ROW_WEIGHT: usize = BATCH_BYTES.div_ceil(BATCH_ROWS);
 const CELL_WEIGHT: usize = BATCH_BYTES / BATCH_CELLS;

@@ -211,18 +211,24 @@ impl SinkTaskRunner {
         phase.stall_reasons.follow(self.metrics.health());
         let task = SinkCallbacks::new(self.task, packed_put, phase.clone());
         let new_batch = || ReadBatch { limit: reads_blocks.then(blocks::batch_limit), ..ReadBatch::default() };
+        let prefetcher = Prefetcher::new((is_fast_path && limiter.is_none()).then_some(max_poll_records))
+            .reading_into(new_batch())
+            .notifying(task.context());
+        let mut discovery = TopicDiscovery::new(self.admin, self.selection, refresh_interval);
+        if reads_blocks {
+            discovery.expect_topic_soon();
+        }
         let runner = SinkLoop {
             dead_letters: DeadLetterWriter::new(self.errors, task.context(), phase.tap().cloned(), reads_blocks),
             task,
-            discovery: TopicDiscovery::new(self.admin, self.selection, refresh_interval),
+            discovery,
             offset_store,
             partitions: AssignedPartitions::new(self.reader, start_offsets),
             batch: CurrentBatch::new(
                 self.converter,
                 self.topics,
                 self.metrics.clone(),
-                Prefetcher::new((is_fast_path && limiter.is_none()).then_some(max_poll_records))
-                    .reading_into(new_batch()),
+                prefetcher,
                 PutBackoff::new(commit_interval),
             ),
             commits: SinkCommitter::new(group, commit_timeout, task_commits_offsets, is_group_member, self.metrics)

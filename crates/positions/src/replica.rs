@@ -13,6 +13,7 @@ mod shape_memos;
 mod write;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use connect_api::sink::Offsets;
@@ -21,6 +22,7 @@ use connect_api::{ConnectError, Result, SinkRecord, SinkTaskContext, TopicPartit
 use connect_change_events::block::{self, BlockDecoder};
 use connect_change_events::{DecodedRecord, Entry, Placeholder};
 use connect_copy::memo_keys::{EARLIER_ROWS_SUFFIX, POSITION_PREFIX, UNCHECKED_SUFFIX};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use self::partition::Partition;
@@ -86,7 +88,8 @@ pub struct Replica<S> {
     context: SinkTaskContext,
     settings: Settings,
     store: S,
-    decoder: BlockDecoder,
+    /// Also decodes the next batch while the store writes the current one.
+    decoder: Arc<Mutex<BlockDecoder>>,
     partitions: BTreeMap<TopicPartition, Partition>,
     /// The partitions that a call visits. All others are [idle](Partition::is_idle) and have no records.
     active: BTreeSet<TopicPartition>,
@@ -101,11 +104,15 @@ pub struct Replica<S> {
 
 impl<S: Store> Replica<S> {
     pub fn new(context: SinkTaskContext, settings: Settings, store: S) -> Self {
+        let decoder = Arc::<Mutex<BlockDecoder>>::default();
+        let shared = decoder.clone();
+        context.on_prefetch(move |records| shared.lock().decode_ahead(records.iter().filter_map(|it| block::of(it))));
+
         Replica {
             context,
             settings,
             store,
-            decoder: BlockDecoder::default(),
+            decoder,
             partitions: BTreeMap::new(),
             active: BTreeSet::new(),
             checked_at: Instant::now(),
@@ -172,7 +179,7 @@ impl<S: Store> Replica<S> {
     }
 
     async fn run(&mut self, records: &[SinkRecord], checks_all: bool) -> Result<()> {
-        let decoded: Vec<_> = records.iter().map(|record| DecodedRecord::new(record, &mut self.decoder)).collect();
+        let decoded = self.decode(records);
         let groups = group_by_partition(&decoded);
 
         if let Some(name) = groups.keys().find(|name| !self.partitions.contains_key(name)) {
@@ -210,6 +217,12 @@ impl<S: Store> Replica<S> {
             self.context.timeout(next.saturating_duration_since(Instant::now()).max(Duration::from_millis(1)));
         }
         Ok(())
+    }
+
+    fn decode<'a>(&self, records: &'a [SinkRecord]) -> Vec<DecodedRecord<'a>> {
+        let mut decoder = self.decoder.lock();
+
+        records.iter().map(|record| DecodedRecord::new(record, &mut decoder)).collect()
     }
 
     fn apply_resets(&mut self) {

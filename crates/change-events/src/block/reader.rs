@@ -1,7 +1,8 @@
 //! Decodes a block into one flat array of values.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
+use std::ptr;
 use std::sync::Arc;
 
 use connect_api::{Bytes, ConnectError, Value};
@@ -139,10 +140,33 @@ impl Block {
 pub struct BlockDecoder {
     layouts: HashMap<Bytes, Arc<Layout>>,
     cached_bytes: usize,
+    /// The blocks that are expected next. Each keeps its buffer, so that no other block can get that address.
+    ahead: VecDeque<(Bytes, Block)>,
 }
 
 impl BlockDecoder {
+    /// Decodes the blocks that [`BlockDecoder::decode`] is likely to get next, in this order.
+    pub fn decode_ahead<'a>(&mut self, blocks: impl Iterator<Item = &'a Bytes>) {
+        self.ahead.clear();
+
+        for bytes in blocks {
+            let Ok(block) = self.decode_now(bytes) else { return };
+            self.ahead.push_back((bytes.clone(), block));
+        }
+    }
+
     pub fn decode(&mut self, bytes: &Bytes) -> connect_api::Result<Block> {
+        // The worker drops the prefetched records of a partition that it has to read again.
+        while let Some((expected, block)) = self.ahead.pop_front() {
+            if ptr::eq(&expected[..], &bytes[..]) {
+                return Ok(block);
+            }
+        }
+
+        self.decode_now(bytes)
+    }
+
+    fn decode_now(&mut self, bytes: &Bytes) -> connect_api::Result<Block> {
         if let Some([version, ..]) = bytes.strip_prefix(MAGIC)
             && *version != VERSION
         {
@@ -195,7 +219,8 @@ impl BlockDecoder {
         let layout = Arc::new(Layout::decode(Bytes::copy_from_slice(encoded))?);
 
         if self.cached_bytes + encoded.len() > CACHED_BYTES_MAX {
-            *self = BlockDecoder::default();
+            self.layouts.clear();
+            self.cached_bytes = 0;
         }
         self.cached_bytes += encoded.len();
         self.layouts.insert(layout.encoded().clone(), layout.clone());

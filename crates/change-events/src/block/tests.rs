@@ -126,6 +126,21 @@ fn blocks_of_one_layout_share_their_schemas() {
 }
 
 #[test]
+fn block_that_was_decoded_ahead_is_only_returned_for_its_own_bytes() {
+    let (orders, other) = (three_orders(), all_types().0);
+    let row_counts = |blocks: &[&Bytes]| {
+        let mut decoder = BlockDecoder::default();
+        decoder.decode_ahead([&orders, &other].into_iter());
+
+        Vec::from_iter(blocks.iter().map(|bytes| decoder.decode(bytes).ok().map(|block| block.row_count())))
+    };
+
+    assert_eq!(row_counts(&[&orders, &other]), [Some(3), Some(1)]);
+    assert_eq!(row_counts(&[&other, &orders]), [Some(1), Some(3)]);
+    assert_eq!(row_counts(&[&orders.slice(..orders.len() - 1)]), [None]);
+}
+
+#[test]
 fn rejected_row_leaves_the_block_intact() {
     let mut writer = BlockWriter::new(orders(), 0);
     let position = |commit| Some(Position { commit, index: 1, time: 1 });

@@ -15,6 +15,8 @@ use connect_backend::{BackendError, TopicAdmin};
 
 /// The discovery interval while a listed topic is missing or no topic matches the pattern.
 pub(super) const MISSING_TOPIC_INTERVAL: Duration = Duration::from_secs(1);
+/// The first such interval if a topic is about to be created. Each later one is a quarter longer.
+const IMMINENT_TOPIC_INTERVAL: Duration = Duration::from_millis(40);
 
 /// Periodically finds the topics that a sink task should read.
 pub(super) struct TopicDiscovery {
@@ -22,6 +24,7 @@ pub(super) struct TopicDiscovery {
     /// Selects the partitions assigned to this task.
     pub(super) selection: Arc<PartitionSelector>,
     refresh_interval: Duration,
+    missing_topic_interval: Duration,
     in_flight: Option<ResponseFuture<DiscoveredTopics>>,
     /// When the next discovery is due. `None` means immediately.
     next_due: Option<Instant>,
@@ -35,7 +38,20 @@ impl TopicDiscovery {
         selection: Arc<PartitionSelector>,
         refresh_interval: Duration,
     ) -> Self {
-        TopicDiscovery { admin, selection, refresh_interval, in_flight: None, next_due: None, discovered: None }
+        TopicDiscovery {
+            admin,
+            selection,
+            refresh_interval,
+            missing_topic_interval: MISSING_TOPIC_INTERVAL,
+            in_flight: None,
+            next_due: None,
+            discovered: None,
+        }
+    }
+
+    /// Looks for a missing topic more often at first, for a sink that is started together with its source.
+    pub(super) fn expect_topic_soon(&mut self) {
+        self.missing_topic_interval = IMMINENT_TOPIC_INTERVAL;
     }
 
     /// Starts a discovery if one is due. Returns the result of the previous discovery if it has not been returned yet.
@@ -66,7 +82,8 @@ impl TopicDiscovery {
                 backoff.on_response();
                 let complete = self.selection.is_complete(&discovered);
                 self.discovered = Some(discovered);
-                let longest_wait = if complete { Duration::MAX } else { MISSING_TOPIC_INTERVAL };
+                let longest_wait = if complete { Duration::MAX } else { self.missing_topic_interval };
+                self.missing_topic_interval = (self.missing_topic_interval * 5 / 4).min(MISSING_TOPIC_INTERVAL);
                 until_shared_tick(Instant::now(), self.refresh_interval.min(longest_wait))
             }
             Err(BackendError::Retriable(reason) | BackendError::UnknownPartition(reason)) => {
@@ -157,6 +174,28 @@ mod tests {
         let failure = discovery.handle_response(response, &mut BrokerBackoff::new(Arc::default())).unwrap_err();
 
         assert!(failure.message.contains("topics.regex") && failure.message.contains(&topic.name), "{failure:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn imminent_topic_is_looked_for_often_only_at_first() {
+        let selection = Arc::new(PartitionSelector::new(TopicSubscription::Listed(vec!["t".into()]), 0, 1));
+        let mut discovery = TopicDiscovery::new(memory::open("sink-topic-soon").admin(), selection, Duration::MAX);
+        discovery.expect_topic_soon();
+
+        let mut waits = Vec::new();
+        while waits.len() < 20 {
+            discovery.poll_topics();
+            let response = discovery.wait_for_response().await;
+            discovery.handle_response(response, &mut BrokerBackoff::new(Arc::default())).unwrap();
+            discovery.poll_topics();
+
+            let wait = discovery.next_due().unwrap() - Instant::now();
+            waits.push(wait);
+            tokio::time::advance(wait).await;
+        }
+
+        assert!(waits[..5].iter().all(|wait| *wait < Duration::from_millis(100)), "{waits:?}");
+        assert_eq!(waits[19], MISSING_TOPIC_INTERVAL);
     }
 
     #[tokio::test(start_paused = true)]

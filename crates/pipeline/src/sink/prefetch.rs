@@ -24,7 +24,7 @@
 use std::collections::VecDeque;
 use std::pin::pin;
 
-use connect_api::TopicPartition;
+use connect_api::{SinkTaskContext, TopicPartition};
 use futures_util::FutureExt;
 
 use super::batch_records::BatchRecords;
@@ -57,6 +57,8 @@ pub(super) struct Prefetcher {
     batches: VecDeque<PrefetchedBatch>,
     /// The last records put, whose allocations are reused.
     spare: BatchRecords,
+    /// Is told about each converted batch.
+    context: Option<SinkTaskContext>,
 }
 
 /// A prefetched batch.
@@ -81,6 +83,10 @@ impl Prefetcher {
     /// Sets the batch that reads fill, and with it their limit.
     pub(super) fn reading_into(self, read: ReadBatch) -> Self {
         Prefetcher { read, ..self }
+    }
+
+    pub(super) fn notifying(self, context: SinkTaskContext) -> Self {
+        Prefetcher { context: Some(context), ..self }
     }
 
     /// Decides whether to prefetch during the `put` of a new current batch.
@@ -171,6 +177,9 @@ impl Prefetcher {
             // After a conversion error, the batch is read again without prefetching, which reports the error unless it
             // was transient.
             let is_invalid = !matches!(converted, Some(Ok(())));
+            if let Some(context) = self.context.as_ref().filter(|_| !is_invalid) {
+                context.notify_prefetch(&contents.records);
+            }
             self.batches.push_back(PrefetchedBatch { stats, contents, is_invalid });
         }
     }

@@ -65,6 +65,23 @@ async fn next_batch_is_converted_while_put_waits() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn task_sees_the_next_batch_while_put_waits() {
+    let (mut fixture, _) = fixture().await;
+    fixture.write("t", 0, 3);
+    fixture.start();
+    fixture.advance(SECOND / 2).await;
+
+    let (sender, seen) = std::sync::mpsc::channel();
+    let context = fixture.script().context.clone();
+    context.on_prefetch(move |records| records.iter().for_each(|it| sender.send(it.original_offset).unwrap()));
+    fixture.advance(SECOND).await;
+
+    assert_eq!(Vec::from_iter(seen.try_iter()), [6, 7, 8]);
+    assert_eq!(fixture.script().offsets_of("t", 0), [0, 1, 2]);
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn caught_up_sink_retains_no_data() {
     let (mut fixture, _) = fixture().await;
     // The second batch is too small to trigger another prefetch.
