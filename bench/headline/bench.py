@@ -1,4 +1,4 @@
-"""Measures the headline figures beside Kafka's Java worker. See README.md."""
+"""Measures the headline figures beside Kafka's Java worker. See bench/methods.md."""
 
 import argparse
 import contextlib

@@ -1,4 +1,4 @@
-"""Compares a cluster of connectors from JARs on connect-node and on Kafka's Java worker. See README.md."""
+"""Compares a cluster of connectors from JARs on connect-node and on Kafka's Java worker."""
 
 import argparse
 import json

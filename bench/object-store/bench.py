@@ -1,4 +1,4 @@
-"""Compares the object store sink with Aiven's S3 sink on the Java worker, and measures its memory. See README.md."""
+"""Compares the object store sink with Aiven's S3 sink on the Java worker, and measures its memory."""
 
 import argparse
 import contextlib
