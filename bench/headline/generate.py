@@ -34,7 +34,7 @@ DIRECTORY = Path(__file__).resolve().parent
 SECTION = re.compile(r"(?<=<!-- generated: headline -->\n).*?(?=<!-- end -->)", re.DOTALL)
 CHART_LINK = (
     "[![Chart of connect-node's speed, CPU time and memory relative to Java](bench/headline/chart.svg)]"
-    "(bench/headline/README.md#results)\n\n"
+    "(bench/README.md#headline-figures)\n\n"
 )
 NO_RESULTS = "This version has no headline figures yet. [Other benchmarks](bench/README.md) have results.\n"
 
@@ -151,7 +151,7 @@ def with_section(path: Path, content: str) -> str:
 
 def generated_files() -> dict[Path, str]:
     results = load(PUBLISHED)
-    page = DIRECTORY / "README.md"
+    page = DIRECTORY.parent / "README.md"
     readme = DIRECTORY.parents[1] / "README.md"
 
     return {

@@ -1,4 +1,4 @@
-// Measures the overview of a cluster with 2,000 running connectors. See bench/overview/README.md.
+// Measures the overview of a cluster with 2,000 running connectors. See bench/methods.md.
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';

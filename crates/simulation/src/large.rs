@@ -2,7 +2,7 @@
 //!
 //! Every control plane stores the state of all units, so one process cannot hold 500 of them with 50,000 tasks. Only
 //! some workers therefore run a real control plane (`worker`), and the others follow a model (`model`).
-//! bench/control-plane/README.md describes both, and has the results.
+//! `docs/internals/simulator.md` describes both.
 
 mod group;
 mod model;

@@ -18,9 +18,13 @@
 //!
 //! # redb
 //!
-//! redb keeps the tables in a single file. It is pure Rust with no dependencies, and was the fastest and smallest of
-//! the stores compared in `bench/backends`. It accesses the file through a trait, which lets tests simulate power loss
-//! at any step, torn writes and a full disk (`disk`).
+//! redb keeps the tables in a single file. It is pure Rust with no dependencies. It accesses the file through a trait,
+//! which lets tests simulate power loss at any step, torn writes and a full disk (`disk`).
+//!
+//! The alternative was fjall 3.1.13, which needs 40 crates. A standalone program on two cores wrote 4 million 112-byte
+//! records, with 2,200 records per row, eight rows per transaction and one fsync per transaction. redb 4.6 wrote 10.2
+//! million records per second and peaked at 36 MB. At best, with key-value separation, fjall wrote 6.4 million and
+//! peaked at 137 MB. It also read more slowly and needed more disk space.
 //!
 //! * redb rounds the space for a value up to a power of two, so the row size limit is just below a power of two
 //!   (`wire::ROW_BYTES`).

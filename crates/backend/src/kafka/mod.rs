@@ -17,8 +17,8 @@
 //! # Constraints imposed by librdkafka
 //!
 //! * Batching dominates performance. One call per batch moves five times as many records as one call per record, and a
-//!   future per produced record costs most of the throughput (`bench/backends`). The traits therefore work on batches
-//!   and acknowledge records by sequence number.
+//!   future per produced record costs most of the throughput. The traits therefore work on batches and acknowledge
+//!   records by sequence number.
 //! * Two functions in version 2.16.0 have a use-after-free bug and must not be called. `native::offsets` lists them and
 //!   describes the alternative.
 //!

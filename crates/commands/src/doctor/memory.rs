@@ -1,4 +1,4 @@
-//! Estimates the memory that each worker needs after a migration. The figures are from the results in `bench/`.
+//! Estimates the memory that each worker needs after a migration. The figures are from `bench/README.md`.
 
 use std::collections::BTreeMap;
 
