@@ -52,7 +52,7 @@ install_build_prerequisites() {
 
 # Installs what the tests and the script linters need.
 install_test_prerequisites() {
-    local packages=(git iproute2 logrotate mariadb-server procps prometheus python3-venv sqlite3)
+    local packages=(git iproute2 jq logrotate mariadb-server procps prometheus python3-venv sqlite3)
     packages+=(krb5-admin-server krb5-kdc krb5-user libsasl2-modules-gssapi-mit slapd)
     # Any installed version of these will do.
     command -v chromium >/dev/null || packages+=(chromium fonts-liberation)

@@ -32,6 +32,8 @@ mod extensions;
 mod failover;
 mod golden;
 mod guards;
+#[cfg(feature = "slow-tests")]
+mod guides;
 mod health;
 mod history;
 mod https;
