@@ -141,7 +141,7 @@ impl Guide {
         let shown: Vec<&str> = expected.split_whitespace().collect();
 
         let mut pairs = shown.iter().zip(&printed);
-        let words_match = pairs.all(|(word, other)| word == other || self.varying_words.iter().any(|it| it == word));
+        let words_match = pairs.all(|(word, other)| word == other || self.varying_words.contains(word));
 
         output.status.success() && printed.len() == shown.len() && words_match
     }
