@@ -60,7 +60,7 @@ mod tests {
         backend.admin().create_topic(&topic).await.unwrap();
     }
 
-    /// Reads all partitions, of which only the first two have records, in batches with room for three records. Returns
+    /// Reads all partitions, of which only the first two have records, in batches of at most three records. Returns
     /// the partition and the offset of each batch's records.
     async fn read_batches(backend: &dyn Backend, partitions: i32) -> Vec<Vec<(i32, i64)>> {
         let writer = backend.writer(&ClientSettings::new(), 1 << 20).unwrap();

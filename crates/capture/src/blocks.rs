@@ -22,7 +22,7 @@ pub(crate) const BLOCK_BYTES: usize = 256 << 10;
 const LARGE_ROW_DIVISOR: usize = 4;
 /// A batch ends once the rows of its blocks have this size.
 const BATCH_BYTES: usize = 1 << 20;
-/// The room that a new block has in addition to the size of the last ones.
+/// The capacity that a new block has in addition to the size of the last ones.
 const SPARE_BYTES: usize = 1 << 10;
 
 /// How long the first row of a batch waits for more rows.
@@ -63,7 +63,7 @@ pub trait BlockRow {
     fn write(&self, cells: &mut CellWriter<'_>) -> Result<()>;
 }
 
-/// Fails for a text that no block would take, so that it need not be copied.
+/// Fails for a string that no block would take, so that it need not be copied.
 #[inline]
 pub fn check_cell_size(bytes: usize) -> Result<()> {
     check_size(bytes, BLOCK_BYTES)
@@ -229,7 +229,7 @@ impl BlockBuilder {
 
     /// Returns until when the batch may wait for the next change, or `None` if it should end now.
     ///
-    /// With a backlog, it goes on while changes keep coming, so that each table's block gets many rows.
+    /// With a backlog, it continues while changes keep coming, so that each table's block gets many rows.
     pub fn linger_deadline(&self, has_backlog: bool) -> Option<Instant> {
         let first_row_at = self.first_row_at?;
         let now = Instant::now();

@@ -111,7 +111,7 @@ impl SnapshotPart {
     }
 }
 
-/// What precedes the cells of a row. They are those of the key, of the old row and of the new row, in this order. A
+/// What precedes the cells of a row. The cells hold the key, the old row and the new row, in this order. A
 /// delete has no new row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RowHeader {

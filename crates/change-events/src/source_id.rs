@@ -35,7 +35,7 @@ impl SourceId {
         self.address == other.address && self.is_related_to(other)
     }
 
-    /// Returns the hash of the address, followed by those of the servers.
+    /// Returns the hash of the address, followed by the servers' hashes.
     pub(crate) fn hashes(&self) -> impl Iterator<Item = u32> {
         [self.address].into_iter().chain(self.servers.into_iter().flatten())
     }

@@ -101,7 +101,7 @@ impl Stamp {
         self.sequence == 0 && matches!(self.phase, Phase::Resumed(_))
     }
 
-    /// Returns the stamp of the row at this index, given that of its block.
+    /// Returns the stamp of the row at this index, given its block's stamp.
     #[inline]
     pub fn of_row(&self, index: usize, position: Option<Position>) -> Stamp {
         Stamp { sequence: self.sequence.saturating_add(index as u64), position, ..*self }
@@ -210,7 +210,7 @@ impl Stamper {
         self.attach(record, table, 1, self.phase, position);
     }
 
-    /// Stamps a block, whose rows each count as an event. `phase` is that of its first row.
+    /// Stamps a block, whose rows each count as an event. `phase` is its first row's phase.
     pub fn stamp_block(&mut self, record: &mut Record, table: &str, rows: usize, phase: Phase) {
         self.attach(record, table, rows as u64, phase, None);
     }

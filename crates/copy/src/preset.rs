@@ -29,7 +29,7 @@ const PRODUCER: Settings = &[
     ("producer.override.buffer.memory", "16777216"),
 ];
 
-/// A partition's share of a fetch must hold several blocks, and leave room for the other tables.
+/// A partition's share of a fetch must hold several blocks, and leave space for the other tables.
 const CONSUMER: Settings = &[("consumer.override.max.partition.fetch.bytes", "2097152")];
 
 /// What a connector of a copy with private topics gets besides the recommended and the managed settings.

@@ -1,4 +1,4 @@
-//! Tests what `copy` adds to `replicate`: its preset, its refusals, and the conversion of an existing copy.
+//! Tests what `copy` adds to `replicate`: its preset, what it rejects, and the conversion of an existing copy.
 
 use std::sync::mpsc::{self, TryRecvError};
 use std::thread;

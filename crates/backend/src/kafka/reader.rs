@@ -285,7 +285,7 @@ impl KafkaReader {
     }
 }
 
-/// Passes available messages to `deliver` until the batch has no more room. Returns how many there were.
+/// Passes available messages to `deliver` until the batch is full. Returns how many there were.
 fn take_into(
     source: &mut MessageSource,
     batch: &mut ReadBatch,

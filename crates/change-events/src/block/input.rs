@@ -1,4 +1,4 @@
-//! Reads and writes the numbers and texts of a block.
+//! Reads and writes the numbers and strings of a block.
 
 use connect_api::{ByteString, Bytes};
 
@@ -29,7 +29,7 @@ pub(super) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// The unread part of a block. Texts and bytes share its buffer.
+/// The unread part of a block. Strings and bytes share its buffer.
 pub(super) struct Input<'a> {
     buffer: &'a Bytes,
     rest: &'a [u8],
@@ -102,6 +102,6 @@ impl<'a> Input<'a> {
 
     #[inline]
     pub fn text(&mut self) -> Result<ByteString, Fault> {
-        ByteString::try_from(self.bytes()?).map_err(|_| "a text is not valid UTF-8")
+        ByteString::try_from(self.bytes()?).map_err(|_| "a string is not valid UTF-8")
     }
 }

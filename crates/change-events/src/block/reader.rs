@@ -15,7 +15,7 @@ use crate::Position;
 /// The encoded size of the layouts that a decoder keeps. That is enough for tens of thousands of tables.
 const CACHED_BYTES_MAX: usize = 16 << 20;
 
-/// A decoded block, with at least one row. Its texts share the buffer of the encoded one.
+/// A decoded block, with at least one row. Its strings share the buffer of the encoded one.
 #[derive(Debug)]
 pub struct Block {
     layout: Arc<Layout>,

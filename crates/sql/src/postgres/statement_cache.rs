@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 /// Bounds the server's memory for plans, which grow with the text. This is about 500 statements for ten columns.
 const SQL_BYTES_MAX: usize = 384 * 1024;
-/// All statements are closed this often, which makes room for the tables that are written now, and renews the plans.
+/// All statements are closed this often, which frees space for the tables that are written now, and renews the plans.
 const LIFETIME: Duration = Duration::from_secs(60);
 
 /// How to send a statement.

@@ -136,7 +136,7 @@ impl Surveys {
         }
     }
 
-    /// Only blocks permit the additional connection, because other configurations may have no room for it.
+    /// Only blocks permit the additional connection, because other configurations may be at the server's limit.
     fn reads_in_background(&self, writes_blocks: bool) -> bool {
         writes_blocks && !self.is_requested && !self.background.has_failed()
     }

@@ -34,7 +34,7 @@ pub(super) struct QueueReceiver {
     queue: Arc<Queue>,
     /// Messages that were dequeued as a batch but not returned yet.
     dequeued: vec::IntoIter<Message>,
-    /// That of the last dequeued batch.
+    /// As of the last dequeued batch.
     pub has_backlog: bool,
 }
 
