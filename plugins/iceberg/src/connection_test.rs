@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use connect_api::{CapturedTables, ConnectionTest, Props, SinkRecord};
-use connect_change_events::{ChangeEvent, Operation, SourceTable, expand_blocks, generated_columns};
+use connect_change_events::{ChangeEvent, Operation, SourceTable, generated_columns};
 use connect_copy::name_format::{self, TOPIC_PLACEHOLDER};
 use connect_positions::{Claim, TargetName};
 use tokio::time::{Instant, timeout_at};
@@ -116,10 +116,7 @@ impl SinkTest<'_> {
         let mut other_topics = BTreeSet::new();
         let mut definitions = Vec::new();
 
-        let samples = expand_blocks(self.test.samples(), 1, &self.settings.replica.placeholder);
-        let samples = samples.unwrap_or(self.test.samples().into());
-
-        for record in samples.iter() {
+        for record in self.test.samples() {
             let event = match ChangeEvent::read(record) {
                 Ok(Some(event)) => event,
                 Ok(None) => continue,

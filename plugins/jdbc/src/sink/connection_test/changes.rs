@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use connect_api::SinkRecord;
-use connect_change_events::{ShapeEvent, expand_blocks, is_change_record};
+use connect_change_events::{ShapeEvent, is_change_record};
 use connect_sql::dialect::Alteration;
 use connect_sql::login::JDBC_LOGIN;
 use connect_sql::target_settings::INSERT_MODE;
@@ -28,10 +28,7 @@ impl SinkTest<'_> {
         let mut problems = RecordProblems::default();
         let mut sample = None;
 
-        let samples = expand_blocks(self.test.samples(), 1, &self.settings.placeholder);
-        let samples = samples.unwrap_or(self.test.samples().into());
-
-        for record in samples.iter().filter(|record| &*record.topic == topic) {
+        for record in self.test.samples().iter().filter(|record| &*record.topic == topic) {
             // The table has left this topic, so its earlier events say nothing about the target.
             if let Ok(Some(ShapeEvent::Renamed { .. } | ShapeEvent::Dropped { .. })) = ShapeEvent::of(record) {
                 sample = None;
