@@ -9,15 +9,16 @@ mod thread_budget;
 
 use std::cell::Cell;
 use std::collections::HashMap;
+use std::future::poll_fn;
 use std::panic::AssertUnwindSafe;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context as TaskContext, Poll, Wake, Waker};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use futures_util::future::{AbortHandle, abortable};
+use futures_util::future::{AbortHandle, Abortable};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -506,14 +507,27 @@ pub fn start(
         let task = executor.runtime.spawn(Box::pin(wrapped));
         return Ok(RunnerHandle { abort: Some(Abort::Task(task)), usage, zombies });
     }
-    let (guarded, abort) = abortable(guarded);
+    let (abort, registration) = AbortHandle::new_pair();
     let (runtime, shared_usage) = (executor.runtime.clone(), usage.clone());
     let reserved = executor.thread_budget.reserve(1)?;
     // Linux shows the first 15 bytes of the name.
     thread::Builder::new().name(name.to_owned()).spawn(move || {
         let _reserved = reserved;
-        let _guard = shared_usage.begin();
-        let _ = std::panic::catch_unwind(AssertUnwindSafe(|| runtime.block_on(guarded.instrument(span))));
+        let mut runner = pin!(guarded.instrument(span));
+        let run = || {
+            if threading == Threading::Blocking {
+                let _guard = shared_usage.begin();
+                return runtime.block_on(runner);
+            }
+
+            // A runner that is awaiting can be aborted, so it is no zombie.
+            let tracked = poll_fn(|context| {
+                let _guard = shared_usage.begin();
+                runner.as_mut().poll(context)
+            });
+            _ = runtime.block_on(Abortable::new(tracked, registration));
+        };
+        let _ = std::panic::catch_unwind(AssertUnwindSafe(run));
     })?;
     let abort = (threading == Threading::Dedicated).then_some(Abort::Thread(abort));
     Ok(RunnerHandle { abort, usage, zombies })
@@ -725,8 +739,10 @@ mod tests {
                     wakes.notify_one();
                     hang()
                 });
-                super::start(executor, false, "pump", Arc::default(), hangs, |_| unreachable!("the runner hangs"))
-                    .unwrap();
+                super::start(executor, Threading::Shared, "pump", Arc::default(), hangs, |_| {
+                    unreachable!("the runner hangs")
+                })
+                .unwrap();
             });
         }
     }
@@ -872,7 +888,11 @@ mod tests {
         let runner = super::start(&executor, Threading::Dedicated, "own", Arc::default(), waits, |_| {}).unwrap();
         assert_eq!(names.recv_timeout(Duration::from_secs(20)).unwrap().as_deref(), Some("own"));
 
+        while runner.usage.0.lock().is_occupied {
+            thread::yield_now();
+        }
         runner.abandon(zombie());
+        assert_eq!(executor.zombies.count(), 0);
         assert_eq!(names.recv_timeout(Duration::from_secs(20)), Err(mpsc::RecvTimeoutError::Disconnected));
         runtime.shutdown_background();
     }

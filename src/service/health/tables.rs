@@ -36,6 +36,8 @@ pub(in crate::service) struct ReadTables {
 
 impl Observation for ReadTables {
     const KIND: &'static str = "tables";
+    /// A report from before a copy would show its table as done, once the task has removed the request.
+    const CACHED: bool = false;
     type Answer = Vec<(u32, Vec<TableView>)>;
 
     async fn answer(self, context: RequestContext) -> HerderResult<Self::Answer> {
@@ -184,5 +186,31 @@ impl RequestContext {
         }
 
         Ok(DismissMarksResponse { dismissed })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use connect_api::tables::TableStatus;
+    use connect_metrics::TaskKind;
+
+    use super::*;
+    use crate::actors::herder::tests::with_worker;
+
+    #[test]
+    fn each_list_has_the_current_state() {
+        with_worker(async |fixture| {
+            fixture.wait_joined().await;
+            let context = fixture.service.context().unwrap();
+            let task = context.deps.metrics.register_task("source", 0, TaskKind::Source);
+
+            for state in [TableState::Streaming, TableState::Pending] {
+                task.metrics().health().tables().set("orders", TableStatus::new(state));
+
+                let gathered = context.gather_from(|_| Some(ReadTables { connector: "source".to_owned() })).await;
+                let (_, tasks) = &gathered.answers[0];
+                assert_eq!(tasks[0].1[0].state, state.name());
+            }
+        });
     }
 }

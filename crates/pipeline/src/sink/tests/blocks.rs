@@ -28,7 +28,7 @@ fn counter(fixture: &SinkFixture, name: &str) -> String {
 
 #[tokio::test(start_paused = true)]
 async fn batch_ends_at_the_row_limit_and_the_next_is_prefetched() {
-    let mut fixture = with_blocks(12, 10_000).await;
+    let mut fixture = with_blocks(12, 5_000).await;
     fixture.script().put_duration = Some(10 * SECOND);
     fixture.start();
 
@@ -40,8 +40,8 @@ async fn batch_ends_at_the_row_limit_and_the_next_is_prefetched() {
     fixture.faults.set_down(false);
     fixture.commit_until("t", 0, 12).await;
     assert_eq!(fixture.script().put_calls, 3);
-    assert_eq!(counter(&fixture, "sink_task_sink_record_read_total"), "120000");
-    assert_eq!(counter(&fixture, "sink_task_sink_record_send_total"), "120000");
+    assert_eq!(counter(&fixture, "sink_task_sink_record_read_total"), "60000");
+    assert_eq!(counter(&fixture, "sink_task_sink_record_send_total"), "60000");
     fixture.stop().await;
 }
 
