@@ -2,6 +2,7 @@
 //!
 //! A block is one record, but metrics and rate limits count its rows. It is never skipped as a whole.
 
+mod batch_size;
 mod rows;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -11,11 +12,12 @@ use connect_api::{Record, Value};
 use connect_backend::{ConsumerRecord, ReadBatch, WeightLimit};
 use connect_change_events::block::{self, BlockDecoder};
 
+pub(crate) use self::batch_size::BatchSize;
 pub use self::rows::BlockRows;
 pub(crate) use self::rows::serialize_headers;
 use crate::failure::Failure;
 
-/// A sink's batch ends with the record that reaches one of these three limits.
+/// A sink's largest batch ends with the record that reaches one of these three limits.
 const BATCH_BYTES: usize = 4 << 20;
 pub(crate) const BATCH_ROWS: usize = 25_000;
 /// A null has one byte in a block, but about 40 once it is decoded.
@@ -68,7 +70,7 @@ pub(crate) fn rows_in_batch(batch: &ReadBatch) -> usize {
 pub(crate) fn batch_limit() -> WeightLimit {
     let mut decoder = BlockDecoder::default();
 
-    WeightLimit::new(BATCH_BYTES, move |record| weigh(record, &mut decoder))
+    WeightLimit::new(BatchSize::default().weight(), move |record| weigh(record, &mut decoder))
 }
 
 /// Returns the weight of a batch that is full with this many rows.

@@ -416,6 +416,8 @@ impl SinkLoop {
     /// Prepares the next batch, either prefetched or newly read. Returns `false` if the main loop must handle something
     /// else first.
     async fn next_batch(&mut self, fetched: &mut ReadBatch) -> Result<bool, Failure> {
+        self.batch.limit_weight(fetched);
+
         if self.limiter.is_some() {
             return Box::pin(self.next_limited_batch(fetched)).await;
         }

@@ -20,7 +20,7 @@ use super::partitions::AssignedPartitions;
 use super::prefetch::Prefetcher;
 use super::progress::SinkProgress;
 use super::skipped_offsets::SkippedOffsets;
-use crate::blocks;
+use crate::blocks::{self, BatchSize};
 use crate::control::Control;
 use crate::convert::SinkConverter;
 use crate::errors::ErrorHandling;
@@ -49,6 +49,9 @@ pub(super) struct CurrentBatch {
     ends: PositionsAndEnds,
     /// The number of records or rows that were read, before any were filtered out or skipped.
     read_count: usize,
+    /// The weight of the records that were read.
+    read_weight: usize,
+    size: BatchSize,
     /// When to continue with this batch: to retry a `put` or a conversion, or to put the rest of a batch that the
     /// bisector has split. `None` if there is nothing left to do.
     retry_at: Option<Instant>,
@@ -80,6 +83,8 @@ impl CurrentBatch {
             offsets: Offsets::new(),
             ends: PositionsAndEnds::new(),
             read_count: 0,
+            read_weight: 0,
+            size: BatchSize::default(),
             retry_at: None,
             backoff,
             is_partial: false,
@@ -99,13 +104,21 @@ impl CurrentBatch {
     fn begin(&mut self, stats: BatchStats) {
         self.prefetcher.on_new_batch(&stats);
 
-        let BatchStats { rows, bytes, offsets, ends, .. } = stats;
+        let BatchStats { rows, weight, bytes, offsets, ends, .. } = stats;
         self.metrics.count_read(rows as u64, bytes as u64);
         for (partition, (_, end)) in &ends {
             self.metrics.raise_end(partition, *end);
         }
 
         (self.offsets, self.ends, self.read_count) = (offsets, ends, rows);
+        self.read_weight = weight;
+    }
+
+    /// Sets the weight at which a read of blocks ends.
+    pub(super) fn limit_weight(&mut self, read: &mut ReadBatch) {
+        for limit in [&mut read.limit, self.prefetcher.limit()].into_iter().flatten() {
+            limit.max = self.size.weight();
+        }
     }
 
     /// Makes the next prefetched batch current. Returns `false` if its records must be read again.
@@ -225,6 +238,7 @@ impl CurrentBatch {
     fn mark_put(&mut self, count: usize, duration: Duration, progress: &mut SinkProgress, control: &Control) {
         control.phase.stall_reasons.end(StallCause::Retries(Phase::Put));
         self.backoff.on_success();
+        self.size.on_put(self.read_weight, duration);
         let rows = self.contents.records[..count].iter().map(|record| blocks::rows_in_value(block::of(&record.record)));
         let records = (rows.sum::<usize>() + self.contents.packed_count()) as u64;
         self.metrics.count_written(records, 0);

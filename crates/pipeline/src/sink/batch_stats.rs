@@ -7,7 +7,7 @@ use connect_api::TopicPartition;
 use connect_api::sink::Offsets;
 
 use crate::blocks;
-use connect_backend::ReadBatch;
+use connect_backend::{ReadBatch, WeightLimit};
 
 /// For each partition, a position, and an end offset with the time at which it was read.
 pub(super) type PositionsAndEnds = BTreeMap<TopicPartition, (i64, Option<(i64, Instant)>)>;
@@ -17,6 +17,8 @@ pub(super) struct BatchStats {
     pub(super) records: usize,
     /// Like `records`, but a block counts once for each of its rows.
     pub(super) rows: usize,
+    /// The records' weight, or 0 if the batch has no such limit.
+    pub(super) weight: usize,
     /// Whether the records have at least half of the weight at which the read would have ended.
     pub(super) is_heavy: bool,
     /// The total size of the keys and values.
@@ -45,6 +47,7 @@ impl BatchStats {
         BatchStats {
             records: read.count(),
             rows: blocks::rows_in_batch(read),
+            weight: read.limit.as_ref().map_or(0, WeightLimit::total),
             is_heavy,
             bytes: read.size(),
             offsets,

@@ -35,7 +35,7 @@ use crate::control::{Control, Directive};
 use crate::convert::SinkConverter;
 use crate::remote_chain::Chain;
 use crate::yielding::yield_stealable;
-use connect_backend::{PackedRecords, ReadBatch};
+use connect_backend::{PackedRecords, ReadBatch, WeightLimit};
 
 /// A packed `put` is "offered" extra batches, which it may put in the same round trip as the current one. These are
 /// their maximum number and total size. Twice as much is prefetched, so that the next `put` can be offered the same
@@ -83,6 +83,10 @@ impl Prefetcher {
     /// Sets the batch that reads fill, and with it their limit.
     pub(super) fn reading_into(self, read: ReadBatch) -> Self {
         Prefetcher { read, ..self }
+    }
+
+    pub(super) fn limit(&mut self) -> &mut Option<WeightLimit> {
+        &mut self.read.limit
     }
 
     pub(super) fn notifying(self, context: SinkTaskContext) -> Self {

@@ -25,7 +25,7 @@ impl SinkLoop {
         let idle_put_at = self.batch.idle_put_at();
 
         if let (Some(limiter), Some(limit)) = (&self.limiter, &mut fetched.limit) {
-            limit.max = blocks::weight_of_rows(limiter.batch_size(blocks::BATCH_ROWS));
+            limit.max = limit.max.min(blocks::weight_of_rows(limiter.batch_size(blocks::BATCH_ROWS)));
         }
 
         if delay.is_zero() {

@@ -28,21 +28,35 @@ fn counter(fixture: &SinkFixture, name: &str) -> String {
 
 #[tokio::test(start_paused = true)]
 async fn batch_ends_at_the_row_limit_and_the_next_is_prefetched() {
-    let mut fixture = with_blocks(12, 5_000).await;
+    let mut fixture = with_blocks(3, 5_000).await;
     fixture.script().put_duration = Some(10 * SECOND);
     fixture.start();
 
     fixture.advance(5 * SECOND).await;
     fixture.faults.set_down(true);
-    fixture.wait_until("two batches arrive", |script| script.put_records.len() == 10).await;
+    fixture.wait_until("two batches arrive", |script| script.put_records.len() == 2).await;
     assert_eq!(fixture.script().put_calls, 2);
 
     fixture.faults.set_down(false);
-    fixture.commit_until("t", 0, 12).await;
+    fixture.commit_until("t", 0, 3).await;
     assert_eq!(fixture.script().put_calls, 3);
-    assert_eq!(counter(&fixture, "sink_task_sink_record_read_total"), "60000");
-    assert_eq!(counter(&fixture, "sink_task_sink_record_send_total"), "60000");
+    assert_eq!(counter(&fixture, "sink_task_sink_record_read_total"), "15000");
+    assert_eq!(counter(&fixture, "sink_task_sink_record_send_total"), "15000");
     fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn batches_grow_only_for_a_fast_target() {
+    // A prefetched batch has the size from before the current `put`, so there are two each of 1, 4 and 16 blocks.
+    for (put_duration, put_calls) in [(SECOND / 100, 6), (SECOND, 42)] {
+        let mut fixture = with_blocks(42, 1_600).await;
+        fixture.script().put_duration = Some(put_duration);
+        fixture.start();
+
+        fixture.wait_until("all blocks arrive", |script| script.put_records.len() == 42).await;
+        assert_eq!(fixture.script().put_calls, put_calls);
+        fixture.stop().await;
+    }
 }
 
 #[tokio::test(start_paused = true)]
