@@ -210,6 +210,11 @@ impl SqlError {
         SqlError { message: format!("{}{suffix}", self.message).into(), ..self }
     }
 
+    /// Returns whether the server has ended the statement, usually because of its time limit.
+    pub fn is_timeout(&self) -> bool {
+        self.sqlstate() == "57014" || matches!(self.number, Some(1969 | 3024))
+    }
+
     /// Names the connector setting to change.
     #[must_use]
     pub fn with_setting(self, setting: &'static str) -> Self {

@@ -365,6 +365,10 @@ impl BatchWriter {
 
             return error.with_suffix(remedy).with_summary(summary);
         }
+        if error.is_timeout() {
+            return error
+                .with_context("the target is too slow for its statement timeout, or another session has a lock");
+        }
         if error.reason() == ErrorReason::Contention {
             return error.with_context("waiting for another session to release its lock");
         }

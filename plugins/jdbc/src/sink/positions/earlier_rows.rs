@@ -127,9 +127,7 @@ async fn is_empty(database: &Database, table: &Table) -> Result<bool> {
 /// Lets the table wait if that can help. After any other error, it is written without the work table.
 pub(super) fn match_failure(error: SqlError) -> Failure {
     // Listing the keys would exceed a statement timeout every time.
-    let is_timeout = error.sqlstate() == "57014" || matches!(error.number(), Some(1969 | 3024));
-
-    if error.is_retriable() && !is_timeout {
+    if error.is_retriable() && !error.is_timeout() {
         return error.into();
     }
 

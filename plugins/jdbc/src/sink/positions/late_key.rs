@@ -7,7 +7,7 @@ use connect_failpoints::Failpoint;
 use connect_positions::{Work, retry_delay};
 use connect_sql::database::{DDL_LOGGER, SINK_LOCK_TIMEOUT};
 use connect_sql::write::Prelude;
-use connect_sql::{Database, Result, SqlError, TableName};
+use connect_sql::{Database, ErrorReason, Result, SqlError, TableName};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
 
@@ -52,13 +52,23 @@ impl KeyBuilds {
             let delay = retry_delay(started.elapsed(), 1, SINK_LOCK_TIMEOUT);
             self.retries.lock().insert(id, Instant::now() + delay);
 
-            return Err(error.with_context("cannot build its primary key"));
+            return Err(explain(error));
         }
         Failpoint::KeyBuilt.hit();
 
         tracing::info!(target: DDL_LOGGER, statement, "changed the schema");
         Ok(())
     }
+}
+
+fn explain(error: SqlError) -> SqlError {
+    let context = match error.reason() {
+        ErrorReason::Contention => "cannot build its primary key while another transaction has the table open",
+        ErrorReason::Exhausted => "cannot build its primary key without more disk space or a higher temp_file_limit",
+        _ => "cannot build its primary key",
+    };
+
+    error.with_context(context)
 }
 
 impl SqlStore {
@@ -90,5 +100,18 @@ impl SqlStore {
         let build = self.key_builds.clone().run(id.clone(), database, prelude, statement);
         self.sweeps.insert(id.clone(), Sweep::start(build));
         Err(SqlError::fenced())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failed_build_names_its_remedy() {
+        let message = |reason| explain(SqlError::new(reason, "it failed")).to_string();
+
+        assert!(message(ErrorReason::Contention).contains("another transaction"));
+        assert!(message(ErrorReason::Exhausted).contains("temp_file_limit"));
     }
 }
