@@ -26,11 +26,11 @@ const PRODUCER: Settings = &[
     // The source has already gathered a block's rows.
     ("producer.override.linger.ms", "0"),
     // Both the task and the client hold the unacknowledged blocks.
-    ("producer.override.buffer.memory", "16777216"),
+    ("producer.override.buffer.memory", "8388608"),
 ];
 
 /// A partition's share of a fetch must hold several blocks, and leave space for the other tables.
-const CONSUMER: Settings = &[("consumer.override.max.partition.fetch.bytes", "2097152")];
+const CONSUMER: Settings = &[("consumer.override.max.partition.fetch.bytes", "1048576")];
 
 /// What a connector of a copy with private topics gets besides the recommended and the managed settings.
 pub struct Preset {

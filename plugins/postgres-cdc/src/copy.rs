@@ -55,7 +55,8 @@ impl CopyConnector for PostgresSource {
     }
 
     fn preset(&self) -> Option<Preset> {
-        Some(Preset::source())
+        // The task converts rows about as fast as one session sends them, and each session has its buffers.
+        Some(Preset::source().with_defaults(&[("snapshot.max.threads", "2")]))
     }
 
     fn is_managed(&self, config: &Props) -> bool {
