@@ -79,7 +79,7 @@ class Copy:
                 raise RuntimeError(f"{arguments[0]} failed: {done.stdout}{done.stderr}")
 
         source, target = sides.url(self.bench.source), sides.url(self.bench.target, relay_port)
-        settings = ["--managed", f"--name={self.name}", f"--wait={app_tables.TIMEOUT_SECONDS}s"]
+        settings = [f"--name={self.name}", f"--wait={app_tables.TIMEOUT_SECONDS}s"]
         if isinstance(self.source, Shop):
             source = f"mysql://bench:bench@127.0.0.1:{self.source.port}/shop"
             settings += ["--tables=t*", "--target-schema=public"]
@@ -87,7 +87,7 @@ class Copy:
             target = f"iceberg:{self.lake.directory}"
             settings.append(f"--sink-setting={COMMIT_INTERVAL}={COMMIT_INTERVAL_MS}")
 
-        yield sides.on_worker(self.worker, self.name, lambda: run("replicate", source, target, *settings))
+        yield sides.on_worker(self.worker, self.name, lambda: run(*self.bench.command, source, target, *settings))
 
         run("delete", self.name)
 

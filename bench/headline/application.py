@@ -4,7 +4,6 @@ import contextlib
 import dataclasses
 import math
 import os
-import subprocess
 import sys
 from collections.abc import Iterator
 
@@ -31,7 +30,7 @@ UNSUPPORTED_SIDES = {"mysql": SUBSCRIPTION, "iceberg": JAVA}
 @contextlib.contextmanager
 def workload(context: Context, kind: str) -> Iterator[Workload]:
     selected = [side for side in (*context.sides, *context.database_sides) if side != UNSUPPORTED_SIDES.get(kind)]
-    if BASELINE in selected and not has_managed_copies(context.binaries[BASELINE]):
+    if BASELINE in selected and not context.copy_command(BASELINE):
         print(f"{kind}: skipping the baseline, which has no replicate --managed", file=sys.stderr)
         selected.remove(BASELINE)
 
@@ -47,15 +46,11 @@ def workload(context: Context, kind: str) -> Iterator[Workload]:
         yield Workload(selected, measure, WARM_UPS_MAX)
 
 
-def has_managed_copies(binary: str) -> bool:
-    return b"--managed" in subprocess.run([binary, "replicate", "--help"], check=False, capture_output=True).stdout
-
-
 @contextlib.contextmanager
 def new_copy(context: Context, kind: str, side: str, name: str, worker: Worker | None) -> Iterator[Copy]:
     with scenario.servers(fsync=True) as (postgres, target), contextlib.ExitStack() as stack:
-        binary = context.binaries.get(side, context.node)
-        bench = sides.Bench(binary, 0, [], [], context.work, context.broker, postgres, target)
+        binary, command = context.binary(side), context.copy_command(side)
+        bench = sides.Bench(binary, 0, [], [], context.work, context.broker, postgres, target, command)
 
         source: app_tables.Database = postgres
         if kind == "mysql":

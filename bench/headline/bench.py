@@ -99,7 +99,8 @@ def save(options: argparse.Namespace, name: str, run: Run) -> None:
     results.store(options.json or ROOT / "target/headline.json", name, run)
 
     required_sides = {NODE, SUBSCRIPTION, EMBEDDED if name in APPLICATION_WORKLOADS else JAVA}
-    is_representative = options.scale >= 1 and required_sides <= options.sides and options.compression == "lz4"
+    has_defaults = options.compression == "lz4" and not options.replicate
+    is_representative = options.scale >= 1 and required_sides <= options.sides and has_defaults
     if is_representative and len(run["rounds"]) >= PUBLISHED_ROUNDS_MIN and not options.json:
         results.store(results.PUBLISHED, name, run)
 
@@ -125,6 +126,7 @@ def run_all(options: argparse.Namespace, work: Path) -> Results:
     with broker:
         kafka = Kafka(broker.address)
         context = Context(binaries, sides, options.scale, options.compression, work, broker, kafka, database_sides)
+        context.prefers_replicate = options.replicate
         for name in options.workloads:
             try:
                 measured[name] = run_workload(options, context, name)
@@ -146,6 +148,7 @@ def parse_options() -> argparse.Namespace:
     add("--baseline", type=executable, help="an older binary; fail if --node is more than 10 %% slower")
     add("--sides", default=",".join(SIDES), help="any of %(default)s")
     add("--no-java", action="store_true", help="omit the Java worker")
+    add("--replicate", action="store_true", help="measure `replicate --managed` instead of `copy`")
     add("--workloads", default=",".join(WORKLOADS), help="any of %(default)s")
     add("--rounds", type=int, default=5, help="measured rounds of each side (default 5)")
     add("--scale", type=float, default=1, help="multiplies the size and duration of a round (default 1)")

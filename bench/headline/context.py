@@ -2,6 +2,7 @@
 
 import contextlib
 import functools
+import subprocess
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -41,10 +42,22 @@ class Context:
     kafka: Kafka
     # The selected sides that only a database copy has.
     database_sides: tuple[str, ...] = ()
+    # Whether database copies use `replicate --managed` also where the binary has `copy`.
+    prefers_replicate: bool = False
 
     @property
     def node(self) -> str:
         return self.binaries[NODE]
+
+    def binary(self, side: str) -> str:
+        return self.binaries.get(side, self.node)
+
+    def copy_command(self, side: str) -> tuple[str, ...]:
+        """Returns the subcommand that creates a managed copy, or nothing if the side's binary is too old for one."""
+        if not self.prefers_replicate and usage(self.binary(side), "copy"):
+            return ("copy",)
+
+        return ("replicate", "--managed") if "--managed" in usage(self.binary(side), "replicate") else ()
 
     @functools.cached_property
     def lines(self) -> inputs.FileBacklog:
@@ -79,6 +92,12 @@ class CpuSeconds:
     def jit_share_since(self, earlier: "CpuSeconds") -> float:
         total = self.total - earlier.total
         return max(self.jit - earlier.jit, 0) / total if total else 0
+
+
+def usage(binary: str, subcommand: str) -> str:
+    """Returns the subcommand's help, which is empty if the binary lacks it."""
+    done = subprocess.run([binary, subcommand, "--help"], check=False, capture_output=True, text=True)
+    return done.stdout if done.returncode == 0 else ""
 
 
 def process_cpu(server: Worker | Broker) -> CpuSeconds:

@@ -3,35 +3,36 @@
 import contextlib
 import dataclasses
 import math
-import subprocess
 import sys
 from collections.abc import Iterator
 
 import scenario
 import sides
 from context import ROUND_SECONDS_MIN, Context, RoundTooShort, Workload, process_cpu, take_peak_mib
-from results import BASELINE, NODE, SUBSCRIPTION, Sample
+from results import BASELINE, JAVA, NODE, SUBSCRIPTION, Sample
 
 ROWS = 300_000
-GROWTH = 1.3
+GROWTH = 1.6
 WARM_UPS_MAX = 8
 
 
 @contextlib.contextmanager
 def copy(context: Context) -> Iterator[Workload]:
-    if BASELINE in context.sides and not can_replicate(context.binaries[BASELINE]):
-        print("database: skipping the baseline, which has no replicate command", file=sys.stderr)
+    if BASELINE in context.sides and not context.copy_command(BASELINE):
+        print("database: skipping the baseline, which has no replicate --managed", file=sys.stderr)
         context = dataclasses.replace(context, sides=[side for side in context.sides if side != BASELINE])
 
     size = ROWS * context.scale
-    # The size is fixed after the first warm-up, so that all sides get the same rows.
+    # The size is fixed after the first warm-up, so that the sides get the same rows.
     is_size_fixed = False
 
     def measure(side: str, name: str) -> Sample:
         nonlocal size, is_size_fixed
-        rows = math.ceil(size / scenario.CHANGES) * scenario.CHANGES
-        binary = context.binaries.get(side, context.node)
-        bench = sides.Bench(binary, rows, [], [], context.work, context.broker, source, target)
+        # The enlarged table would take Java a quarter of an hour in each round.
+        side_size = ROWS * context.scale if side == JAVA else size
+        rows = math.ceil(side_size / scenario.CHANGES) * scenario.CHANGES
+        binary, command = context.binary(side), context.copy_command(side)
+        bench = sides.Bench(binary, rows, [], [], context.work, context.broker, source, target, command)
 
         cpu_before = process_cpu(workers[side]) if side in workers else None
         samples = scenario.run_pipeline(bench, NODE if side == BASELINE else side, name, workers.get(side))
@@ -52,8 +53,3 @@ def copy(context: Context) -> Iterator[Workload]:
     with scenario.servers() as (source, target), context.workers("database", {}, sides.JAVA_PLUGINS) as workers:
         subscription = [SUBSCRIPTION] if SUBSCRIPTION in context.database_sides else []
         yield Workload(context.sides + subscription, measure, WARM_UPS_MAX)
-
-
-def can_replicate(binary: str) -> bool:
-    usage = subprocess.run([binary, "--help"], check=True, capture_output=True, text=True).stdout
-    return any(line.split()[:1] == ["replicate"] for line in usage.splitlines())

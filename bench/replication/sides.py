@@ -30,6 +30,8 @@ class Bench:
     broker: Broker
     source: Postgres
     target: Postgres
+    # The subcommand that creates a copy.
+    command: tuple[str, ...] = ("replicate",)
 
 
 @dataclass
@@ -67,13 +69,13 @@ def subscription(
 def node(bench: Bench, name: str, worker: Worker | None) -> Iterator[Pipeline]:
     assert worker is not None
 
-    command = [bench.node, "replicate", url(bench.source), url(bench.target), f"--name={name}", "--yes", "--wait=0"]
+    command = [bench.node, *bench.command, url(bench.source), url(bench.target), f"--name={name}", "--yes", "--wait=0"]
     command += [f"--url=http://127.0.0.1:{worker.port}", *bench.replicate_options]
 
     def start() -> None:
         done = subprocess.run(command, check=False, stdin=subprocess.DEVNULL, capture_output=True, text=True)
         if done.returncode != 0:
-            raise RuntimeError(f"replicate failed: {done.stdout}{done.stderr}")
+            raise RuntimeError(f"{bench.command[0]} failed: {done.stdout}{done.stderr}")
 
     yield on_worker(worker, name, start)
 
