@@ -162,14 +162,7 @@ impl Dialect {
         array_params: &[ArrayParam],
     ) -> String {
         let table = self.quote_table(target.table);
-        let numbered = || array_params.iter().enumerate().map(|(index, param)| (index + 1, param));
-        let arrays: Vec<String> =
-            numbered().map(|(n, param)| format!("unnest(${n}::{}[])", param.element_type)).collect();
-        let names: Vec<String> = numbered().map(|(n, _)| format!("c{n}")).collect();
-        // Calling `unnest` in the `FROM` clause is slower, because the server materializes the rows before reading
-        // them.
-        let rows = format!("(SELECT {}) AS r({})", arrays.join(","), names.join(","));
-        let values: Vec<String> = numbered().map(|(n, param)| format!("r.c{n}::{}", param.column_type)).collect();
+        let (rows, values) = unnest(array_params);
         let equals = |names: &[String], values: &[String], qualifier: &str, separator: &str| {
             let pairs =
                 names.iter().zip(values).map(|(name, value)| format!("{qualifier}{}={value}", self.quote(name)));
@@ -228,6 +221,37 @@ impl Dialect {
             }
         }
     }
+
+    /// Returns the PostgreSQL statement that deletes one row with the same text for each row of its array parameters.
+    /// Unlike [`WriteAction::DeleteOne`], it scans the table once for all rows, and misses reformatted values.
+    pub(crate) fn delete_identical(&self, target: StatementTarget<'_>, array_params: &[ArrayParam]) -> String {
+        let table = self.quote_table(target.table);
+        let (rows, values) = unnest(array_params);
+        let columns: Vec<String> = target.keys.iter().map(|name| format!("t.{}", self.quote(name))).collect();
+
+        let wanted = format!("SELECT ROW({})::text, count(*) FROM {rows} GROUP BY 1", values.join(","));
+        let found = format!(
+            "SELECT t.tableoid, t.ctid, row_number() OVER (PARTITION BY w.form) <= w.copies FROM {table} AS t \
+             JOIN ({wanted}) AS w(form, copies) ON ROW({})::text = w.form",
+            columns.join(",")
+        );
+        format!(
+            "DELETE FROM {table} AS d USING ({found}) AS f(table_id, row_id, is_wanted) \
+             WHERE f.is_wanted AND d.tableoid = f.table_id AND d.ctid = f.row_id"
+        )
+    }
+}
+
+/// Returns a `FROM` item with the rows of the array parameters, and an expression for each of its columns.
+fn unnest(array_params: &[ArrayParam]) -> (String, Vec<String>) {
+    let numbered = || array_params.iter().enumerate().map(|(index, param)| (index + 1, param));
+    let arrays: Vec<String> = numbered().map(|(n, param)| format!("unnest(${n}::{}[])", param.element_type)).collect();
+    let names: Vec<String> = numbered().map(|(n, _)| format!("c{n}")).collect();
+
+    // Calling `unnest` in the `FROM` clause is slower, because the server materializes the rows before reading them.
+    let rows = format!("(SELECT {}) AS r({})", arrays.join(","), names.join(","));
+    let values = numbered().map(|(n, param)| format!("r.c{n}::{}", param.column_type)).collect();
+    (rows, values)
 }
 
 /// Returns placeholder tuples such as `(?,?),(?,?)`.

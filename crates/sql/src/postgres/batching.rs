@@ -57,6 +57,9 @@ pub(super) enum Batching {
     Merged,
     /// All rows in record order, with a new statement whenever a key repeats.
     Ordered,
+    /// All deletes from a table without a key go into one statement. If that misses a row, the transaction is repeated
+    /// with [`Batching::PerRow`].
+    Joined,
     /// One statement per row.
     PerRow,
 }
@@ -75,8 +78,7 @@ impl SideEffects {
     fn batching(&self, action: WriteAction, is_written: impl Fn(&String) -> bool) -> Batching {
         let events = match action {
             WriteAction::Insert => ON_INSERT,
-            WriteAction::Delete => ON_DELETE,
-            WriteAction::DeleteOne => return Batching::PerRow,
+            WriteAction::Delete | WriteAction::DeleteOne => ON_DELETE,
             // An update that moves a row to another partition fires insert triggers.
             WriteAction::Upsert | WriteAction::Update => ON_INSERT | ON_UPDATE,
         };
@@ -90,7 +92,8 @@ impl SideEffects {
             WriteAction::Upsert if has_triggers || !self.sequential_columns.iter().all(is_written) => Batching::Ordered,
             // Multi-row updates and deletes are joins, so the query planner would decide the order in which the
             // triggers fire.
-            WriteAction::Update | WriteAction::Delete if has_triggers => Batching::PerRow,
+            WriteAction::Update | WriteAction::Delete | WriteAction::DeleteOne if has_triggers => Batching::PerRow,
+            WriteAction::DeleteOne => Batching::Joined,
             _ => Batching::Merged,
         }
     }
@@ -230,6 +233,16 @@ mod tests {
 
         assert_eq!(lookups(true, &writes), ["a", "b", "", "ab", "", "bc"]);
         assert_eq!(lookups(false, &writes), ["a", "b", "", "a", "b", "c"]);
+    }
+
+    #[test]
+    fn deletes_without_a_key_are_joined_unless_something_observes_them() {
+        let batching = |effects: SideEffects| effects.batching(WriteAction::DeleteOne, |_| true);
+        let trigger = |trigger_type| SideEffects { trigger_types: vec![trigger_type], ..SideEffects::default() };
+
+        assert_eq!(batching(trigger(ON_INSERT)), Batching::Joined);
+        assert_eq!(batching(trigger(BEFORE_EACH_ROW | ON_DELETE)), PerRow);
+        assert_eq!(batching(SideEffects { is_opaque: true, ..SideEffects::default() }), PerRow);
     }
 
     #[test]

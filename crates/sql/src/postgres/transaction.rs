@@ -7,7 +7,7 @@ use super::copy::{CopyFailure, CopyRequest};
 use super::params::ColumnArray;
 use super::session::{self, Pipeline};
 use super::statement_cache::{Lookup, StatementCache};
-use super::write::PreparedWrite;
+use super::write::{PreparedWrite, RequiredRows};
 use crate::write::TransactionEnd;
 
 /// Trades round trips against work for the server.
@@ -50,6 +50,8 @@ pub(super) enum Failure {
     Copy(usize, CopyFailure),
     /// A checked write has changed no row.
     MissingRow,
+    /// A joined delete has not found all of its rows.
+    IncompleteJoin,
 }
 
 /// Owns its data, so that it can run on another tokio task. The first step begins the transaction.
@@ -90,7 +92,8 @@ struct StepSender<'a> {
 
 impl<'a> StepSender<'a> {
     async fn send_all(&mut self, steps: &'a mut [Step]) -> Result<(), Failure> {
-        let has_checks = steps.iter().any(|step| matches!(step, Step::Execute(_, write) if write.is_checked));
+        let has_checks =
+            steps.iter().any(|step| matches!(step, Step::Execute(_, write) if write.required_rows.is_some()));
 
         for step in steps {
             self.send(step).await?;
@@ -196,9 +199,11 @@ impl<'a> StepSender<'a> {
 
 /// Checks the response to one execution, which has the number of changed rows.
 fn check(stage: Stage, write: &PreparedWrite, response: Result<u64, Error>) -> Result<(), Failure> {
-    match response {
-        Ok(0) if write.is_checked => Err(Failure::MissingRow),
-        Ok(_) => Ok(()),
-        Err(error) => Err(Failure::Request(stage, error)),
+    let changed_rows = response.map_err(|error| Failure::Request(stage, error))?;
+
+    match write.required_rows {
+        Some(RequiredRows::One) if changed_rows == 0 => Err(Failure::MissingRow),
+        Some(RequiredRows::Joined(rows)) if changed_rows != rows => Err(Failure::IncompleteJoin),
+        _ => Ok(()),
     }
 }

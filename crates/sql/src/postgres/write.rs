@@ -28,18 +28,29 @@ use crate::write::{Prelude, TransactionEnd, Write, WriteAction, missing_row_erro
 /// With the default `random_page_cost`, the planner reads a table of a million rows in full to find a few thousand keys.
 const RANDOM_PAGE_COST: &str = "'0.2'";
 
+/// The number of deletes from which saving their scans is worth a round trip.
+const JOINED_ROWS_MIN: usize = 16;
+
 /// A statement with its parameters.
 pub(super) struct PreparedWrite {
     pub sql: String,
     pub types: Vec<Type>,
     /// The parameters of each execution, one array per column.
     pub executions: Vec<Vec<ColumnArray>>,
-    /// Whether each execution has to change a row.
-    pub is_checked: bool,
+    /// How many rows each execution has to change.
+    pub required_rows: Option<RequiredRows>,
     /// Whether later transactions are likely to have the same statement, and can use the same plan.
     pub is_reusable: bool,
     /// Whether values are cast to a type that may lose precision.
     may_round: bool,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum RequiredRows {
+    /// The delete has to find its row in a [checked table](crate::write::Guard::checked_tables).
+    One,
+    /// The statement has to find all rows of a [`Batching::Joined`].
+    Joined(u64),
 }
 
 impl PreparedWrite {
@@ -47,7 +58,7 @@ impl PreparedWrite {
     pub fn once(sql: String, arrays: Vec<ColumnArray>, is_reusable: bool) -> PreparedWrite {
         let types = arrays.iter().map(|array| array.element.array_type()).collect();
 
-        PreparedWrite { sql, types, executions: vec![arrays], is_checked: false, is_reusable, may_round: false }
+        PreparedWrite { sql, types, executions: vec![arrays], required_rows: None, is_reusable, may_round: false }
     }
 }
 
@@ -68,7 +79,7 @@ impl Connection {
         self.write_transaction(Some(prelude), writes, TransactionEnd::Commit).await
     }
 
-    /// Runs the transaction. If a copy does not work, runs it again without any.
+    /// Runs the transaction. If a copy or a joined delete does not work, runs it again without any.
     async fn write_transaction(
         &mut self,
         prelude: Option<&Prelude>,
@@ -81,7 +92,13 @@ impl Connection {
         }
         self.statements.clear_if_old(Instant::now());
 
-        let batchings = self.planner.plan(&self.client, &self.settings, writes).await?;
+        let mut batchings = self.planner.plan(&self.client, &self.settings, writes).await?;
+        for (batching, write) in batchings.iter_mut().zip(writes) {
+            if *batching == Batching::Joined && !is_worth_joining(write, prelude) {
+                *batching = Batching::PerRow;
+            }
+        }
+
         let limits = if prelude.is_some() { PipelineLimits::DEEP } else { PipelineLimits::SHALLOW };
 
         let mut may_copy = end == TransactionEnd::Commit && (prelude.is_some() || writes.len() == 1);
@@ -106,6 +123,10 @@ impl Connection {
                     return Err(self.handle_error(stage, &error, prelude, writes).await);
                 }
                 Some(Failure::MissingRow) => return Err(missing_row_error()),
+                Some(Failure::IncompleteJoin) => {
+                    batchings.iter_mut().filter(|it| **it == Batching::Joined).for_each(|it| *it = Batching::PerRow);
+                    continue;
+                }
                 Some(Failure::Copy(_, CopyFailure::InvalidValue)) => {}
                 Some(Failure::Copy(index, CopyFailure::Unsupported)) => suspect_table = Some(writes[index].table),
                 Some(Failure::Copy(index, CopyFailure::Rejected(error))) => {
@@ -153,7 +174,9 @@ impl Connection {
 
             for part in write.split_case_conflicts() {
                 let mut prepared = self.prepare_write(&part, *batching).await?;
-                prepared.is_checked = prelude.is_some_and(|prelude| prelude.checks(write));
+                if prelude.is_some_and(|prelude| prelude.checks(write)) {
+                    prepared.required_rows.get_or_insert(RequiredRows::One);
+                }
 
                 steps.push(Step::Execute(Stage::Write(index), prepared));
             }
@@ -231,6 +254,11 @@ impl Connection {
     }
 }
 
+/// The commit has to wait for the row count of a joined delete. In a checked table, it does so for any delete.
+fn is_worth_joining(write: &Write<'_>, prelude: Option<&Prelude>) -> bool {
+    write.rows().len() >= JOINED_ROWS_MIN || prelude.is_some_and(|prelude| prelude.checks(write))
+}
+
 fn is_about_statement_name(error: &Error) -> bool {
     matches!(error.code(), Some(&SqlState::INVALID_SQL_STATEMENT_NAME | &SqlState::DUPLICATE_PSTATEMENT))
 }
@@ -285,7 +313,11 @@ pub(super) fn prepare(write: &Write<'_>, batching: Batching, settings: &Settings
         });
         arrays.push(array);
     }
-    let sql = settings.dialect().write_arrays(write.action, write.target(), &array_params);
+    let sql = match batching {
+        Batching::Joined => settings.dialect().delete_identical(write.target(), &array_params),
+        _ => settings.dialect().write_arrays(write.action, write.target(), &array_params),
+    };
+    let required_rows = (batching == Batching::Joined).then_some(RequiredRows::Joined(rows.len() as u64));
     let mut column_arrays = columns.iter().map(|column| &*column.base_type).zip(&arrays);
     let may_round = column_arrays.any(|(base_type, array)| {
         ROUNDING_TYPES.contains(&base_type) && ElementType::native(base_type) != Some(array.element)
@@ -295,13 +327,13 @@ pub(super) fn prepare(write: &Write<'_>, batching: Batching, settings: &Settings
         arrays.iter().enumerate().map(|(index, array)| array.subset(rows.iter().map(|row| row[index]), zone)).collect()
     };
     let executions = match batching {
-        Batching::Merged => vec![arrays],
+        Batching::Merged | Batching::Joined => vec![arrays],
         Batching::Ordered => write.runs_of_distinct_keys().iter().map(|run| arrays_for(run)).collect::<Result<_>>()?,
         Batching::PerRow => rows.chunks(1).map(arrays_for).collect::<Result<_>>()?,
     };
     // The other statements are joins, whose best plan depends on the number of rows and the size of the table.
     let is_reusable = matches!(write.action, WriteAction::Insert | WriteAction::Upsert);
-    Ok(PreparedWrite { sql, types, executions, is_checked: false, is_reusable, may_round })
+    Ok(PreparedWrite { sql, types, executions, required_rows, is_reusable, may_round })
 }
 
 /// Returns the chain of casts for a column's values. The server rejects a direct cast of `12.5` from text to an

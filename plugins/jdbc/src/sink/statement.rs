@@ -6,7 +6,7 @@ use std::sync::Arc;
 use connect_api::Value;
 use connect_sql::table::TableDetails;
 use connect_sql::write::{Prelude, TransactionEnd};
-use connect_sql::{Database, Product, Result, Table, Write, WriteAction};
+use connect_sql::{Database, Product, Result, Table, TableName, Write, WriteAction};
 
 use super::cells::Binding;
 use super::layout::ColumnField;
@@ -33,6 +33,8 @@ pub(super) struct StatementRows<'a> {
     replaces: bool,
     /// Whether an upsert is tried as a plain insert.
     inserts: bool,
+    /// Whether [`gather_deletes`] may move the statement.
+    may_move: bool,
 }
 
 impl<'a> StatementRows<'a> {
@@ -72,6 +74,7 @@ impl<'a> StatementRows<'a> {
             replaced_nul: None,
             replaces: false,
             inserts: false,
+            may_move: false,
         };
         rows.converted = rows.convert(product, change.origin.is_some())?;
 
@@ -192,6 +195,16 @@ impl<'a> StatementRows<'a> {
         std::mem::take(&mut self.inserts)
     }
 
+    /// Lets a statement for a table without a key change places with its neighbours, unless the table would notice.
+    pub fn allow_moving(&mut self, details: &TableDetails) {
+        self.may_move = details.unique_keys.is_empty() && !details.fires_triggers;
+    }
+
+    /// Undoes [`Self::allow_moving`]. Returns whether that can change the order of the statements.
+    pub fn keep_order(&mut self) -> bool {
+        std::mem::take(&mut self.may_move) && self.action == WriteAction::DeleteOne
+    }
+
     /// Writes an upsert of several rows as a delete and an insert, so that they can exchange unique values.
     pub fn allow_swaps(&mut self) {
         self.replaces |= self.action == WriteAction::Upsert && self.values.len() > self.columns.len();
@@ -213,25 +226,76 @@ pub(super) enum Frame<'a> {
     Guarded(&'a Prelude, &'a [Write<'a>]),
 }
 
+/// A write, and the statement that has its table and columns.
+struct Part<'a> {
+    statement: &'a StatementRows<'a>,
+    action: WriteAction,
+    values: Cow<'a, [&'a Value]>,
+}
+
+impl Part<'_> {
+    fn can_merge(&self, other: &Part<'_>) -> bool {
+        self.action == other.action && self.statement.columns == other.statement.columns
+    }
+}
+
+/// Moves the deletes from a table without a key behind its inserts, so that the target scans it once for all of them.
+/// Each update of such a table is a delete and an insert. The result is the same if every delete finds its row, which
+/// holds for the `checked_tables`.
+fn gather_deletes<'a>(parts: Vec<Part<'a>>, checked_tables: &[TableName]) -> Vec<Part<'a>> {
+    let can_move = |part: &Part<'_>| part.statement.may_move && checked_tables.contains(&part.statement.table.name);
+
+    let mut gathered: Vec<Part<'a>> = Vec::with_capacity(parts.len());
+    let mut parts = parts.into_iter().peekable();
+
+    while let Some(first) = parts.next() {
+        if first.action != WriteAction::DeleteOne || !can_move(&first) {
+            gathered.push(first);
+            continue;
+        }
+
+        let table = &first.statement.table.name;
+        let is_neighbour = |part: &Part<'_>| part.statement.table.name == *table && can_move(part);
+
+        let (mut inserts, mut deletes) = (Vec::new(), vec![first]);
+        while let Some(part) = parts.next_if(is_neighbour) {
+            let group = if part.action == WriteAction::DeleteOne { &mut deletes } else { &mut inserts };
+
+            match group.last_mut().filter(|last| last.can_merge(&part)) {
+                Some(last) => last.values.to_mut().extend_from_slice(&part.values),
+                None => group.push(part),
+            }
+        }
+
+        gathered.append(&mut inserts);
+        gathered.append(&mut deletes);
+    }
+    gathered
+}
+
 /// Runs statements in one transaction.
 pub(super) async fn run_all(database: &Database, statements: &[StatementRows<'_>], frame: Frame<'_>) -> Result<()> {
     let values: Vec<Cow<'_, [&Value]>> = statements.iter().map(StatementRows::values).collect();
 
-    let mut parts: Vec<(&StatementRows<'_>, WriteAction, Cow<'_, [&Value]>)> = vec![];
+    let mut parts = vec![];
     for (statement, values) in statements.iter().zip(&values) {
         if statement.replaces {
             let rows = statement.as_write(WriteAction::Upsert, values).last_row_per_key();
             let keys = rows.iter().flat_map(|row| &row[..statement.key_count]).copied().collect();
 
-            parts.push((statement, WriteAction::Delete, Cow::Owned(keys)));
-            parts.push((statement, WriteAction::Insert, Cow::Owned(rows.concat())));
+            parts.push(Part { statement, action: WriteAction::Delete, values: Cow::Owned(keys) });
+            parts.push(Part { statement, action: WriteAction::Insert, values: Cow::Owned(rows.concat()) });
         } else {
             let action = if statement.inserts { WriteAction::Insert } else { statement.action };
-            parts.push((statement, action, Cow::Borrowed(&values[..])));
+            parts.push(Part { statement, action, values: Cow::Borrowed(&values[..]) });
         }
     }
 
-    let writes: Vec<Write<'_>> = parts.iter().map(|(rows, action, values)| rows.as_write(*action, values)).collect();
+    if let Frame::Guarded(Prelude { guard: Some(guard), .. }, _) = frame {
+        parts = gather_deletes(parts, &guard.checked_tables);
+    }
+
+    let writes: Vec<Write<'_>> = parts.iter().map(|part| part.statement.as_write(part.action, &part.values)).collect();
     match frame {
         Frame::Plain(end) => database.write_transaction(&writes, end).await,
         Frame::Guarded(prelude, further) => database.write_after(prelude, &[&writes, further].concat()).await,

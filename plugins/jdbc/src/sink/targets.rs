@@ -75,14 +75,17 @@ fn non_empty(positions: &[usize]) -> Option<&[usize]> {
 impl SinkTarget {
     /// Returns the action for the rows, given the action for `insert.mode`.
     pub fn action(&self, configured: WriteAction) -> WriteAction {
-        let is_keyless = self.change.origin.is_some() && self.layout.key_count() == 0;
-
-        match (self.is_delete, is_keyless) {
+        match (self.is_delete, self.is_keyless_change()) {
             (true, true) => WriteAction::DeleteOne,
             (true, false) => WriteAction::Delete,
             (false, true) => WriteAction::Insert,
             (false, false) => configured,
         }
+    }
+
+    /// Returns whether the rows are replicated from a table without a key.
+    pub fn is_keyless_change(&self) -> bool {
+        self.change.origin.is_some() && self.layout.key_count() == 0
     }
 
     /// See [`Origin::MySql`].

@@ -176,7 +176,7 @@ impl BatchWriter {
         Box::pin(run_all(&self.database, statements, frame)).await
     }
 
-    /// Commits statements. Falls back to upserts if the rows that seemed new are rejected.
+    /// Commits statements. If they are rejected, falls back to upserts for rows that seemed new, and to record order.
     async fn commit(&mut self, statements: &mut [StatementRows<'_>], frame: Frame<'_>) -> Result<()> {
         loop {
             let result = Box::pin(run_all(&self.database, statements, frame)).await;
@@ -186,6 +186,8 @@ impl BatchWriter {
 
             let mut has_changed = false;
             for statement in statements.iter_mut() {
+                has_changed |= statement.keep_order();
+
                 if statement.expect_existing_rows() {
                     self.failed_inserts.insert(statement.table.name.clone(), Instant::now());
                     has_changed = true;
@@ -278,6 +280,10 @@ impl BatchWriter {
         let are_new = run.len() >= NEW_ROWS_MIN && run.clone().all(|row| batch.rows.is_new(row));
         if are_new && product == Product::Postgres && !self.failed_inserts.contains_key(&rows.table.name) {
             rows.expect_new_rows();
+        }
+
+        if product == Product::Postgres && transaction.is_guarded && target.is_keyless_change() {
+            rows.allow_moving(self.tables.details(&target.table));
         }
 
         self.reports.check_rows(batch, run, &rows, product);

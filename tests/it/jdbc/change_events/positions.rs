@@ -2,6 +2,7 @@
 
 mod checks;
 mod histories;
+mod keyless;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
