@@ -160,6 +160,11 @@ impl ExistingPublication {
     }
 }
 
+/// Reads a row of [`PUBLICATION`].
+fn read_operations(row: &tokio_postgres::Row) -> connect_sql::Result<Operations> {
+    Ok(Operations([get(row, 1)?, get(row, 2)?, get(row, 3)?, get(row, 4)?]))
+}
+
 impl AutocreateMode {
     pub fn from_setting(word: &str) -> Option<AutocreateMode> {
         Some(match word.to_ascii_lowercase().as_str() {
@@ -198,7 +203,7 @@ impl Publication {
         let schemas = if has_schemas { session.query(SCHEMAS, &[(&name, Type::TEXT)]).await? } else { vec![] };
         Ok(Some(ExistingPublication {
             has_all_tables: get(row, 0)?,
-            operations: Operations([get(row, 1)?, get(row, 2)?, get(row, 3)?, get(row, 4)?]),
+            operations: read_operations(row)?,
             is_limited: get::<Option<&str>>(row, 5)? == Some(LIMITED_COMMENT),
             is_private: get::<Option<&str>>(row, 5)? == Some(PRIVATE_COMMENT),
             schemas: schemas.iter().map(|row| get(row, 0)).collect::<connect_sql::Result<_>>()?,
@@ -207,6 +212,13 @@ impl Publication {
             has_generated_columns: get(row, 7)?,
             split: SplitPublications::find(session, name).await?,
         }))
+    }
+
+    /// Looks up the operations of the publication, without listing its tables. Returns `None` if it does not exist.
+    pub async fn published_operations(&self, session: &SqlSession) -> connect_sql::Result<Option<Operations>> {
+        let rows = session.query(PUBLICATION, &[(&self.name, Type::TEXT)]).await?;
+
+        rows.first().map(read_operations).transpose()
     }
 
     /// Returns whether the settings ask for a publication that belongs to one copy and holds only safe tables.

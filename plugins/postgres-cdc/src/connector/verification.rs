@@ -111,8 +111,8 @@ impl SourceDatabase {
         let skipped =
             Operations::matching(|code| mode == SnapshotMode::InitialOnly || self.settings.events.skipped.has(code));
 
-        let publication = self.settings.publication.find(session).await?;
-        let published = publication.map_or(Operations([true; 4]), |publication| publication.operations);
+        let published = self.settings.publication.published_operations(session).await?;
+        let published = published.unwrap_or(Operations([true; 4]));
         let Operations([inserts, updates, deletes, _]) = published.without(skipped);
 
         let intended = [
