@@ -17,6 +17,7 @@ use crate::connector::{NULL_REMEDY, PLUGIN, open_mover, split_publication_names,
 
 const SOCKET: &str = "database.unix.socket";
 const AUTOMATIC_IDENTITIES: &str = "replica.identity.automatic";
+const PREFER_KEYS: &str = "replica.identity.prefer.key";
 const EXACT_VALUES: &str = "exact.values";
 const REPLACE_SLOT: &str = "slot.replace.automatic";
 pub(crate) const SKIP_NULLABLE_KEYS: &str = "message.key.skip.nullable.indexes";
@@ -56,7 +57,9 @@ impl CopyConnector for PostgresSource {
 
     fn preset(&self) -> Option<Preset> {
         // The task converts rows about as fast as one session sends them, and each session has its buffers.
-        Some(Preset::source().with_defaults(&[("snapshot.max.threads", "2")]))
+        let sessions = ("snapshot.max.threads", "2");
+
+        Some(Preset::source().with_defaults(&[sessions, (PREFER_KEYS, "true")]))
     }
 
     fn is_managed(&self, config: &Props) -> bool {

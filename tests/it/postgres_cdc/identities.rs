@@ -127,6 +127,69 @@ async fn table_with_a_key_is_copied_while_a_reader_delays_its_identity() {
     db.tear_down(source).await;
 }
 
+/// Starts a source that prefers keys.
+async fn start_with_keys(db: &CdcDatabase) -> Runner {
+    let settings = [AUTOMATIC, &[("replica.identity.prefer.key", "true")]].concat();
+    let mut source = db.start_source(&db.copy_settings(&settings), &MemoryOffsets::default()).await;
+
+    poll_until(&mut source, is_streaming).await;
+    source
+}
+
+/// Stores a value that does not compress, and lets the server's statistics show it.
+async fn insert_document(db: &CdcDatabase, table: &str, bytes: usize) {
+    let body = format!("string_agg(md5(g::text), '') FROM generate_series(1, {}) g", bytes / 32);
+
+    db.run(&[&format!("INSERT INTO {table} SELECT 1, 0, {body}"), "SELECT pg_stat_force_next_flush()"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn update_beside_a_large_value_writes_little_wal_from_postgres_15() {
+    let db = CdcDatabase::new(&[
+        ORDERS,
+        "CREATE TABLE long (id int PRIMARY KEY, views int, body text); \
+         CREATE TABLE longer (id int NOT NULL UNIQUE, views int, body text)",
+    ])
+    .await;
+    insert_document(&db, "long", 50_000).await;
+    insert_document(&db, "longer", 500_000).await;
+
+    let mut source = start_with_keys(&db).await;
+    await_identities(&db, &mut source, "long:d longer:i orders:f").await;
+
+    db.run(&["CREATE FUNCTION wal_bytes(statement text) RETURNS int LANGUAGE plpgsql AS $$ DECLARE plan json; \
+              BEGIN EXECUTE 'EXPLAIN (ANALYZE, WAL, FORMAT JSON) ' || statement INTO plan; \
+              RETURN plan -> 0 -> 'Plan' ->> 'WAL Bytes'; END $$"])
+        .await;
+    for table in ["long", "longer"] {
+        await_state(&mut source, &format!("public.{table}"), TableState::Streaming).await;
+
+        // The limit leaves room for the image of a page after a checkpoint.
+        let bytes = db.query_string(&format!("SELECT wal_bytes('UPDATE {table} SET views = 1')::text")).await;
+        assert!(bytes.parse::<u32>().unwrap() < 10_000, "{table}: {bytes}");
+    }
+    db.tear_down(source).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn full_is_taken_back_after_a_large_value_unless_needed_from_postgres_15() {
+    let db = CdcDatabase::new(&[
+        "CREATE TABLE pages (id int PRIMARY KEY, views int, body text); CREATE TABLE keyless (LIKE pages); \
+         CREATE TABLE chosen (LIKE pages INCLUDING ALL); CREATE TABLE shared (LIKE pages INCLUDING ALL); \
+         ALTER TABLE chosen REPLICA IDENTITY FULL; CREATE PUBLICATION other FOR TABLE shared",
+    ])
+    .await;
+
+    let mut source = start_with_keys(&db).await;
+    await_identities(&db, &mut source, "chosen:f keyless:f pages:f shared:f").await;
+
+    for table in ["chosen", "keyless", "shared", "pages"] {
+        insert_document(&db, table, 50_000).await;
+    }
+    await_identities(&db, &mut source, "chosen:f keyless:f pages:d shared:f").await;
+    db.tear_down(source).await;
+}
+
 #[cfg(feature = "slow-tests")]
 mod slow {
     use super::*;

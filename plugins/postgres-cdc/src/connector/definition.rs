@@ -33,6 +33,7 @@ pub(super) const PUBLICATION_AUTOCREATE_MODE: &str = "publication.autocreate.mod
 pub(super) const PUBLICATION_SKIP_KEYLESS_TABLES: &str = "publication.skip.keyless.tables";
 pub(super) const PUBLISH_VIA_PARTITION_ROOT: &str = "publish.via.partition.root";
 pub(super) const REPLICA_IDENTITY_AUTOMATIC: &str = "replica.identity.automatic";
+pub(super) const REPLICA_IDENTITY_PREFER_KEY: &str = "replica.identity.prefer.key";
 pub(super) const REPLICA_IDENTITY_AUTOSET_VALUES: &str = "replica.identity.autoset.values";
 pub(super) const STATUS_UPDATE_INTERVAL_MS: &str = "status.update.interval.ms";
 pub(super) const LSN_FLUSH_MODE: &str = "lsn.flush.mode";
@@ -239,6 +240,14 @@ fn slot() -> Vec<ConfigKey> {
             Medium,
             "Whether to set REPLICA IDENTITY FULL on each captured table where that is safe, so that it needs no \
              primary key. Updates and deletes then write more WAL.",
+        )
+        .default_value(false),
+        key(
+            REPLICA_IDENTITY_PREFER_KEY,
+            Type::Boolean,
+            Medium,
+            "Whether replica.identity.automatic leaves a key as the identity of a table that has large values or \
+             another owner. With FULL, each update would write those values to the WAL.",
         )
         .default_value(false),
         list(

@@ -5,16 +5,18 @@
 
 use connect_sql::Result;
 
+use super::publication::Publication;
 use super::session::{SqlSession, get};
 use super::structure::FIRST_USER_OID;
+use super::watch::has_large_values;
 
 /// A hash of the versions of the catalog rows that describe tables, types and publications.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct CatalogDigest(i64);
 
 impl CatalogDigest {
-    pub async fn load(session: &SqlSession) -> Result<CatalogDigest> {
-        let rows = session.query(&query(session.version()), &[]).await?;
+    pub async fn load(session: &SqlSession, publication: &Publication) -> Result<CatalogDigest> {
+        let rows = session.query(&query(session.version(), publication), &[]).await?;
         let hash = rows.first().map_or(Ok(0), |row| get(row, 0))?;
 
         Ok(CatalogDigest(hash))
@@ -23,7 +25,8 @@ impl CatalogDigest {
 
 /// Builds the query, which locks no table. Every change gives a catalog row another `xmin`, even one that undoes an
 /// earlier change. `VACUUM` and `ANALYZE` do not. Temporary tables are omitted, because they come and go all the time.
-fn query(version: u32) -> String {
+fn query(version: u32, publication: &Publication) -> String {
+    let has_large_values = has_large_values(publication);
     let published_schemas = match version {
         15.. => "UNION ALL SELECT concat(oid, xmin) FROM pg_catalog.pg_publication_namespace",
         _ => "",
@@ -31,7 +34,8 @@ fn query(version: u32) -> String {
 
     format!(
         "WITH relations AS (SELECT c.oid AS id, c.relkind IN ('i', 'I') AS is_index, \
-         concat(c.oid, c.xmin, pg_catalog.pg_has_role(c.relowner, 'USAGE')) AS state FROM pg_catalog.pg_class c \
+         concat(c.oid, c.xmin, pg_catalog.pg_has_role(c.relowner, 'USAGE'), {has_large_values}) AS state \
+         FROM pg_catalog.pg_class c \
          WHERE c.relkind IN ('r', 'p', 'f', 'c', 'i', 'I') AND c.relpersistence <> 't' AND c.oid >= {FIRST_USER_OID} \
          AND c.relnamespace <> 'pg_toast'::regnamespace), \
          tables AS (SELECT id FROM relations WHERE NOT is_index) \

@@ -100,6 +100,8 @@ pub(super) struct Publication {
     pub skips_keyless_tables: bool,
     /// `replica.identity.automatic`
     pub sets_identities: bool,
+    /// `replica.identity.prefer.key`
+    pub prefers_keys: bool,
     pub is_named_after_slot: bool,
     /// Whether the connector feeds a copy of the database, which `provide.table.definitions` indicates.
     pub is_for_copy: bool,
@@ -187,6 +189,7 @@ impl Publication {
             operations: Operations([true, true, true, false]),
             skips_keyless_tables: false,
             sets_identities: false,
+            prefers_keys: false,
             is_named_after_slot: false,
             is_for_copy: false,
             is_managed: false,

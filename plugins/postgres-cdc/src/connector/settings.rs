@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use connect_api::{ConfigValue, ConnectError, ParsedConfig, Props, Result};
+use connect_capture::definition::MESSAGE_KEY_COLUMNS;
 use connect_capture::{
     NamePatterns, RuleProblem, SkippedOperations, add_error, may_drop_records, mode, patterns, provides_positions,
     provides_shapes, tolerates_errors, writes_blocks,
@@ -16,11 +17,12 @@ use super::definition::{
     INCREMENTAL_SNAPSHOT_CHUNK_SIZE, INCREMENTAL_SNAPSHOT_WATERMARKING_STRATEGY, LSN_FLUSH_MODE, MAX_BATCH_SIZE,
     MAX_QUEUE_SIZE, MAX_QUEUE_SIZE_IN_BYTES, OFFSET_MISMATCH_STRATEGY, PROVIDE_TABLE_DEFINITIONS,
     PROVIDE_TRANSACTION_METADATA, PUBLICATION_AUTOCREATE_MODE, PUBLICATION_NAME, PUBLICATION_SKIP_KEYLESS_TABLES,
-    PUBLISH_VIA_PARTITION_ROOT, REPLICA_IDENTITY_AUTOMATIC, SIGNAL_DATA_COLLECTION, SIGNAL_ENABLED_CHANNELS,
-    SKIPPED_OPERATIONS, SLOT_DROP_ON_STOP, SLOT_FAILOVER, SLOT_FAILOVER_AUTOMATIC, SLOT_NAME, SLOT_REPLACE_AUTOMATIC,
-    SLOT_RETRY_DELAY_MS, SLOT_STREAM_PARAMS, SNAPSHOT_AUTOMATIC, SNAPSHOT_DELAY_MS, SNAPSHOT_INCLUDE_COLLECTION_LIST,
-    SNAPSHOT_LOCK_TIMEOUT_MS, SNAPSHOT_LOCKING_MODE, SNAPSHOT_MAX_THREADS, SNAPSHOT_MODE,
-    SNAPSHOT_SELECT_STATEMENT_OVERRIDES, SOURCE_CHANNEL, STATUS_UPDATE_INTERVAL_MS, STREAMING_DELAY_MS, definition,
+    PUBLISH_VIA_PARTITION_ROOT, REPLICA_IDENTITY_AUTOMATIC, REPLICA_IDENTITY_PREFER_KEY, SIGNAL_DATA_COLLECTION,
+    SIGNAL_ENABLED_CHANNELS, SKIPPED_OPERATIONS, SLOT_DROP_ON_STOP, SLOT_FAILOVER, SLOT_FAILOVER_AUTOMATIC, SLOT_NAME,
+    SLOT_REPLACE_AUTOMATIC, SLOT_RETRY_DELAY_MS, SLOT_STREAM_PARAMS, SNAPSHOT_AUTOMATIC, SNAPSHOT_DELAY_MS,
+    SNAPSHOT_INCLUDE_COLLECTION_LIST, SNAPSHOT_LOCK_TIMEOUT_MS, SNAPSHOT_LOCKING_MODE, SNAPSHOT_MAX_THREADS,
+    SNAPSHOT_MODE, SNAPSHOT_SELECT_STATEMENT_OVERRIDES, SOURCE_CHANNEL, STATUS_UPDATE_INTERVAL_MS, STREAMING_DELAY_MS,
+    definition,
 };
 use super::failover::FailoverSettings;
 use super::filter::{TableFilter, message_filter};
@@ -213,6 +215,9 @@ impl ConnectorSettings {
                 operations: needed_operations(&skipped, signals.as_ref()),
                 skips_keyless_tables: config.bool(PUBLICATION_SKIP_KEYLESS_TABLES),
                 sets_identities: config.bool(REPLICA_IDENTITY_AUTOMATIC),
+                // Only FULL has the old values of a key that the user has chosen.
+                prefers_keys: config.bool(REPLICA_IDENTITY_PREFER_KEY)
+                    && props.get(MESSAGE_KEY_COLUMNS).is_none_or(|columns| columns.trim().is_empty()),
                 is_named_after_slot: config.string(PUBLICATION_NAME) == config.string(SLOT_NAME),
                 is_for_copy: config.bool(PROVIDE_TABLE_DEFINITIONS),
                 is_managed: provides_shapes,

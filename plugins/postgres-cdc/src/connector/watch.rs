@@ -20,9 +20,9 @@ use connect_sql::ErrorReason;
 use tokio::time::Instant;
 
 use self::partial_rows::check_partial_rows;
-pub(super) use self::tables::{SelectedTable, assume_safe, list_tables};
+pub(super) use self::tables::{SelectedTable, assume_safe, has_large_values, list_tables};
 use super::filter::TableFilter;
-use super::identity::{IdentitySetter, LOCK_TIMEOUT_MS, needed_changes};
+use super::identity::{IdentitySetter, LOCK_TIMEOUT_MS, needed_changes, returns_to_keys};
 use super::incremental::qualified;
 use super::operations::Operations;
 use super::plan::SnapshotMode;
@@ -449,10 +449,13 @@ async fn set_identities(
     existing: Option<&ExistingPublication>,
     tables: &[SelectedTable],
 ) -> Result<bool> {
+    let reporter = opener.ledger.reporter();
+
     let mut changes = needed_changes(&opener.settings, existing, tables);
+    changes.extend(returns_to_keys(session, &reporter, &opener.settings, tables).await?);
     changes.retain(|change| opener.excluded_as(change.table).is_none());
 
-    setter.apply(session, &opener.ledger.reporter(), &changes).await
+    setter.apply(session, &reporter, &changes).await
 }
 
 fn awaited_identities(

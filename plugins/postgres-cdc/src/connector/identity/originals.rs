@@ -17,6 +17,8 @@ use super::{Identity, statement_list};
 use crate::connector::publication::Publication;
 use crate::connector::rule_check::SYSTEM_ID;
 use crate::connector::session::{SqlSession, get};
+use crate::connector::settings::ConnectorSettings;
+use crate::connector::split_publication_names;
 use crate::connector::watch::{SelectedTable, list_tables};
 
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -136,6 +138,47 @@ pub(super) async fn remember(
     }
 
     reporter.flush().await
+}
+
+/// Returns the changes that take `FULL` back from tables that have since stored large values. A table keeps it if a
+/// user has chosen it, or if the readers of another publication may rely on it.
+pub(in crate::connector) async fn returns_to_keys<'a>(
+    session: &SqlSession,
+    reporter: &TableReporter,
+    settings: &ConnectorSettings,
+    tables: &'a [SelectedTable],
+) -> Result<Vec<IdentityChange<'a>>> {
+    let publication = &settings.publication;
+    let is_candidate = |table: &&SelectedTable| {
+        let is_configured = settings.identities.identity_for(&table.name.0, &table.name.1).is_some();
+        let has_safe_full = table.current_identity == Identity::Full && table.has_usable_key;
+
+        table.is_full_expensive && has_safe_full && !is_configured
+    };
+
+    let mut candidates: Vec<&SelectedTable> = tables.iter().filter(is_candidate).collect();
+    if candidates.is_empty() || !(publication.sets_identities && publication.is_dedicated()) {
+        return Ok(vec![]);
+    }
+
+    let Originals { memos, .. } = Originals::load(session, &reporter.memos().await?).await?;
+    let has_assigned_full = |memo: &Memo| memo.original != Identity::Full && memo.assigned.contains(&Identity::Full);
+    candidates.retain(|table| memos.get(&table.oid).is_some_and(has_assigned_full));
+
+    let own_names = split_publication_names(&publication.name);
+    for row in session.query(PUBLICATIONS, &[]).await? {
+        let other = Publication { name: get(&row, 0)?, ..publication.clone() };
+        if candidates.is_empty() || other.name == publication.name || own_names.contains(&other.name) {
+            continue;
+        }
+
+        let listed = list_tables(session, &other).await?;
+        let published: HashSet<u32> = listed.iter().filter(|table| table.is_published).map(|table| table.oid).collect();
+        candidates.retain(|table| !table.with_ancestors().any(|oid| published.contains(&oid)));
+    }
+
+    let to_key = |table: &'a SelectedTable| Some(IdentityChange { table, identity: table.key_identity.clone()? });
+    Ok(candidates.into_iter().filter_map(to_key).collect())
 }
 
 /// Restores the original identities, except where a user has chosen another since, or a publication needs the present

@@ -1,7 +1,7 @@
 //! Chooses the replica identities for `replica.identity.automatic`.
 //!
 //! Even a table with a key gets `FULL`. A migration may drop the key and update the rows in one transaction, in which
-//! the connector cannot intervene.
+//! the connector cannot intervene. `replica.identity.prefer.key` gives that up where `FULL` is expensive or impossible.
 
 use std::collections::HashSet;
 
@@ -52,7 +52,8 @@ pub(in crate::connector) fn needed_changes<'a>(
     let mut changes = vec![];
     for table in tables.iter().filter(|table| table.with_ancestors().any(|oid| captured.contains(&oid))) {
         let configured = settings.identities.identity_for(&table.name.0, &table.name.1);
-        let identity = choose(table, configured).filter(|identity| *identity != table.current_identity);
+        let identity =
+            choose(table, configured, publication.prefers_keys).filter(|identity| *identity != table.current_identity);
 
         changes.extend(identity.map(|identity| IdentityChange { table, identity }));
     }
@@ -60,16 +61,34 @@ pub(in crate::connector) fn needed_changes<'a>(
 }
 
 /// Returns `None` if the table keeps the identity that it has.
-fn choose(table: &SelectedTable, configured: Option<&Identity>) -> Option<Identity> {
+fn choose(table: &SelectedTable, configured: Option<&Identity>, prefers_keys: bool) -> Option<Identity> {
     let allows_full = table.identity.allows_full();
     let uses_key = table.identity.index_has_stored_column.is_some();
 
     match configured {
         Some(identity) if allows_full || *identity != Identity::Full => Some(identity.clone()),
         _ if table.is_in_extension => None,
+        _ if prefers_keys && table.has_usable_key && (table.is_full_expensive || !table.is_owned) => None,
+        _ if table.is_full_expensive => table.key_identity.clone(),
         // With `FULL` on the root, the server would label the old key from a new partition as a complete row.
         _ if uses_key && (table.is_partitioned || !allows_full) => None,
         _ if allows_full => Some(Identity::Full),
         _ => table.key_identity.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn usable_key_is_enough_for_a_table_with_another_owner_only_if_keys_are_preferred() {
+        let mut table = SelectedTable::default();
+        table.has_usable_key = true;
+        assert_eq!(choose(&table, None, true), None);
+        assert_eq!(choose(&table, None, false), Some(Identity::Full));
+
+        table.is_owned = true;
+        assert_eq!(choose(&table, None, true), Some(Identity::Full));
     }
 }

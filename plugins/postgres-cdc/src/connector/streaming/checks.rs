@@ -97,7 +97,7 @@ impl StreamReader {
         let Some(session) = self.catalog() else { return Ok(()) };
 
         // No background check runs while rows are copied, so a digest would be of no use.
-        let digest = if self.is_copying(settings) { None } else { load_digest(session).await? };
+        let digest = if self.is_copying(settings) { None } else { load_digest(session, settings).await? };
 
         self.digests.on_begin(digest);
         self.processor.ledger().forget_changes();
@@ -110,8 +110,8 @@ impl StreamReader {
     }
 }
 
-async fn load_digest(session: &SqlSession) -> Result<Option<CatalogDigest>> {
-    match CatalogDigest::load(session).await {
+async fn load_digest(session: &SqlSession, settings: &ConnectorSettings) -> Result<Option<CatalogDigest>> {
+    match CatalogDigest::load(session, &settings.publication).await {
         Ok(digest) => Ok(Some(digest)),
         Err(error) if error.reason() == ErrorReason::Unreachable => Err(error.into()),
         Err(error) => {
@@ -123,7 +123,8 @@ async fn load_digest(session: &SqlSession) -> Result<Option<CatalogDigest>> {
 
 async fn compare(session: &SqlSession, opener: &SourceOpener, expected: CatalogDigest) -> Outcome {
     let must_alter_slot = opener.failover.check(session);
-    let responses = join4(must_alter_slot, CatalogDigest::load(session), current_snapshot(session), wal_end(session));
+    let digest = CatalogDigest::load(session, &opener.settings.publication);
+    let responses = join4(must_alter_slot, digest, current_snapshot(session), wal_end(session));
 
     match responses.await {
         (Ok(false), Ok(digest), Ok(snapshot), Ok(Some(wal_end))) if digest == expected => {

@@ -47,6 +47,8 @@ pub(in crate::connector) struct SelectedTable {
     pub is_in_parts: bool,
     /// Whether its present replica identity lets a copy follow its changes.
     pub has_usable_key: bool,
+    /// Whether it stores large values, and its key could be its identity. Set only for `replica.identity.prefer.key`.
+    pub is_full_expensive: bool,
     /// Whether the publication has a column list or a row filter for it.
     pub is_restricted: bool,
     /// Whether that column list omits a column of its primary key, or that row filter uses another column.
@@ -147,6 +149,15 @@ impl SelectedTable {
         self.identity_problem(publication, existing).or_else(foreign)
     }
 
+    /// Returns whether its key would be a usable identity. `root` is the highest table above it.
+    fn can_use_key(&self, root: Option<&SelectedTable>) -> bool {
+        let has_key_identity =
+            |root: &SelectedTable| root.has_primary_key() && root.current_identity == Identity::Default;
+        let is_restricted = root.unwrap_or(self).is_restricted;
+
+        self.key_identity.is_some() && root.is_none_or(has_key_identity) && !is_restricted
+    }
+
     /// `root` is the highest table above it, whose key its events have.
     fn is_identity_usable(&self, root: Option<&SelectedTable>) -> bool {
         self.identity.hazard().is_none()
@@ -166,6 +177,17 @@ const IS_RESTRICTED_BEYOND_KEY: &str = "\
     WHERE r.prpubid = (SELECT id FROM pub) AND r.prrelid = c.oid \
     AND CASE WHEN a.attnum = ANY((i.indkey::int2[])[0:i.indnkeyatts - 1]) THEN a.attnum <> ALL(r.prattrs) \
     ELSE strpos(r.prqual::text, ':varattno ' || a.attnum || ' ') > 0 END)";
+
+/// Returns the condition that the table `c` has stored a value outside of its row, if the connector needs to know. It
+/// relies on statistics, because reading the size would lock the table.
+pub(in crate::connector) fn has_large_values(publication: &Publication) -> &'static str {
+    if !publication.prefers_keys {
+        return "false";
+    }
+
+    "c.reltoastrelid <> 0 AND (pg_catalog.pg_stat_get_tuples_inserted(c.reltoastrelid) > 0 \
+     OR coalesce((SELECT t.relpages > 0 FROM pg_catalog.pg_class t WHERE t.oid = c.reltoastrelid), false))"
+}
 
 /// Builds the query for [`list_tables`]. It locks no table, and so sees all of them as of one moment.
 fn tables_query(version: u32, publication: &Publication) -> String {
@@ -187,12 +209,13 @@ fn tables_query(version: u32, publication: &Publication) -> String {
          WHERE d.refclassid = 'pg_catalog.pg_extension'::regclass AND d.classid = 'pg_catalog.pg_class'::regclass \
          AND d.deptype = 'e'), c.oid IN (SELECT id FROM withheld), \
          c.oid IN (SELECT r.prrelid FROM pg_catalog.pg_publication_rel r WHERE r.prpubid = (SELECT parts FROM split)), \
-         {is_restricted_beyond_key} \
+         {is_restricted_beyond_key}, {} \
          FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
          LEFT JOIN published p ON p.id = c.oid WHERE c.relkind IN ({kinds}) AND c.relpersistence = 'p' ORDER BY 2, 3",
         with_published(version),
         IdentityFacts::select_list(version, publication.is_dedicated()),
         Identity::select_list(version, publication.sets_identities || publication.is_for_copy),
+        has_large_values(publication),
     )
 }
 
@@ -230,6 +253,7 @@ pub(in crate::connector) async fn list_tables(
             is_withheld: get(row, 20)?,
             is_in_parts: get(row, 21)?,
             is_restricted_beyond_key: get(row, 22)?,
+            is_full_expensive: get(row, 23)?,
             ..SelectedTable::default()
         };
         table.hazard = table.identity.hazard().map(|hazard| (table.name.clone(), hazard));
@@ -263,7 +287,9 @@ fn link_partitions(tables: &mut [SelectedTable], parents: &HashMap<u32, u32>) {
         tables[index].ancestors = ancestors.clone().copied().collect();
 
         let root = ancestors.clone().last().and_then(|oid| indexes.get(oid)).map(|root| &tables[*root]);
+        let can_use_key = tables[index].can_use_key(root);
         tables[index].has_usable_key = tables[index].is_identity_usable(root);
+        tables[index].is_full_expensive &= can_use_key;
 
         let oid = tables[index].oid;
         let is_unowned_leaf = !tables[index].is_partitioned && !tables[index].is_owned && !tables[index].is_in_parts;
