@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use connect_api::Value;
 use parking_lot::Mutex;
 
 use crate::error::{ErrorReason, Result};
@@ -114,6 +115,17 @@ impl Connection {
             Connection::Postgres(connection) => Ok(connection.definitions(names).await),
             #[cfg(any(feature = "mysql", feature = "sqlite"))]
             _ => Ok(names.iter().map(|_| None).collect()),
+        }
+    }
+
+    /// Returns `None` if the product has no faster way than a select.
+    #[cfg_attr(not(feature = "postgres"), allow(unused_variables, clippy::unused_async))]
+    pub async fn fetch_plain(&mut self, sql: &str, params: &[&str]) -> Result<Option<Vec<Vec<Value>>>> {
+        match self {
+            #[cfg(feature = "postgres")]
+            Connection::Postgres(connection) => connection.fetch_plain(sql, params).await.map(Some),
+            #[cfg(any(feature = "mysql", feature = "sqlite"))]
+            _ => Ok(None),
         }
     }
 

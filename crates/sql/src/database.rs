@@ -3,10 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use connect_api::Value;
+
 use crate::connection::{Connection, IdleSlot};
 use crate::dialect::dml::StatementTarget;
 use crate::dialect::{Dialect, NewColumn, Product};
 use crate::error::{Result, SqlError};
+use crate::grants;
 use crate::health::{CONNECTING, outage, report_connecting};
 use crate::login::JDBC_LOGIN;
 use crate::rows::{Row, Rows, Select};
@@ -187,6 +190,18 @@ impl Database {
             all_rows.extend(batch);
         }
         Ok(all_rows)
+    }
+
+    /// Returns all rows of a small query whose columns are text, `bigint` or `boolean`, and whose parameters are text.
+    /// PostgreSQL needs one round trip for it, instead of the three of [`Database::fetch_all`].
+    pub(crate) async fn fetch_plain(&self, sql: &str, params: &[&str]) -> Result<Vec<Vec<Value>>> {
+        let mut connection = Box::pin(self.connection()).await?;
+        let result = connection.watchdog().watch(Box::pin(connection.fetch_plain(sql, params))).await;
+
+        match self.idle.put_unless_broken(connection, result)? {
+            Some(rows) => Ok(rows),
+            None => Box::pin(grants::query(self, sql, params.iter().copied().map(Value::text).collect())).await,
+        }
     }
 
     /// Checks a query without running it. Returns the names of its columns, or none if they are unknown until it runs.

@@ -13,7 +13,7 @@ use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_enco
 pub use self::location::OWN_SCHEMA;
 use crate::error::{ErrorReason, Result, SqlError};
 use crate::write::{Guard, Prelude};
-use crate::{Database, Dialect, Product, Select, TableName};
+use crate::{Database, Dialect, Product, TableName};
 
 pub const TABLE_NAME: &str = "__connect_positions";
 const COLUMNS: &str = "id, connector, topic, token, next_offset, state";
@@ -199,11 +199,10 @@ impl PositionTable {
 
     async fn select(&self, database: &Database, filter: &str) -> Result<Vec<Row>> {
         let sql = format!("SELECT {COLUMNS} FROM {} {filter}", database.dialect().quote_table(&self.name));
-        let rows = Box::pin(database.fetch_all(&Select { sql, ..Select::default() })).await;
-        let rows = rows.map_err(|error| self.add_context(error))?;
+        let rows = database.fetch_plain(&sql, &[]).await.map_err(|error| self.add_context(error))?;
 
         let invalid = || self.add_context(SqlError::new(ErrorReason::Rejected, "a column has an unexpected type"));
-        rows.iter().map(|row| parse_row(&row.values).ok_or_else(invalid)).collect()
+        rows.iter().map(|row| parse_row(row).ok_or_else(invalid)).collect()
     }
 
     async fn change(&self, database: &Database, statements: Vec<String>) -> Result<()> {

@@ -5,7 +5,7 @@ use connect_positions::ENABLE_SETTING;
 
 use super::{PositionTable, location};
 use crate::error::Result;
-use crate::grants::{query, text};
+use crate::grants::text;
 use crate::{Database, Dialect, Product};
 
 /// Says for each publication whether it has all tables or lists the table `$2` of the schema `$1`, which may not exist
@@ -38,12 +38,12 @@ impl PositionTable {
             return Ok(None);
         };
 
-        let rows = query(database, PUBLICATIONS, vec![Value::text(schema), Value::text(&*self.name.name)]).await?;
+        let rows = database.fetch_plain(PUBLICATIONS, &[schema, &self.name.name]).await?;
         let flag = |row: &[Value], index: usize| row.get(index) == Some(&Value::Boolean(true));
         let mut names: Vec<String> = rows.iter().filter(|row| flag(row, 1)).map(|row| text(row, 0).into()).collect();
 
         if rows.iter().any(|row| flag(row, 2)) {
-            let rows = query(database, SCHEMA_PUBLICATIONS, vec![Value::text(schema)]).await?;
+            let rows = database.fetch_plain(SCHEMA_PUBLICATIONS, &[schema]).await?;
             names.extend(rows.iter().map(|row| text(row, 0).to_owned()));
         }
 

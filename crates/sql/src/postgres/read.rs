@@ -7,14 +7,14 @@ use connect_api::{SchemaRef, Value};
 use futures_util::future::Either;
 use futures_util::{TryFutureExt, TryStreamExt};
 use tokio_postgres::Row as PostgresRow;
-use tokio_postgres::types::{FromSql, Type};
+use tokio_postgres::types::{FromSql, ToSql, Type};
 
 use super::Connection;
 use super::columns::{ColumnSpec, with_casts};
 use super::decode::{decode_timestamp, decode_value};
 use super::errors::to_sql_error;
 use super::params::TextParam;
-use super::session::{begin, run, send};
+use super::session::{begin, in_transaction, run, send};
 use crate::connection::{self, IdleSlot};
 use crate::conversion::ConversionErrorHandler;
 use crate::dialect::Product;
@@ -50,6 +50,16 @@ impl Connection {
         let (row_sender, rows) = Rows::channel(decoder.schema.clone(), select.batch_rows);
         tokio::spawn(connect_cpu::inherit(read(self, query, decoder, row_sender, idle)));
         Ok(rows)
+    }
+
+    /// Implements [`Database::fetch_plain`](crate::Database::fetch_plain).
+    pub async fn fetch_plain(&mut self, sql: &str, params: &[&str]) -> Result<Vec<Vec<Value>>> {
+        let params: Vec<(&(dyn ToSql + Sync), Type)> = params.iter().map(|text| (text as _, Type::TEXT)).collect();
+        let request = self.client.query_typed(sql, &params).map_err(|error| to_sql_error(&error));
+        let rows = in_transaction(&self.client, &self.settings, request).await?;
+
+        let values = |row: &PostgresRow| (0..row.len()).map(|index| plain_value(row, index)).collect();
+        rows.iter().map(values).collect()
     }
 
     /// Has the server check a query without running it, and returns the names of its columns.
@@ -124,6 +134,16 @@ impl Connection {
         };
         Ok((query, RowDecoder { schema, specs, timestamp_indexes }))
     }
+}
+
+fn plain_value(row: &PostgresRow, index: usize) -> Result<Value> {
+    let value = match *row.columns()[index].type_() {
+        Type::BOOL => row.try_get::<_, Option<bool>>(index).map(|value| value.map(Value::Boolean)),
+        Type::INT8 => row.try_get::<_, Option<i64>>(index).map(|value| value.map(Value::Int64)),
+        _ => row.try_get::<_, Option<&str>>(index).map(|value| value.map(Value::text)),
+    };
+
+    Ok(value.map_err(|error| to_sql_error(&error))?.unwrap_or(Value::Null))
 }
 
 async fn read(

@@ -46,6 +46,25 @@ async fn rows_of_a_new_partition_are_not_the_first_copy_of_its_table() {
     replica.assert_equal("n", &["1"]).await;
 }
 
+/// Changes wait for the check, which a distant target would otherwise show in the 99th percentile of their delay.
+#[tokio::test]
+async fn periodic_check_of_postgres_takes_few_round_trips() {
+    let mut replica = Replica::with(Product::Postgres, SETTINGS).await;
+    let proxy = replica.add_proxy().await;
+
+    let topics = Topics::of([event("c", 1, &[])]);
+    let mut consumer = Consumer::caught_up(&replica, &topics).await;
+
+    let mut count = 0;
+    let has_checked = holds_within(WAIT_TIMEOUT, async || {
+        count = proxy.count(async { _ = consumer.task.pre_commit(&consumer.offsets).await.unwrap() }).await;
+        count > 0
+    });
+
+    assert!(has_checked.await);
+    assert!(count <= 3, "the check took {count} round trips");
+}
+
 #[tokio::test]
 async fn postgres_publication_of_the_position_table_gets_a_notice() {
     let shop = Shop::new(Product::Postgres).await;
