@@ -164,7 +164,7 @@ async fn update_beside_a_large_value_writes_little_wal_from_postgres_15() {
     for table in ["long", "longer"] {
         await_state(&mut source, &format!("public.{table}"), TableState::Streaming).await;
 
-        // The limit leaves room for the image of a page after a checkpoint.
+        // The limit allows for a full-page image after a checkpoint.
         let bytes = db.query_string(&format!("SELECT wal_bytes('UPDATE {table} SET views = 1')::text")).await;
         assert!(bytes.parse::<u32>().unwrap() < 10_000, "{table}: {bytes}");
     }

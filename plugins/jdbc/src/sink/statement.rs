@@ -239,7 +239,7 @@ impl Part<'_> {
     }
 }
 
-/// Moves the deletes from a table without a key behind its inserts, so that the target scans it once for all of them.
+/// Moves the deletes from a table without a key after its inserts, so that the target scans it once for all of them.
 /// Each update of such a table is a delete and an insert. The result is the same if every delete finds its row, which
 /// holds for the `checked_tables`.
 fn gather_deletes<'a>(parts: Vec<Part<'a>>, checked_tables: &[TableName]) -> Vec<Part<'a>> {
