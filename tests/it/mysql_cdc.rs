@@ -2,6 +2,8 @@
 //! instead of Debian's MariaDB.
 
 #[cfg(feature = "slow-tests")]
+mod alterations;
+#[cfg(feature = "slow-tests")]
 mod dates;
 #[cfg(feature = "slow-tests")]
 mod debezium;

@@ -2,6 +2,7 @@
 
 mod cascades;
 mod columns;
+mod computed;
 mod description;
 mod queries;
 
@@ -17,6 +18,8 @@ use crate::settings::TableFilter;
 use crate::table::{TableDefinition, TableName};
 
 pub(crate) use cascades::Ancestor;
+pub(crate) use columns::parse_type;
+pub(crate) use computed::ComputedColumns;
 pub(crate) use description::Description;
 pub(crate) use queries::{account, logs_cascades};
 
@@ -32,6 +35,7 @@ pub(crate) struct CatalogTable {
     pub estimated_rows: u64,
     /// The name and the expression of each generated column.
     pub generated: Vec<(String, String)>,
+    pub computed: ComputedColumns,
     pub ancestors: Vec<Ancestor>,
     /// Why `ancestors` may be incomplete.
     pub warning: Option<String>,
@@ -47,6 +51,7 @@ impl CatalogTable {
             definition: definition.map_err(|error| error.to_string()),
             estimated_rows: description.as_ref().map_or(0, |it| it.estimated_rows),
             generated: generated.map(|it| (it.name.clone(), it.expression.clone())).collect(),
+            computed: description.as_ref().map(|it| ComputedColumns::of(&it.columns)).unwrap_or_default(),
             ancestors: Vec::new(),
             warning: None,
         }

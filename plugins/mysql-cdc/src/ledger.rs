@@ -1,5 +1,6 @@
 //! Keeps what the task knows about each captured table. It does no I/O, except through the table reporter.
 
+mod column_types;
 mod entry;
 mod layout;
 mod stored_lifecycle;
@@ -39,6 +40,8 @@ struct Policy {
     copies_automatically: bool,
     sends_markers: bool,
     sends_shapes: bool,
+    /// Whether the consumers are sinks of a copy, which convert their values when a field gets another scale or unit.
+    allows_new_formats: bool,
     cascade_rows_max: u64,
     /// Whether the log may omit cascades. Otherwise, a foreign key that was unknown for a while has done no harm.
     hides_cascades: AtomicBool,
@@ -79,6 +82,7 @@ impl Ledger {
             copies_automatically: settings.copies_automatically && reads_existing_rows,
             sends_markers: settings.has_copy_markers,
             sends_shapes: settings.provides_shapes,
+            allows_new_formats: settings.provides_positions,
             cascade_rows_max: settings.cascade_rows_max,
             hides_cascades: AtomicBool::new(false),
             pacer: Mutex::new(Pacer::new(PAUSE_POLICY)),

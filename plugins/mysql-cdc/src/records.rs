@@ -19,7 +19,7 @@ use connect_capture::SkippedOperations;
 use connect_capture::envelope::{EnvelopeFormat, run_headers};
 
 use self::column::RuledColumn;
-pub(crate) use self::column::zero_value;
+pub(crate) use self::column::{SentField, zero_value};
 use self::history::NameHistory;
 pub(crate) use self::integers::{BigintMode, IntegerDifference, IntegerModes, TinyintMode};
 pub(crate) use self::modes::ValueModes;

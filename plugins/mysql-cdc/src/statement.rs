@@ -2,13 +2,16 @@
 
 mod alter;
 mod cursor;
+mod declaration;
 mod definitions;
 #[cfg(test)]
 mod tests;
 mod tokens;
 mod writes;
 
+pub(crate) use self::alter::ColumnChanges;
 use self::cursor::Cursor;
+pub(crate) use self::declaration::Declaration;
 use crate::log::QueryEvent;
 use crate::session::ServerInfo;
 use crate::table::TableName;
@@ -23,10 +26,10 @@ pub(crate) enum Statement {
     Truncate(TableName),
     /// Creates an empty table unless it exists. Some applications repeat this for each request.
     Ensure(TableName),
-    /// Changes no value, but may change the definition. The added columns are null in all rows.
+    /// Keeps all rows. Whether it keeps their values depends on the table's definition.
     Alter {
         table: TableName,
-        added: Vec<String>,
+        columns: ColumnChanges,
     },
     /// Changes tables without row events.
     Change {
@@ -57,6 +60,9 @@ pub(crate) fn classify(event: &QueryEvent, server: &ServerInfo) -> Statement {
         // The name may belong to a temporary table that hides a captured one.
         Some(Statement::Truncate(table) | Statement::Alter { table, .. }) if event.is_uncertain => {
             Statement::replaces(vec![table])
+        }
+        Some(Statement::Alter { table, columns }) if columns.depend_on_mode(event.sql_mode) => {
+            Statement::Change { tables: vec![table], keeps_rows: true, adds_cascade: false }
         }
         Some(statement) => statement,
         None => Statement::Unreadable,

@@ -5,6 +5,7 @@ mod query;
 mod schema;
 mod strings;
 pub(crate) mod temporal;
+mod widening;
 
 use bytes::Bytes;
 use connect_api::{Decimal, Value};

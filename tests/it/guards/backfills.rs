@@ -187,4 +187,18 @@ pub(super) const GUARDS: &[Guard] = &[
         removed: "",
         test: "mysql_cdc::ledger::tests::unexplained_column_needs_a_backfill",
     },
+    Guard {
+        name: "each MySQL statement that narrows a column marks its table",
+        file: "plugins/mysql-cdc/src/ledger/column_types.rs",
+        guard: "!may_change_values && new.holds_values_of(&old)",
+        removed: "!may_change_values && (new.holds_values_of(&old) || true)",
+        test: "mysql_cdc::ledger::tests::alterations::redefinition_that_may_change_a_value_needs_a_backfill",
+    },
+    Guard {
+        name: "a redefined MySQL key restarts the running backfill",
+        file: "plugins/mysql-cdc/src/ledger/entry.rs",
+        guard: "self.memo.layout.has_redefined_key()",
+        removed: "false",
+        test: "mysql_cdc::ledger::tests::alterations::only_a_redefined_key_restarts_the_first_backfill",
+    },
 ];

@@ -17,6 +17,7 @@ pub(crate) struct CatalogColumn {
     pub is_nullable: bool,
     pub is_in_key: bool,
     pub is_selectable: bool,
+    pub is_auto_increment: bool,
     /// Empty unless the column is generated.
     pub expression: String,
 }
@@ -36,54 +37,58 @@ impl CatalogColumn {
     }
 
     fn column_type(&self) -> Option<ColumnType> {
-        let name = self.sql_type.split(['(', ' ']).next()?;
-        let mut arguments = self.sql_type.split(['(', ',', ')']).skip(1);
-        let length: u32 = arguments.next().and_then(|it| it.parse().ok()).unwrap_or(0);
-
-        let precision = u8::try_from(length).ok();
-        let charset = Charset::from_name(&self.charset);
-        let integer = |bytes| ColumnType::Integer { bytes, is_unsigned: self.sql_type.contains("unsigned") };
-
-        Some(match name {
-            "enum" => ColumnType::Enum { labels: labels(&self.sql_type) },
-            "set" => ColumnType::Set { labels: labels(&self.sql_type) },
-            _ if self.sql_type.contains("COMPRESSED") => return None,
-            "tinyint" => integer(1),
-            "smallint" => integer(2),
-            "mediumint" => integer(3),
-            "int" => integer(4),
-            "bigint" => integer(8),
-            "decimal" => ColumnType::Decimal { precision: precision?, scale: arguments.next()?.parse().ok()? },
-            "float" => ColumnType::Float,
-            "double" => ColumnType::Double,
-            "bit" => ColumnType::Bit { bits: precision? },
-            "year" => ColumnType::Year,
-            "date" => ColumnType::Date,
-            "time" => ColumnType::Time { precision: precision? },
-            "datetime" => ColumnType::DateTime { precision: precision? },
-            "timestamp" => ColumnType::Timestamp { precision: precision? },
-            "char" => ColumnType::Char { length, charset: charset? },
-            "varchar" => ColumnType::VarChar { length, charset: charset? },
-            "tinytext" => ColumnType::Text { size: 1, charset: charset? },
-            "text" => ColumnType::Text { size: 2, charset: charset? },
-            "mediumtext" => ColumnType::Text { size: 3, charset: charset? },
-            "longtext" => ColumnType::Text { size: 4, charset: charset? },
-            "binary" => ColumnType::Binary { length },
-            "varbinary" => ColumnType::VarBinary { length },
-            "tinyblob" => ColumnType::Blob { size: 1 },
-            "blob" => ColumnType::Blob { size: 2 },
-            "mediumblob" => ColumnType::Blob { size: 3 },
-            "longblob" => ColumnType::Blob { size: 4 },
-            "json" => ColumnType::Json,
-            "geometry" | "point" | "linestring" | "polygon" | "multipoint" | "multilinestring" | "multipolygon"
-            | "geometrycollection" | "geomcollection" => ColumnType::Geometry,
-            "vector" => ColumnType::Vector { dimensions: length },
-            "uuid" => ColumnType::Uuid,
-            "inet4" => ColumnType::Inet4,
-            "inet6" => ColumnType::Inet6,
-            _ => return None,
-        })
+        parse_type(&self.sql_type, Charset::from_name(&self.charset))
     }
+}
+
+/// Reads a type as the catalog prints it. Returns `None` if it is unsupported.
+pub(crate) fn parse_type(sql_type: &str, charset: Option<Charset>) -> Option<ColumnType> {
+    let name = sql_type.split(['(', ' ']).next()?;
+    let mut arguments = sql_type.split(['(', ',', ')']).skip(1);
+    let length: u32 = arguments.next().and_then(|it| it.parse().ok()).unwrap_or(0);
+
+    let precision = u8::try_from(length).ok();
+    let integer = |bytes| ColumnType::Integer { bytes, is_unsigned: sql_type.contains("unsigned") };
+
+    Some(match name {
+        "enum" => ColumnType::Enum { labels: labels(sql_type) },
+        "set" => ColumnType::Set { labels: labels(sql_type) },
+        _ if sql_type.contains("COMPRESSED") => return None,
+        "tinyint" => integer(1),
+        "smallint" => integer(2),
+        "mediumint" => integer(3),
+        "int" => integer(4),
+        "bigint" => integer(8),
+        "decimal" => ColumnType::Decimal { precision: precision?, scale: arguments.next()?.parse().ok()? },
+        "float" => ColumnType::Float,
+        "double" => ColumnType::Double,
+        "bit" => ColumnType::Bit { bits: precision? },
+        "year" => ColumnType::Year,
+        "date" => ColumnType::Date,
+        "time" => ColumnType::Time { precision: precision? },
+        "datetime" => ColumnType::DateTime { precision: precision? },
+        "timestamp" => ColumnType::Timestamp { precision: precision? },
+        "char" => ColumnType::Char { length, charset: charset? },
+        "varchar" => ColumnType::VarChar { length, charset: charset? },
+        "tinytext" => ColumnType::Text { size: 1, charset: charset? },
+        "text" => ColumnType::Text { size: 2, charset: charset? },
+        "mediumtext" => ColumnType::Text { size: 3, charset: charset? },
+        "longtext" => ColumnType::Text { size: 4, charset: charset? },
+        "binary" => ColumnType::Binary { length },
+        "varbinary" => ColumnType::VarBinary { length },
+        "tinyblob" => ColumnType::Blob { size: 1 },
+        "blob" => ColumnType::Blob { size: 2 },
+        "mediumblob" => ColumnType::Blob { size: 3 },
+        "longblob" => ColumnType::Blob { size: 4 },
+        "json" => ColumnType::Json,
+        "geometry" | "point" | "linestring" | "polygon" | "multipoint" | "multilinestring" | "multipolygon"
+        | "geometrycollection" | "geomcollection" => ColumnType::Geometry,
+        "vector" => ColumnType::Vector { dimensions: length },
+        "uuid" => ColumnType::Uuid,
+        "inet4" => ColumnType::Inet4,
+        "inet6" => ColumnType::Inet6,
+        _ => return None,
+    })
 }
 
 /// Replaces a type from MariaDB's log with the declared type, if that is logged in this way.

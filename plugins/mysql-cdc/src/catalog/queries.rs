@@ -137,11 +137,12 @@ impl<'a> Catalog<'a> {
             "IS_NULLABLE",
             "COLUMN_KEY",
             "PRIVILEGES",
+            "EXTRA",
             "GENERATION_EXPRESSION",
         ];
 
         self.read_view("COLUMNS", columns, "ORDER BY ORDINAL_POSITION", tables, |table, row| {
-            let [name, sql_type, charset, collation, nullable, key, privileges, expression] = row;
+            let [name, sql_type, charset, collation, nullable, key, privileges, extra, expression] = row;
 
             table.columns.push(CatalogColumn {
                 name,
@@ -151,6 +152,7 @@ impl<'a> Catalog<'a> {
                 is_nullable: nullable == "YES",
                 is_in_key: key == "PRI",
                 is_selectable: privileges.contains("select"),
+                is_auto_increment: extra.contains("auto_increment"),
                 expression,
             });
         })

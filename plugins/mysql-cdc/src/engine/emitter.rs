@@ -144,7 +144,7 @@ impl Emitter {
         self.factory.observe(definition);
         let version = self.build(definition.clone())?;
 
-        self.entry(&definition.name).on_definition(definition, version.records.fields());
+        self.entry(&definition.name).on_definition(definition, &version.records.fields());
         self.versions.insert(definition.name.clone(), version.clone());
 
         self.announce(&version, origin)?;

@@ -23,11 +23,11 @@ impl Run<'_> {
                     self.surveys.request();
                 }
             }
-            Statement::Alter { table, added } => {
+            Statement::Alter { table, columns } => {
                 self.outdate(&table);
 
                 if let Some(entry) = self.emitter.ledger.get(&table) {
-                    entry.on_alter(&added);
+                    entry.on_alter(&columns);
                 }
             }
             Statement::Change { tables, keeps_rows, adds_cascade } => {

@@ -239,7 +239,10 @@ impl Run<'_> {
     fn apply_table(&mut self, table: CatalogTable) -> std::result::Result<(), String> {
         let definition = table.definition?;
         let warning = table.warning.filter(|_| self.emitter.ledger.hides_cascades());
-        self.emitter.entry(&definition.name).on_survey(table.ancestors, table.estimated_rows, warning);
+
+        let entry = self.emitter.entry(&definition.name);
+        entry.on_survey(table.ancestors, table.estimated_rows, warning);
+        entry.on_computed_columns(&table.computed);
 
         if self.surveys.definitions.get(&definition.name) != Some(&definition) {
             let origin = self.present_origin();

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use connect_api::tables::Difference::{self, ExtraRows, MissingRows, WrongValues};
-use connect_api::tables::{TableState, TableStatus};
+use connect_api::tables::{MEMO_BYTES_MAX, TableState, TableStatus};
 use connect_capture::{Failures, oversized_row_cause};
 use connect_copy::backfill::{Coverage, DIFFERENCES, Lifecycle, Pause, Phase, Progress};
 use connect_copy::memo_keys::WANTED_CHECK_PREFIX;
@@ -15,8 +15,10 @@ use tokio::time::Instant;
 
 use super::Policy;
 use super::layout::Layout;
-use crate::catalog::Ancestor;
+use crate::catalog::{Ancestor, ComputedColumns};
 use crate::reader::KeyCursor;
+use crate::records::SentField;
+use crate::statement::ColumnChanges;
 use crate::table::{TableDefinition, TableName};
 
 /// A recurring cause renews its mark this often.
@@ -46,6 +48,32 @@ pub(super) struct Memo {
     is_gone: bool,
     /// The committed part of an unfinished copy.
     attempt: Option<Attempt>,
+}
+
+impl Memo {
+    /// Omits parts if the memo is too large, because a lost memo would make the table look new.
+    fn to_json(&self) -> String {
+        let serialize = |memo: &Memo| serde_json::to_string(memo).expect("all map keys are numbers");
+
+        let json = serialize(self);
+        if json.len() <= MEMO_BYTES_MAX {
+            return json;
+        }
+
+        let mut shorter = self.clone();
+        shorter.layout.types.forget_types();
+
+        let json = serialize(&shorter);
+        if json.len() <= MEMO_BYTES_MAX {
+            return json;
+        }
+
+        // Without these parts, a restart only copies the table again.
+        shorter.ancestors.clear();
+        shorter.layout = Layout::default();
+        shorter.lifecycle.require();
+        serialize(&shorter)
+    }
 }
 
 /// How far one copy of a table has come.
@@ -235,6 +263,8 @@ impl Entry {
 
     /// Like [`Entry::doubt`], for a statement. A running copy starts over, but only once.
     pub fn on_rewrite(&mut self, difference: Difference, cause: &str) {
+        self.memo.layout.types.forget_computed();
+
         if self.attempt.is_some() && !std::mem::replace(&mut self.has_started_over, true) {
             self.abandon_copy();
         }
@@ -287,23 +317,24 @@ impl Entry {
         self.mark(MissingRows, &oversized_row_cause(reason), "Then run `connect-node snapshot`");
     }
 
-    pub fn on_alter(&mut self, added_columns: &[String]) {
+    pub fn on_alter(&mut self, changes: &ColumnChanges) {
         // It may have dropped a foreign key that no survey has seen.
         self.needs_markers |= self.was_defined();
 
-        for column in added_columns {
-            if !self.memo.layout.expect(column) {
-                self.on_rewrite(MissingRows, &format!("its new column {column} has the name of an earlier one"));
-            }
+        if let Err(cause) = self.memo.layout.alter(changes) {
+            self.on_rewrite(MissingRows, &cause);
+        } else if self.memo.layout.has_redefined_key() || (changes.has_redefinition() && self.is_between_markers()) {
+            // The key may have another order, in which the cursor would skip rows.
+            self.abandon_copy();
         }
 
         self.store();
     }
 
     /// Takes the definition of the following events. See [`Layout::update`].
-    pub fn on_definition(&mut self, definition: &TableDefinition, fields: &[(usize, u32)]) {
+    pub fn on_definition(&mut self, definition: &TableDefinition, fields: &[SentField]) {
         let earlier = self.memo.clone();
-        let change = self.memo.layout.update(definition, fields);
+        let change = self.memo.layout.update(definition, fields, self.policy.allows_new_formats);
         self.memo.is_gone = false;
 
         if let Some(cause) = change.doubt {
@@ -311,8 +342,7 @@ impl Entry {
             self.doubt(MissingRows, &cause);
         }
 
-        // A sink gives up a repeated copy whose columns change.
-        if change.has_other_fields && self.attempt.as_ref().is_some_and(|it| it.has_markers && !it.is_complete) {
+        if change.has_other_fields && self.is_between_markers() {
             self.abandon_copy();
         }
 
@@ -323,6 +353,17 @@ impl Entry {
         }
 
         if self.memo != earlier {
+            self.store();
+        }
+    }
+
+    /// Returns whether a repeated copy is being read. A sink gives it up if the columns change.
+    fn is_between_markers(&self) -> bool {
+        self.attempt.as_ref().is_some_and(|attempt| attempt.has_markers && !attempt.is_complete)
+    }
+
+    pub fn on_computed_columns(&mut self, columns: &ComputedColumns) {
+        if self.memo.layout.types.set_computed(columns) {
             self.store();
         }
     }
@@ -509,16 +550,7 @@ impl Entry {
     }
 
     fn store(&self) {
-        let mut memo = serde_json::to_string(&self.memo).expect("all map keys are numbers");
-
-        // A lost memo would make the table look new. Without these parts, a restart only copies it again.
-        if memo.len() > connect_api::tables::MEMO_BYTES_MAX {
-            let mut shorter = Memo { ancestors: Vec::new(), layout: Layout::default(), ..self.memo.clone() };
-            shorter.lifecycle.require();
-            memo = serde_json::to_string(&shorter).expect("all map keys are numbers");
-        }
-
-        self.policy.reporter.set_memo(&self.label, Some(memo));
+        self.policy.reporter.set_memo(&self.label, Some(self.memo.to_json()));
         self.report();
     }
 

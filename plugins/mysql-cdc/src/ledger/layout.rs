@@ -5,7 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
 
-use crate::table::TableDefinition;
+use super::column_types::ColumnTypes;
+use crate::records::SentField;
+use crate::statement::{ColumnChanges, Declaration};
+use crate::table::{Column, TableDefinition};
 
 /// The number of column names that are remembered. Beyond it, every new column counts as reusing a name.
 const NAMES_MAX: usize = 2000;
@@ -14,13 +17,15 @@ const NAMES_MAX: usize = 2000;
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Layout {
-    /// The type of each field, by its name.
+    /// The [fingerprint](SentField::fingerprint) of each field, by its name.
     fields: BTreeMap<u32, u32>,
     key: Vec<u32>,
     /// The present and former fields, in lower case. A target may have values for all of them.
     used_names: BTreeSet<u32>,
     /// The columns that a statement has added with null in all rows.
     expected: BTreeSet<u32>,
+    #[serde(skip_serializing_if = "ColumnTypes::is_empty")]
+    pub types: ColumnTypes,
 }
 
 #[derive(Debug, Default, PartialEq)]
@@ -37,6 +42,34 @@ impl Layout {
         !self.used_names.is_empty()
     }
 
+    /// Notes the changes of a statement. The error says why the rows that were sent may be wrong now.
+    pub fn alter(&mut self, changes: &ColumnChanges) -> Result<(), String> {
+        let hides_conversion = changes.sets_default_charset && self.types.depends_on_default_charset();
+
+        if hides_conversion || changes.converted_to.is_some_and(|charset| !self.types.convert(charset)) {
+            return Err("another character set may have changed its values".to_owned());
+        }
+        if let Some((column, _)) = changes.redefined.iter().find(|(column, it)| !self.redefine(column, it)) {
+            return Err(format!("the new definition of its column {column} may have changed values"));
+        }
+        if let Some(column) = changes.added.iter().find(|column| !self.expect(column)) {
+            return Err(format!("its new column {column} has the name of an earlier one"));
+        }
+        Ok(())
+    }
+
+    /// Returns whether a statement has redefined a column of the key since the last definition.
+    pub fn has_redefined_key(&self) -> bool {
+        self.key.iter().any(|name| self.types.is_redefined(*name))
+    }
+
+    /// Returns false if the column's values may have changed.
+    fn redefine(&mut self, column: &str, declaration: &Declaration) -> bool {
+        let name = hash(column);
+
+        if self.expected.contains(&name) { declaration.is_nullable } else { self.types.redefine(name, declaration) }
+    }
+
     /// Notes a new column that is null in all rows. Returns false if a target may have old values under its name.
     pub fn expect(&mut self, column: &str) -> bool {
         let has_capacity = self.used_names.len() + self.expected.len() < NAMES_MAX;
@@ -46,30 +79,39 @@ impl Layout {
         is_unused
     }
 
-    /// `fields` has the index and the type of each column that is sent.
-    pub fn update(&mut self, definition: &TableDefinition, fields: &[(usize, u32)]) -> LayoutChange {
+    /// Takes the next definition. See [`ColumnTypes::find_loss`] for `allows_new_formats`.
+    pub fn update(
+        &mut self,
+        definition: &TableDefinition,
+        fields: &[SentField],
+        allows_new_formats: bool,
+    ) -> LayoutChange {
         let name = |column: usize| definition.columns[column].name.as_str();
+        let fingerprint = |field: &SentField| field.fingerprint(&definition.columns[field.column].column_type);
 
-        let new_fields: BTreeMap<u32, u32> = fields.iter().map(|&(column, kind)| (hash(name(column)), kind)).collect();
+        let new_fields: BTreeMap<u32, u32> = fields.iter().map(|it| (hash(name(it.column)), fingerprint(it))).collect();
         let new_key: Vec<u32> = definition.key.iter().map(|&column| hash(name(column))).collect();
 
         let mut change = LayoutChange::default();
         if self.is_known() {
-            let changed = fields.iter().find(|&&(column, kind)| !self.has_values(name(column), kind));
+            let unexplained = fields.iter().find(|field| !self.has_values(field, &definition.columns[field.column]));
+            let changed = unexplained.map(|field| field.column);
+            let changed = changed.or_else(|| self.types.find_loss(definition, allows_new_formats));
+
             let is_excluded = |name: u32| self.fields.contains_key(&name) && !new_fields.contains_key(&name);
             let excluded = definition.columns.iter().filter(|column| is_excluded(hash(&column.name)));
 
             change.has_other_fields = new_fields != self.fields;
             change.excluded = excluded.map(|column| column.name.clone()).collect();
             change.doubt = match changed {
-                Some(&(column, _)) => Some(format!("its column {} is new or has changed", name(column))),
+                Some(column) => Some(format!("its column {} is new or has changed", name(column))),
                 None => (new_key != self.key).then(|| "its key has changed".to_owned()),
             };
         }
 
-        for &(column, _) in fields {
+        for field in fields {
             if self.used_names.len() < NAMES_MAX {
-                self.used_names.insert(hash(&name(column).to_lowercase()));
+                self.used_names.insert(hash(&name(field.column).to_lowercase()));
             }
         }
 
@@ -77,15 +119,20 @@ impl Layout {
         self.expected.clear();
         self.fields = new_fields;
         self.key = new_key;
+        self.types.set_definition(definition);
         change
     }
 
-    /// Returns whether a target has the right values for this field.
-    fn has_values(&self, name: &str, kind: u32) -> bool {
-        self.fields.get(&hash(name)).map_or_else(|| self.expected.contains(&hash(name)), |known| *known == kind)
+    /// Returns whether a target has values for this field, with the same rule and a type that statements explain.
+    fn has_values(&self, field: &SentField, column: &Column) -> bool {
+        let name = hash(&column.name);
+        let Some(&known) = self.fields.get(&name) else { return self.expected.contains(&name) };
+
+        let earlier = self.types.type_before_redefinition(name).filter(|_| !field.is_hashed);
+        known == field.fingerprint(&column.column_type) || earlier.is_some_and(|old| known == field.fingerprint(&old))
     }
 }
 
-fn hash(name: &str) -> u32 {
+pub(super) fn hash(name: &str) -> u32 {
     XxHash3_64::oneshot(name.as_bytes()) as u32
 }

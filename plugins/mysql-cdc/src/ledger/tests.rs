@@ -1,5 +1,8 @@
+mod alterations;
+
 use std::time::Duration;
 
+use connect_api::Props;
 use connect_api::tables::{Difference, TableReporter};
 use connect_api::testing::props;
 use serde_json::json;
@@ -8,20 +11,25 @@ use super::entry::Memo;
 use super::layout::Layout;
 use super::{Attempt, Entry, Ledger};
 use crate::catalog::Ancestor;
+use crate::records::SentField;
 use crate::settings::Settings;
 use crate::table::{Column, ColumnType, TableDefinition, TableName};
 
-fn definition(columns: &[&str]) -> (TableDefinition, Vec<(usize, u32)>) {
+fn definition(columns: &[&str]) -> (TableDefinition, Vec<SentField>) {
     let column = |name: &&str| Column { name: (*name).to_owned(), column_type: ColumnType::Year, is_nullable: true };
     let name = TableName::new("shop", "orders");
 
-    let fields = (0..columns.len()).map(|index| (index, 0)).collect();
+    let fields = (0..columns.len()).map(|column| SentField { column, ..SentField::default() }).collect();
     (TableDefinition { name, columns: columns.iter().map(column).collect(), key: vec![0] }, fields)
 }
 
 /// Starts a task with the reporter's memos.
 async fn start(reporter: &TableReporter) -> Ledger {
-    let settings = Settings::parse(&props([
+    start_with(reporter, Props::new()).await
+}
+
+async fn start_with(reporter: &TableReporter, mut settings: Props) -> Ledger {
+    settings.extend(props([
         ("database.hostname", "127.0.0.1"),
         ("database.user", "copier"),
         ("database.server.id", "7"),
@@ -29,7 +37,8 @@ async fn start(reporter: &TableReporter) -> Ledger {
         ("provide.table.definitions", "true"),
     ]));
 
-    Ledger::new(&settings.unwrap(), reporter.clone(), &reporter.memos().await.unwrap(), TableName::to_string)
+    let settings = Settings::parse(&settings).unwrap();
+    Ledger::new(&settings, reporter.clone(), &reporter.memos().await.unwrap(), TableName::to_string)
 }
 
 fn table<'a>(ledger: &'a mut Ledger, name: &str) -> &'a mut Entry {
@@ -132,7 +141,9 @@ fn only_an_announced_column_with_an_unused_name_needs_no_copy() {
     let mut layout = Layout::default();
     let needs_copy = |layout: &mut Layout, columns: &[&str]| {
         let (definition, fields) = definition(columns);
-        layout.update(&definition, &fields).doubt.is_some()
+        let allows_new_formats = false;
+
+        layout.update(&definition, &fields, allows_new_formats).doubt.is_some()
     };
 
     assert!(!needs_copy(&mut layout, &["id", "a"]));

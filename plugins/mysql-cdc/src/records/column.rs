@@ -6,6 +6,7 @@ use connect_api::{Bytes, Decimal, Result, Schema, SchemaBuilder, SchemaRef, Sche
 use connect_capture::{
     ColumnName, ColumnRules, ColumnSize, ColumnTransform, NameMode, Origins, SOURCE_TYPE, TransformRule,
 };
+use twox_hash::XxHash3_64;
 
 use super::ValueModes;
 use super::history::TableHistory;
@@ -33,6 +34,17 @@ pub(crate) struct SentColumn {
     pub is_changed: bool,
     transform: Option<ColumnTransform>,
     size: ColumnSize,
+}
+
+/// How the values of a column become those of its field.
+#[derive(Default)]
+pub(crate) struct SentField {
+    /// The column's index in the table's definition.
+    pub column: usize,
+    /// Describes its mask, hash or truncation, and is empty without one.
+    pub rule: String,
+    /// A hash is cut to the length of its column.
+    pub is_hashed: bool,
 }
 
 impl<'a> RuledColumn<'a> {
@@ -117,15 +129,29 @@ impl SentColumn {
         }
     }
 
-    /// Describes what determines the field's values. Its hash is stored, so another string would copy tables again.
-    pub(super) fn describe(&self, column_type: &ColumnType) -> String {
+    pub(super) fn to_field(&self) -> SentField {
+        SentField {
+            column: self.index,
+            rule: self.transform.as_ref().and_then(ColumnTransform::describe).unwrap_or_default(),
+            is_hashed: matches!(self.transform, Some(ColumnTransform::Hash(_))),
+        }
+    }
+}
+
+impl SentField {
+    /// Hashes what determines the field's values. The result is stored, so another string would copy tables again.
+    pub fn fingerprint(&self, column_type: &ColumnType) -> u32 {
         let sql_type = match column_type {
             ColumnType::Enum { .. } | ColumnType::Set { .. } => type_name(column_type),
             _ => column_type.sql(),
         };
 
-        format!("{sql_type};{}", self.transform.as_ref().and_then(ColumnTransform::describe).unwrap_or_default())
+        stable_hash(&format!("{sql_type};{}", self.rule))
     }
+}
+
+pub(super) fn stable_hash(text: &str) -> u32 {
+    XxHash3_64::oneshot(text.as_bytes()) as u32
 }
 
 /// Returns a substitute for the unknown value of a required column.

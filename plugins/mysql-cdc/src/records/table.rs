@@ -9,10 +9,9 @@ use connect_capture::envelope::{CREATE, DELETE, Envelope, EventParts, READ, TRUN
 use connect_capture::{BlockTable, SkippedOperations, now_nanos};
 use connect_change_events::shape::ColumnShape;
 use connect_change_events::{EventPart, InvalidDate, TableShape};
-use twox_hash::XxHash3_64;
 
 use super::RecordFactory;
-use super::column::{RuledColumn, SentColumn, zero_value};
+use super::column::{RuledColumn, SentColumn, SentField, stable_hash, zero_value};
 use super::integers::narrow;
 use super::source::SourceBlocks;
 use crate::log::Origin;
@@ -22,7 +21,6 @@ use crate::table::{Change, Row, TableDefinition};
 pub(crate) struct TableRecords {
     table: TableDefinition,
     columns: Vec<SentColumn>,
-    fields: Vec<(usize, u32)>,
     /// Whether the rules leave rows as they are.
     is_plain: bool,
     /// The columns whose integers get Debezium's types.
@@ -66,11 +64,9 @@ impl TableRecords {
 
         let is_narrowed = |index: &usize| settings.integers.schema(&table.columns[*index].column_type).is_some();
         let has_tombstones = settings.emits_tombstones && key_schema.is_some();
-        let field = |it: &SentColumn| (it.index, stable_hash(&it.describe(&table.columns[it.index].column_type)));
 
         Ok(TableRecords {
             table: table.clone(),
-            fields: columns.iter().map(field).collect(),
             is_plain: columns.len() == ruled.len()
                 && columns.iter().all(|it| !it.is_changed && it.schema.fields().is_empty()),
             columns,
@@ -92,9 +88,8 @@ impl TableRecords {
         &self.columns
     }
 
-    /// Returns the index of each column that is sent, with a stable hash of its type and its mask.
-    pub fn fields(&self) -> &[(usize, u32)] {
-        &self.fields
+    pub fn fields(&self) -> Vec<SentField> {
+        self.columns.iter().map(SentColumn::to_field).collect()
     }
 
     pub fn lists_invalid_dates(&self) -> bool {
@@ -281,8 +276,4 @@ impl TableRecords {
             ConnectError::data(format!("a row of {} does not match its definition", self.table.name)).caused_by(error)
         })
     }
-}
-
-fn stable_hash(text: &str) -> u32 {
-    XxHash3_64::oneshot(text.as_bytes()) as u32
 }

@@ -4,14 +4,17 @@ use std::collections::HashSet;
 
 use super::Statement;
 use super::cursor::Cursor;
+use super::declaration::Declaration;
+use super::tokens::{STRICT_MODES, UNUSUAL_MODES};
 use crate::table::TableName;
+use crate::values::Charset;
 
 /// Harmless clauses that end with a list, so that no other clause can follow.
 const LIST_CLAUSES: [&str; 2] = ["ANALYZE|CHECK|OPTIMIZE|REBUILD PARTITION", "ORDER BY"];
 
-/// The beginnings of harmless clauses. `ALTER` changes a default, a visibility or the enforcement of a constraint.
+/// The beginnings of harmless clauses.
 const HARMLESS_CLAUSES: [&str; 7] = [
-    "ALTER|FORCE",
+    "FORCE",
     "DROP INDEX|KEY|FOREIGN|CHECK|CONSTRAINT",
     "RENAME INDEX|KEY",
     "ENABLE|DISABLE KEYS",
@@ -20,7 +23,7 @@ const HARMLESS_CLAUSES: [&str; 7] = [
     "REMOVE PARTITIONING",
 ];
 
-const VALUE_CLAUSES: [&str; 4] = ["MODIFY|CHANGE", "RENAME COLUMN", "CONVERT TO", "DROP PRIMARY"];
+const VALUE_CLAUSES: [&str; 2] = ["RENAME COLUMN", "DROP PRIMARY"];
 
 const HARMLESS_OPTIONS: &str = "ALGORITHM|LOCK|COMMENT|AUTO_INCREMENT|CHARSET|COLLATE|ROW_FORMAT|KEY_BLOCK_SIZE|\
     AVG_ROW_LENGTH|MIN_ROWS|MAX_ROWS|PACK_KEYS|CHECKSUM|PAGE_CHECKSUM|DELAY_KEY_WRITE|TRANSACTIONAL|TABLESPACE|\
@@ -30,13 +33,6 @@ const HARMLESS_OPTIONS: &str = "ALGORITHM|LOCK|COMMENT|AUTO_INCREMENT|CHARSET|CO
 /// Other engines discard the rows, or keep them elsewhere.
 const STORING_ENGINES: &str = "InnoDB|MyISAM|Aria";
 
-/// The types and attributes that give a new column no value.
-const NULLABLE_COLUMN_WORDS: &str = "TINYINT|SMALLINT|MEDIUMINT|INT|INTEGER|BIGINT|BOOL|BOOLEAN|BIT|DECIMAL|NUMERIC|\
-    DEC|FLOAT|REAL|DOUBLE|PRECISION|SIGNED|UNSIGNED|ZEROFILL|YEAR|DATE|TIME|DATETIME|TIMESTAMP|NATIONAL|CHAR|CHARACTER|\
-    NCHAR|VARCHAR|NVARCHAR|VARYING|TINYTEXT|TEXT|MEDIUMTEXT|LONGTEXT|BINARY|VARBINARY|TINYBLOB|BLOB|MEDIUMBLOB|\
-    LONGBLOB|ENUM|SET|JSON|UUID|INET4|INET6|VECTOR|GEOMETRY|POINT|LINESTRING|POLYGON|MULTIPOINT|MULTILINESTRING|\
-    MULTIPOLYGON|GEOMETRYCOLLECTION|UNIQUE|CHECK|VISIBLE|INVISIBLE|FIRST";
-
 /// What a clause may change without events, in ascending order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Effect {
@@ -45,12 +41,39 @@ enum Effect {
     Rows,
 }
 
+/// What an `ALTER TABLE` does to the columns that the table has afterwards.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct ColumnChanges {
+    /// The new columns, which are null in all rows.
+    pub added: Vec<String>,
+    /// The columns that keep their names in `MODIFY` or `CHANGE`.
+    pub redefined: Vec<(String, Declaration)>,
+    /// The character set that all columns get.
+    pub converted_to: Option<Charset>,
+    /// Whether later columns may get another character set by default.
+    pub sets_default_charset: bool,
+}
+
+impl ColumnChanges {
+    pub fn has_redefinition(&self) -> bool {
+        !self.redefined.is_empty() || self.converted_to.is_some()
+    }
+
+    /// Returns whether values may change in this `sql_mode`, whatever the types are.
+    pub(super) fn depend_on_mode(&self, sql_mode: u64) -> bool {
+        // A conversion turns an invalid date into a zero date, unless it fails.
+        let has_datetime = self.redefined.iter().any(|(_, declaration)| declaration.is_datetime());
+
+        (self.has_redefinition() && sql_mode & UNUSUAL_MODES != 0) || (has_datetime && sql_mode & STRICT_MODES == 0)
+    }
+}
+
 /// The names in the clauses of one statement.
 #[derive(Default)]
 struct Alteration {
-    added: Vec<String>,
-    /// In lower case.
-    dropped: HashSet<String>,
+    columns: ColumnChanges,
+    /// The columns that are dropped, redefined or altered, in lower case.
+    changed: HashSet<String>,
     new_name: Option<TableName>,
     /// The tables that give or take a partition.
     partners: Vec<TableName>,
@@ -66,17 +89,23 @@ pub(super) fn classify(mut sql: Cursor<'_>, ignores_errors: bool) -> Option<Stat
     let mut alteration = Alteration::default();
 
     for clause in sql.items().take_while(|clause| !is_at_any(*clause, &LIST_CLAUSES)) {
+        // This clause is the last, and has a list of names.
+        if clause.is_at("REORGANIZE PARTITION") {
+            effect = effect.max(if reorganizes_ranges(sql) { Effect::Nothing } else { Effect::Rows });
+            break;
+        }
+
         effect = effect.max(alteration.read_clause(clause)?);
     }
 
-    let Alteration { added, dropped, new_name, partners } = alteration;
-    let replaces_column = added.iter().any(|column| dropped.contains(&column.to_lowercase()));
+    let Alteration { columns, changed, new_name, partners } = alteration;
+    let replaces_column = columns.added.iter().any(|column| changed.contains(&column.to_lowercase()));
     let adds_cascade = adds_cascade(sql);
 
     Some(if let Some(new_name) = new_name.filter(|name| *name != table) {
         Statement::Rename(vec![(table, new_name)])
     } else if effect == Effect::Nothing && !replaces_column && !adds_cascade {
-        Statement::Alter { table, added }
+        Statement::Alter { table, columns }
     } else {
         Statement::Change { tables: [vec![table], partners].concat(), keeps_rows: effect < Effect::Rows, adds_cascade }
     })
@@ -114,14 +143,36 @@ pub(super) fn adds_cascade(sql: Cursor<'_>) -> bool {
 }
 
 impl Alteration {
-    fn read_clause(&mut self, mut clause: Cursor<'_>) -> Option<Effect> {
-        // This may follow any clause without a comma, and may name an engine.
-        let repartitions = clause.contains("PARTITION BY");
+    fn read_clause(&mut self, clause: Cursor<'_>) -> Option<Effect> {
+        // This may follow any clause without a comma. It fails if a row has no partition.
+        let mut partitions = clause;
+        if let Some(before) = partitions.take_until("PARTITION BY") {
+            let effect = self.read_single_clause(before)?;
 
-        let effect = if is_at_any(clause, &HARMLESS_CLAUSES) || has_only_harmless_options(clause) {
+            return Some(if keeps_engine(partitions) { effect } else { Effect::Rows });
+        }
+
+        self.read_single_clause(clause)
+    }
+
+    fn read_single_clause(&mut self, mut clause: Cursor<'_>) -> Option<Effect> {
+        let effect = if clause.eat("ALTER") {
+            // This changes a default, a visibility or the enforcement of a constraint.
+            clause.eat("COLUMN");
+            clause.eat("IF EXISTS");
+            self.changed.extend(clause.column().map(|column| column.to_lowercase()));
+            Effect::Nothing
+        } else if is_at_any(clause, &HARMLESS_CLAUSES) {
+            Effect::Nothing
+        } else if has_only_harmless_options(clause) {
+            self.columns.sets_default_charset |= clause.contains("CHARSET|CHARACTER|COLLATE");
             Effect::Nothing
         } else if is_at_any(clause, &VALUE_CLAUSES) {
             Effect::Values
+        } else if clause.is_at("MODIFY|CHANGE") {
+            self.read_redefinition(clause).unwrap_or(Effect::Values)
+        } else if clause.eat("CONVERT TO") {
+            self.read_conversion(clause)
         } else if clause.eat("ADD") {
             self.read_additions(clause)?
         } else if clause.eat("DROP") {
@@ -137,7 +188,36 @@ impl Alteration {
             Effect::Rows
         };
 
-        Some(if repartitions { Effect::Rows } else { effect })
+        Some(effect)
+    }
+
+    /// Returns `None` if the column is renamed, or its declaration is not understood.
+    fn read_redefinition(&mut self, mut clause: Cursor<'_>) -> Option<Effect> {
+        let has_two_names = clause.is_at("CHANGE");
+        clause.skip();
+        clause.eat("COLUMN");
+        clause.eat("IF EXISTS");
+
+        let column = clause.column()?;
+        if has_two_names && clause.column()? != column {
+            return None;
+        }
+
+        let declaration = Declaration::read(clause)?;
+        self.changed.insert(column.to_lowercase());
+        self.columns.redefined.push((column, declaration));
+        Some(Effect::Nothing)
+    }
+
+    fn read_conversion(&mut self, mut clause: Cursor<'_>) -> Effect {
+        let has_charset = clause.eat("CHARACTER SET") || clause.eat("CHARSET");
+        let charset = clause.keyword().and_then(|name| Charset::from_name(&name)).filter(|_| has_charset);
+
+        self.columns.converted_to = charset;
+        self.columns.sets_default_charset = true;
+
+        // Only a collation can follow.
+        if charset.is_some() && has_only_harmless_options(clause) { Effect::Nothing } else { Effect::Values }
     }
 
     fn read_additions(&mut self, mut clause: Cursor<'_>) -> Option<Effect> {
@@ -159,8 +239,8 @@ impl Alteration {
         }
 
         match item.identifier() {
-            Some(column) if is_null_in_all_rows(item) => {
-                self.added.push(column);
+            Some(column) if Declaration::read(item).is_some_and(|it| it.starts_as_null()) => {
+                self.columns.added.push(column);
                 Effect::Nothing
             }
             _ => Effect::Values,
@@ -176,7 +256,7 @@ impl Alteration {
 
         match column {
             Some(column) if clause.is_empty() => {
-                self.dropped.insert(column.to_lowercase());
+                self.changed.insert(column.to_lowercase());
                 Effect::Nothing
             }
             _ => Effect::Rows,
@@ -184,26 +264,22 @@ impl Alteration {
     }
 }
 
-/// `definition` follows the name of a new column.
-fn is_null_in_all_rows(mut definition: Cursor<'_>) -> bool {
-    // Without `explicit_defaults_for_timestamp`, a timestamp is required and has a default.
-    let mut is_nullable = !definition.is_at("TIMESTAMP");
+/// Returns whether new partitions take all rows of the old ones. The server rejects ranges that cover less than before,
+/// but silently deletes the rows that new lists omit.
+fn reorganizes_ranges(mut sql: Cursor<'_>) -> bool {
+    let partitions = sql.take_until("INTO").and_then(|_| sql.group());
 
-    while !definition.is_empty() {
-        if definition.eat("NULL") {
-            is_nullable = true;
-        } else if definition.eat("CHARACTER SET") || definition.eat("CHARSET|COLLATE|COMMENT|AFTER|SRID") {
-            definition.skip();
-        } else if definition.eat("DEFAULT NULL")
-            || definition.eat("UNIQUE KEY")
-            || definition.eat(NULLABLE_COLUMN_WORDS)
-        {
-            definition.group();
-        } else {
-            return false;
-        }
-    }
-    is_nullable
+    partitions.is_some_and(|list| list.items().all(|it| it.contains("VALUES LESS THAN")) && keeps_engine(list))
+}
+
+/// Returns whether all engines that the partitions name store rows.
+fn keeps_engine(partitions: Cursor<'_>) -> bool {
+    partitions.suffixes().all(|mut rest| {
+        let is_engine = rest.eat("ENGINE");
+        rest.eat("=");
+
+        !is_engine || rest.is_at(STORING_ENGINES)
+    })
 }
 
 /// Options need no commas between them.

@@ -113,6 +113,13 @@ impl<'a> Cursor<'a> {
         }
     }
 
+    /// Reads a word in lower case, such as the name of a collation. It may have any quotes.
+    pub fn keyword(&mut self) -> Option<String> {
+        let token = self.tokens.split_off_first()?;
+
+        Some(token.text.trim_matches(['\'', '"', '`']).to_ascii_lowercase())
+    }
+
     /// Reads a column's name, which MariaDB allows to be qualified.
     pub fn column(&mut self) -> Option<String> {
         let mut name = self.identifier()?;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::cursor::Cursor;
-use super::{Statement, alter, writes};
+use super::{ColumnChanges, Statement, alter, writes};
 use crate::table::TableName;
 
 /// The words after `CREATE`, `ALTER` or `DROP` that begin an object without rows. Only an empty tablespace can be
@@ -116,7 +116,7 @@ fn is_rowless(sql: Cursor<'_>) -> bool {
 fn classify_index(mut sql: Cursor<'_>) -> Option<Statement> {
     sql.take_until("ON")?;
 
-    Some(Statement::Alter { table: sql.table()?, added: Vec::new() })
+    Some(Statement::Alter { table: sql.table()?, columns: ColumnChanges::default() })
 }
 
 fn classify_list(sql: Cursor<'_>) -> Option<Statement> {

@@ -1,7 +1,7 @@
 use fastrand::Rng;
 
 use super::definitions::NAMES_MAX;
-use super::tokens::{ANSI_QUOTES, NO_BACKSLASH_ESCAPES, TOKENS_MAX};
+use super::tokens::{ANSI_QUOTES, NO_BACKSLASH_ESCAPES, STRICT_MODES, TOKENS_MAX};
 use super::*;
 use crate::session::Flavor;
 
@@ -46,6 +46,10 @@ alter d.t
     @ DROP FOREIGN KEY f, RENAME INDEX a TO b, RENAME TO t
     @ ADD PARTITION (PARTITION p VALUES LESS THAN (5))
     @ OPTIMIZE PARTITION a, b
+    @ REORGANIZE PARTITION a INTO (PARTITION b VALUES LESS THAN (5), PARTITION a VALUES LESS THAN MAXVALUE)
+    @ ALGORITHM=INPLACE, REORGANIZE PARTITION a, b INTO (PARTITION c VALUES LESS THAN (5, 6) ENGINE = InnoDB)
+    @ PARTITION BY HASH (c) PARTITIONS 4
+    @ ADD INDEX (c) PARTITION BY LIST (c) (PARTITION p VALUES IN (1, 2))
     ALTER ONLINE TABLE IF EXISTS t NOWAIT FORCE
     CREATE UNIQUE INDEX `on` USING BTREE ON t (c)
     DROP INDEX i ON d.t
@@ -59,6 +63,25 @@ alter d.t c
     @ ADD c int /*M 999999 NOT NULL */
 alter d.t a vector
     @ ADD (a decimal(5, 2), INDEX (a), vector text)
+alter d.t c=varchar(40)
+    @ MODIFY c VARCHAR(40) COMMENT 'NOT NULL' FIRST
+    @ CHANGE COLUMN `c` c varchar(40) NULL DEFAULT _utf8mb4'a' AFTER b
+alter d.t c=varchar(40) utf8mb4 required
+    @ MODIFY COLUMN c varchar(40) CHARACTER SET utf8mb4 COLLATE uca1400_ai_ci DEFAULT '' NOT NULL
+    @ MODIFY c varchar(40) NOT NULL COLLATE 'utf8mb4_bin'
+alter d.t a=int unsigned required b=decimal(5,0) c=enum('a','it''s')
+    @ MODIFY a integer(10) unsigned AUTO_INCREMENT, MODIFY b numeric(5) DEFAULT -1.5, MODIFY c enum('a', 'it''s')
+alter d.t c=timestamp required
+    @ MODIFY c timestamp ON UPDATE now(), ADD INDEX (c)
+alter d.t c=unknown
+    @ MODIFY c double(7, 2)
+    @ MODIFY c decimal(7, 2) unsigned
+    @ MODIFY c text(10)
+    @ MODIFY c varchar(40) CHARACTER SET binary
+    @ MODIFY c national varchar(40)
+    @ MODIFY c enum('a\\b')
+alter d.t utf8mb4
+    @ CONVERT TO CHARACTER SET utf8mb4 COLLATE utf8mb4_bin
 values d.t
     @ ADD c timestamp
     @ ADD c timestamp DEFAULT NULL
@@ -74,9 +97,15 @@ values d.t
     @ ADD IF NOT EXISTS c int
     @ ADD C int, DROP c
     @ ADD SYSTEM VERSIONING
-    @ MODIFY c timestamp ON UPDATE now(), ADD INDEX (c)
+    @ ADD c int, ALTER c SET DEFAULT 1
+    @ ADD c int, MODIFY C int DEFAULT 1
+    @ MODIFY c int PRIMARY KEY
+    @ MODIFY c int AS (a + 1) STORED
+    @ MODIFY c serial
+    @ MODIFY c int DEFAULT 1. NOT NULL
+    @ CHANGE a b int
     @ RENAME COLUMN a TO b
-    @ CONVERT TO CHARACTER SET ascii
+    @ CONVERT TO CHARACTER SET binary
 values cascade d.t
     @ ADD FOREIGN KEY (c) REFERENCES p (id) ON UPDATE CASCADE
     @ ADD c int REFERENCES p (id) ON DELETE SET NULL
@@ -87,6 +116,8 @@ rows d.t
     @ DROP PARTITION a
     @ TRUNCATE PARTITION a, b
     @ REORGANIZE PARTITION a INTO (PARTITION b VALUES IN (1))
+    @ REORGANIZE PARTITION a INTO (PARTITION b VALUES LESS THAN (5) ENGINE BLACKHOLE)
+    ALTER IGNORE TABLE t PARTITION BY LIST (c) (PARTITION p VALUES IN (1))
     @ DISCARD TABLESPACE
     @ IMPORT TABLESPACE
     @ DROP SYSTEM VERSIONING
@@ -163,7 +194,7 @@ fn describe(event: &QueryEvent, server: &ServerInfo) -> String {
         Statement::Harmless => ("harmless", vec![]),
         Statement::Truncate(table) => ("truncate", vec![table.to_string()]),
         Statement::Ensure(table) => ("ensure", vec![table.to_string()]),
-        Statement::Alter { table, added } => ("alter", [vec![table.to_string()], added].concat()),
+        Statement::Alter { table, columns } => ("alter", [vec![table.to_string()], describe_columns(columns)].concat()),
         Statement::Change { tables, keeps_rows, adds_cascade } => {
             let cascade = adds_cascade.then(|| "cascade".to_owned());
             let names = cascade.into_iter().chain(tables.iter().map(TableName::to_string));
@@ -176,6 +207,19 @@ fn describe(event: &QueryEvent, server: &ServerInfo) -> String {
     };
 
     [vec![kind.to_owned()], names].concat().join(" ")
+}
+
+fn describe_columns(columns: ColumnChanges) -> Vec<String> {
+    let mut words = columns.added;
+
+    for (name, declaration) in columns.redefined {
+        words.push(format!("{name}={}", declaration.sql_type.as_deref().unwrap_or("unknown")));
+        words.extend(declaration.charset.map(|charset| charset.name().to_owned()));
+        words.extend((!declaration.is_nullable).then(|| "required".to_owned()));
+    }
+
+    words.extend(columns.converted_to.map(|charset| charset.name().to_owned()));
+    words
 }
 
 #[track_caller]
@@ -197,6 +241,17 @@ fn sql_mode_decides_where_quotes_end() {
     check(QueryEvent { sql_mode: NO_BACKSLASH_ESCAPES, ..query(literal) }, "rows d.t");
 
     check(QueryEvent { sql_mode: ANSI_QUOTES, ..query(r#"DROP TABLE "a\", "b""#) }, r"rows d.a\ d.b");
+}
+
+#[test]
+fn sql_mode_decides_whether_a_conversion_keeps_values() {
+    const PAD_CHAR_TO_FULL_LENGTH: u64 = 1 << 31;
+
+    let datetime = "ALTER TABLE t MODIFY c datetime(6)";
+    check(query(datetime), "values d.t");
+    check(QueryEvent { sql_mode: STRICT_MODES, ..query(datetime) }, "alter d.t c=datetime(6)");
+
+    check(QueryEvent { sql_mode: PAD_CHAR_TO_FULL_LENGTH, ..query("ALTER TABLE t MODIFY c text") }, "values d.t");
 }
 
 #[test]

@@ -8,6 +8,11 @@ use crate::session::Flavor;
 // These bits of `sql_mode` are the same in both products.
 pub(super) const ANSI_QUOTES: u64 = 1 << 2;
 pub(super) const NO_BACKSLASH_ESCAPES: u64 = 1 << 20;
+/// `STRICT_TRANS_TABLES` and `STRICT_ALL_TABLES`.
+pub(super) const STRICT_MODES: u64 = (1 << 21) | (1 << 22);
+/// `PAD_CHAR_TO_FULL_LENGTH`, and MariaDB's `ORACLE`, `MAXDB` and `EMPTY_STRING_IS_NULL`. They give types or values
+/// another meaning.
+pub(super) const UNUSUAL_MODES: u64 = (1 << 31) | (1 << 9) | (1 << 12) | (1 << 32);
 
 pub(super) const TOKENS_MAX: usize = 500_000;
 

@@ -1,0 +1,199 @@
+//! Tests which `ALTER TABLE` statements cause a backfill.
+
+use connect_api::Props;
+use connect_api::tables::{MEMO_BYTES_MAX, TableReporter};
+use connect_api::testing::props;
+use serde_json::Value;
+
+use super::{send_copy, start, start_with};
+use crate::catalog::{ComputedColumns, parse_type};
+use crate::ledger::{Entry, Ledger};
+use crate::log::QueryEvent;
+use crate::records::SentField;
+use crate::session::ServerInfo;
+use crate::statement::{Statement, classify};
+use crate::table::{Column, TableDefinition, TableName};
+use crate::values::Charset;
+
+const STRICT_ALL_TABLES: u64 = 1 << 22;
+
+/// The first column is the key and the counter, and `input` belongs to a generated column.
+const COLUMNS: &str = "id int required; v varchar(20); n int required; price decimal(5,2); input int";
+
+fn orders(ledger: &mut Ledger) -> &mut Entry {
+    ledger.get_or_create(&TableName::new("shop", "orders"), String::new)
+}
+
+/// A column has a name and a type. It may end with `latin1` or `required`.
+fn column(text: &str) -> Column {
+    let (name, rest) = text.split_once(' ').unwrap();
+    let charset = Charset::from_name(if rest.ends_with("latin1") { "latin1" } else { "utf8mb4" });
+
+    let column_type = parse_type(rest, charset).unwrap();
+    Column { name: name.to_owned(), column_type, is_nullable: !rest.ends_with("required") }
+}
+
+/// States [`COLUMNS`], with these columns replaced or added. `rule` applies to `v`.
+fn define(entry: &mut Entry, changed: &str, rule: &str) {
+    let mut columns: Vec<Column> = COLUMNS.split("; ").map(column).collect();
+    for new in changed.split("; ").filter(|text| !text.is_empty()).map(column) {
+        match columns.iter().position(|old| old.name == new.name) {
+            Some(index) => columns[index] = new,
+            None => columns.push(new),
+        }
+    }
+
+    let mut fields: Vec<_> = (0..columns.len()).map(|column| SentField { column, ..SentField::default() }).collect();
+    fields[1].rule = rule.to_owned();
+    fields[1].is_hashed = rule == "hash";
+
+    entry.on_definition(&TableDefinition { name: entry.name().clone(), columns, key: vec![0] }, &fields);
+}
+
+fn survey(entry: &mut Entry, changed: &str, rule: &str) {
+    entry.on_computed_columns(&ComputedColumns { inputs: vec!["input".into()], auto_increment: Some("id".into()) });
+    define(entry, changed, rule);
+}
+
+fn survey_and_copy(entry: &mut Entry, changed: &str, rule: &str) {
+    survey(entry, changed, rule);
+
+    let attempt = send_copy(entry, 1);
+    entry.on_commit(attempt);
+}
+
+fn alter(entry: &mut Entry, clauses: &str) {
+    let text = format!("ALTER TABLE shop.orders {clauses}").into_bytes();
+    let event = QueryEvent { text, sql_mode: STRICT_ALL_TABLES, ..QueryEvent::default() };
+
+    match classify(&event, &ServerInfo::default()) {
+        Statement::Alter { columns, .. } => entry.on_alter(&columns),
+        other => panic!("{clauses}: {other:?}"),
+    }
+}
+
+/// Applies statements and then the next definition, each in a new task. Returns whether a backfill follows.
+async fn needs_backfill(settings: &Props, statements: &str, changed: &str) -> bool {
+    let reporter = TableReporter::default();
+    survey_and_copy(orders(&mut start_with(&reporter, settings.clone()).await), "", "");
+
+    for clauses in statements.split("; ") {
+        alter(orders(&mut start_with(&reporter, settings.clone()).await), clauses);
+    }
+
+    let mut ledger = start_with(&reporter, settings.clone()).await;
+    define(orders(&mut ledger), changed, "");
+    orders(&mut ledger).awaits_rows()
+}
+
+#[tokio::test]
+async fn redefinition_that_keeps_all_values_needs_no_backfill() {
+    for (statements, changed) in [
+        ("MODIFY v varchar(20) COMMENT 'name'", ""),
+        ("MODIFY v varchar(40)", "v varchar(40)"),
+        ("MODIFY v varchar(60); MODIFY v text; MODIFY v varchar(40)", "v varchar(40)"),
+        ("MODIFY n bigint", "n bigint"),
+        ("MODIFY id bigint NOT NULL AUTO_INCREMENT", "id bigint required"),
+        ("MODIFY price decimal(9,2)", "price decimal(9,2)"),
+        ("CONVERT TO CHARACTER SET utf8mb4 COLLATE utf8mb4_bin", ""),
+        ("ADD c int; MODIFY c text", "c text"),
+    ] {
+        assert!(!needs_backfill(&Props::new(), statements, changed).await, "{statements}");
+    }
+}
+
+#[tokio::test]
+async fn redefinition_that_may_change_a_value_needs_a_backfill() {
+    for (statements, changed) in [
+        ("MODIFY v varchar(19)", "v varchar(19)"),
+        ("MODIFY v varchar(5); MODIFY v varchar(40)", "v varchar(40)"),
+        ("MODIFY v varchar(20) NOT NULL; MODIFY v varchar(20)", ""),
+        ("MODIFY v varchar(20)", "v varchar(20) latin1"),
+        ("MODIFY v varchar(20); MODIFY v varchar(20) CHARSET utf8mb4", ""),
+        ("MODIFY v varchar(20); DEFAULT CHARSET utf8mb4; MODIFY v varchar(20)", ""),
+        ("CONVERT TO CHARACTER SET latin1; CONVERT TO CHARACTER SET utf8mb4", ""),
+        ("MODIFY n int NOT NULL AUTO_INCREMENT", ""),
+        ("MODIFY id int NOT NULL; MODIFY id int NOT NULL AUTO_INCREMENT", ""),
+        ("MODIFY price decimal(5,2) unsigned", ""),
+        ("MODIFY input bigint", "input bigint"),
+        ("MODIFY v varchar(40)", "v varchar(40); n bigint"),
+        ("MODIFY n bigint", "n bigint; v varchar(20) latin1"),
+        ("ADD c int; MODIFY c int NOT NULL", "c int required"),
+    ] {
+        assert!(needs_backfill(&Props::new(), statements, changed).await, "{statements}");
+    }
+}
+
+#[tokio::test]
+async fn new_format_needs_a_backfill_in_a_key_and_outside_a_copy() {
+    let copy = props([("provide.positions", "true")]);
+
+    assert!(!needs_backfill(&copy, "MODIFY price decimal(9,4)", "price decimal(9,4)").await);
+    assert!(needs_backfill(&Props::new(), "MODIFY price decimal(9,4)", "price decimal(9,4)").await);
+    assert!(needs_backfill(&copy, "MODIFY id decimal(20,2) NOT NULL", "id decimal(20,2) required").await);
+}
+
+#[tokio::test]
+async fn longer_column_needs_a_backfill_if_it_is_hashed_or_gets_another_rule() {
+    for (old_rule, new_rule, expected) in [("mask 3", "mask 3", false), ("hash", "hash", true), ("mask 3", "", true)] {
+        let mut ledger = start(&TableReporter::default()).await;
+        let entry = orders(&mut ledger);
+        survey_and_copy(entry, "", old_rule);
+
+        alter(entry, "MODIFY v varchar(40)");
+        define(entry, "v varchar(40)", new_rule);
+        assert_eq!(entry.awaits_rows(), expected, "{old_rule} to {new_rule}");
+    }
+}
+
+#[tokio::test]
+async fn only_a_redefined_key_restarts_the_first_backfill() {
+    for (clauses, continues) in [("MODIFY n bigint", true), ("MODIFY id bigint NOT NULL", false)] {
+        let mut ledger = start(&TableReporter::default()).await;
+        let entry = orders(&mut ledger);
+        survey(entry, "", "");
+
+        entry.begin_copy();
+        alter(entry, clauses);
+        assert_eq!(entry.attempt().is_some(), continues, "{clauses}");
+    }
+}
+
+#[tokio::test]
+async fn memo_of_release_0_5_accepts_a_redefinition_only_after_a_survey() {
+    for (step, expected) in [(None, true), (Some(define as fn(&mut Entry, &str, &str)), true), (Some(survey), false)] {
+        let reporter = TableReporter::default();
+        survey_and_copy(orders(&mut start(&reporter).await), "", "");
+
+        let mut memo: Value = serde_json::from_str(&reporter.memos().await.unwrap()["shop.orders"]).unwrap();
+        memo["layout"].as_object_mut().unwrap().remove("types").unwrap();
+        reporter.set_memo("shop.orders", Some(memo.to_string()));
+
+        let mut ledger = start(&reporter).await;
+        let entry = orders(&mut ledger);
+        if let Some(step) = step {
+            step(entry, "", "");
+        }
+        assert!(!entry.awaits_rows());
+
+        alter(entry, "MODIFY v varchar(40)");
+        define(entry, "v varchar(40)", "");
+        assert_eq!(entry.awaits_rows(), expected);
+    }
+}
+
+#[tokio::test]
+async fn types_that_exceed_the_memo_cause_no_backfill_unless_a_column_is_redefined() {
+    let large = format!("e enum('{}')", "a".repeat(MEMO_BYTES_MAX));
+    let reporter = TableReporter::default();
+    survey_and_copy(orders(&mut start(&reporter).await), &large, "");
+
+    let mut ledger = start(&reporter).await;
+    survey(orders(&mut ledger), &large, "");
+    alter(orders(&mut ledger), "MODIFY v varchar(20)");
+    assert!(!orders(&mut ledger).awaits_rows());
+
+    let mut ledger = start(&reporter).await;
+    define(orders(&mut ledger), &format!("{large}; v varchar(20) latin1"), "");
+    assert!(orders(&mut ledger).awaits_rows());
+}
