@@ -23,6 +23,8 @@ mod replicas;
 #[cfg(feature = "slow-tests")]
 mod snapshots;
 #[cfg(feature = "slow-tests")]
+mod surveys;
+#[cfg(feature = "slow-tests")]
 mod targets;
 #[cfg(feature = "slow-tests")]
 mod types;

@@ -21,7 +21,7 @@ pub(crate) use cascades::Ancestor;
 pub(crate) use columns::parse_type;
 pub(crate) use computed::ComputedColumns;
 pub(crate) use description::Description;
-pub(crate) use queries::{account, logs_cascades};
+pub(crate) use queries::{account, limits_connections, logs_cascades};
 
 /// The number of tables that one query describes.
 const TABLES_PER_QUERY: usize = 500;
@@ -83,11 +83,38 @@ pub(crate) async fn survey(
 ) -> Result<BTreeMap<TableName, CatalogTable>> {
     let mut catalog = Catalog::open(session).await?;
 
-    let mut seen = catalog.list(filter).await?;
-    seen.extend(known.iter().filter(|name| filter.includes(name)).cloned());
+    let mut selected = catalog.list(filter).await?;
+    selected.extend(known.iter().filter(|name| filter.includes(name)).cloned());
 
+    describe_with_ancestors(&mut catalog, &selected).await
+}
+
+/// Returns the part of a [`survey`] that has these names. It describes no other tables, except for their ancestors.
+pub(crate) async fn survey_named(
+    session: &mut Session,
+    filter: &TableFilter,
+    names: &BTreeSet<TableName>,
+    known: &[TableName],
+) -> Result<BTreeMap<TableName, CatalogTable>> {
+    let mut catalog = Catalog::open(session).await?;
+
+    let is_wanted = |name: &&TableName| names.contains(*name) && filter.includes(name);
+    let mut selected: BTreeSet<TableName> = known.iter().filter(is_wanted).cloned().collect();
+
+    let unknown: Vec<&TableName> = names.iter().filter(is_wanted).filter(|name| !selected.contains(*name)).collect();
+    for chunk in unknown.chunks(TABLES_PER_QUERY) {
+        selected.extend(catalog.list_among(chunk).await?);
+    }
+
+    describe_with_ancestors(&mut catalog, &selected).await
+}
+
+async fn describe_with_ancestors(
+    catalog: &mut Catalog<'_>,
+    selected: &BTreeSet<TableName>,
+) -> Result<BTreeMap<TableName, CatalogTable>> {
+    let mut seen = selected.clone();
     let mut pending: Vec<TableName> = seen.iter().cloned().collect();
-    let selected: BTreeSet<TableName> = seen.clone();
     let mut tables = BTreeMap::new();
     let mut foreign_keys = ForeignKeys::new();
 

@@ -156,7 +156,7 @@ impl Engine {
         // The stream must start before the survey, so that it sees each statement that outdates it.
         surveys::check_server(&mut session, &context.settings, &mut emitter.ledger).await?;
         let present = LogOffset::current(&mut session).await?;
-        let survey = Survey::take(&mut session, &context.settings, emitter).await?;
+        let survey = Survey::of_all_tables(&mut session, &context.settings, emitter).await?;
 
         let starts_over = is_stuck && context.may_start_over(is_lost, &survey, emitter).await?;
         let (offset, phase) = match context.output.offset().filter(|_| !starts_over) {

@@ -30,6 +30,8 @@ pub(crate) enum Statement {
     Alter {
         table: TableName,
         columns: ColumnChanges,
+        /// Whether it may remove a foreign key.
+        drops_constraint: bool,
     },
     /// Changes tables without row events.
     Change {
@@ -61,7 +63,7 @@ pub(crate) fn classify(event: &QueryEvent, server: &ServerInfo) -> Statement {
         Some(Statement::Truncate(table) | Statement::Alter { table, .. }) if event.is_uncertain => {
             Statement::replaces(vec![table])
         }
-        Some(Statement::Alter { table, columns }) if columns.depend_on_mode(event.sql_mode) => {
+        Some(Statement::Alter { table, columns, .. }) if columns.depend_on_mode(event.sql_mode) => {
             Statement::Change { tables: vec![table], keeps_rows: true, adds_cascade: false }
         }
         Some(statement) => statement,

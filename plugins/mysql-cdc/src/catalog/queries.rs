@@ -75,6 +75,13 @@ impl<'a> Catalog<'a> {
         Ok(names.filter(|name| filter.includes(name)).collect())
     }
 
+    /// Returns those of the names that [`Catalog::list`] would have.
+    pub async fn list_among(&mut self, names: &[&TableName]) -> Result<Vec<TableName>> {
+        let rows = self.select("TABLES", ["TABLE_NAME"], names.to_vec(), "").await?;
+
+        Ok(rows.into_iter().map(|(name, _)| name).filter(|name| names.contains(&name)).collect())
+    }
+
     /// Omits views, sequences, and tables that are known not to exist. Fails only if the connection does.
     pub async fn describe(&mut self, names: &[TableName], detail: Detail) -> Result<Descriptions> {
         if let Ok(tables) = unless_disconnected(self.describe_together(names, detail).await)? {
@@ -370,6 +377,13 @@ pub(crate) async fn logs_cascades(session: &mut Session) -> Result<bool> {
 
     let channels = unless_disconnected(session.query_text("SHOW REPLICA STATUS").await)?;
     Ok(channels.is_ok_and(|channels| channels.is_empty()))
+}
+
+/// Returns whether the session's account may only have a certain number of connections.
+pub(crate) async fn limits_connections(session: &mut Session) -> Result<bool> {
+    let rows = session.query_text("SELECT @@max_user_connections").await?;
+
+    Ok(rows.first().and_then(|row| text(row, 0)).is_none_or(|limit| limit != "0"))
 }
 
 /// Returns the session's account as `GRANT` expects it.

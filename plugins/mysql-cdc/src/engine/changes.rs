@@ -176,7 +176,7 @@ impl Run<'_> {
 
         // The log also has the tables that the user may not read.
         if !self.emitter.entry(name).was_defined() {
-            self.surveys.request();
+            self.surveys.request(name);
 
             match self.session.execute(&format!("SELECT * FROM {} LIMIT 0", name.quoted())).await {
                 Err(error) if error.reason() == ErrorReason::Unreachable => return Err(error.into()),
@@ -223,7 +223,7 @@ impl Run<'_> {
             (None, _) => {}
             (Some(Err(cause)), _) | (_, Some(Err(cause))) => {
                 if self.emitter.entry(&mapping.name).is_captured() {
-                    self.surveys.request();
+                    self.surveys.request(&mapping.name);
                 }
                 self.emitter.ledger.doubt(&mapping.name, &format!("some of its changes cannot be read: {cause}"));
             }

@@ -247,7 +247,7 @@ impl Run<'_> {
         match error.reason() {
             ErrorReason::Unreachable => return Err(error.into()),
             ErrorReason::Contention => {}
-            _ => self.surveys.request(),
+            _ => self.surveys.request(name),
         }
         Ok(())
     }

@@ -75,6 +75,8 @@ impl<'a> Run<'a> {
             self.emitter.identify(&servers);
         }
 
+        self.choose_survey_connection().await?;
+
         let origin = self.present_origin();
         self.emitter.begin_run(phase, survey.definitions(), &origin)?;
         self.send_batch(None).await?;

@@ -20,11 +20,14 @@ impl Run<'_> {
             Statement::Truncate(table) => self.on_truncate(table),
             Statement::Ensure(table) => {
                 if self.emitter.selects(&table) && !self.surveys.knows(&table) {
-                    self.surveys.request();
+                    self.surveys.request(&table);
                 }
             }
-            Statement::Alter { table, columns } => {
+            Statement::Alter { table, columns, drops_constraint } => {
                 self.outdate(&table);
+                if drops_constraint {
+                    self.outdate_descendants(&table);
+                }
 
                 if let Some(entry) = self.emitter.ledger.get(&table) {
                     entry.on_alter(&columns);
@@ -45,12 +48,12 @@ impl Run<'_> {
                 self.emitter.ledger.doubt_databases(&databases, cause);
 
                 if databases.iter().any(|database| self.context.settings.tables.includes_database(database)) {
-                    self.surveys.request();
+                    self.surveys.request_all();
                 }
             }
             Statement::Unreadable => {
                 self.emitter.ledger.doubt_all("the binary log has a statement that cannot be read");
-                self.surveys.request();
+                self.surveys.request_all();
             }
         }
     }
@@ -79,6 +82,7 @@ impl Run<'_> {
 
     fn on_rewrite(&mut self, table: &TableName, difference: Difference, cause: &str) {
         self.outdate(table);
+        self.outdate_descendants(table);
 
         if let Some(entry) = self.emitter.ledger.get(table) {
             entry.on_rewrite(difference, cause);
@@ -91,8 +95,10 @@ impl Run<'_> {
             self.changes.forget_mappings(table);
             self.emitter.outdate(table);
         }
+    }
 
-        // Their cascades may go unnoticed until the next survey, so a copy has to follow it.
+    /// Their cascades may go unnoticed until the next survey, so a copy has to follow it.
+    fn outdate_descendants(&mut self, table: &TableName) {
         self.emitter.ledger.descendants(table).for_each(|descendant| self.surveys.outdate(descendant));
     }
 }

@@ -1,6 +1,7 @@
 //! Reads the catalog, and applies it once the stream has reached that moment.
 
 mod background;
+mod schedule;
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
@@ -11,6 +12,7 @@ use connect_sql::{ErrorReason, SqlError};
 use tokio::time::Instant;
 
 use self::background::{BackgroundReader, Outcome};
+use self::schedule::{Schedule, Scope};
 use super::Result;
 use super::checkpoints::Progress;
 use super::emitter::Emitter;
@@ -23,25 +25,17 @@ use crate::session::Session;
 use crate::settings::{Settings, is_shadow_table};
 use crate::table::{TableDefinition, TableName};
 
-/// The time between surveys that no statement has asked for. They find new privileges and unlogged changes.
-const INTERVAL: Duration = Duration::from_secs(20);
-/// The least time between two surveys, in multiples of the duration of one.
-const REQUESTED_REST: u32 = 4;
-const PERIODIC_REST: u32 = 100;
-const PERIODIC_REST_MAX: Duration = Duration::from_secs(300);
-const REQUESTED_REST_MAX: Duration = Duration::from_secs(15);
-
 pub(super) struct Survey {
-    tables: BTreeMap<TableName, CatalogTable>,
-    /// The tables of the ledger that are dropped or not selected.
+    catalog: CatalogState,
+    /// The tables of the ledger that are within the scope, and dropped or not selected.
     absent: Vec<TableName>,
     /// The tables that a statement has named since. The survey may precede or follow it.
     outdated: HashSet<TableName>,
-    duration: Duration,
 }
 
 /// What a survey reads from the server.
 struct CatalogState {
+    scope: Scope,
     tables: BTreeMap<TableName, CatalogTable>,
     logs_cascades: bool,
     duration: Duration,
@@ -51,41 +45,49 @@ impl CatalogState {
     async fn read(
         session: &mut Session,
         settings: &Settings,
+        scope: Scope,
         known: &[TableName],
     ) -> connect_sql::Result<CatalogState> {
         let started_at = Instant::now();
-        let tables = catalog::survey(session, &settings.tables, known).await?;
+        let tables = match &scope {
+            Scope::All => catalog::survey(session, &settings.tables, known).await?,
+            Scope::Tables(names) => catalog::survey_named(session, &settings.tables, names, known).await?,
+        };
         let logs_cascades = catalog::logs_cascades(session).await?;
 
-        Ok(CatalogState { tables, logs_cascades, duration: started_at.elapsed() })
+        Ok(CatalogState { scope, tables, logs_cascades, duration: started_at.elapsed() })
     }
 }
 
 impl Survey {
-    pub async fn take(session: &mut Session, settings: &Settings, emitter: &Emitter) -> Result<Survey> {
-        let state = CatalogState::read(session, settings, &emitter.ledger.present_tables()).await?;
-
-        Ok(Survey::new(state, emitter))
+    pub async fn of_all_tables(session: &mut Session, settings: &Settings, emitter: &Emitter) -> Result<Survey> {
+        Survey::take(session, settings, Scope::All, emitter).await
     }
 
-    fn new(state: CatalogState, emitter: &Emitter) -> Survey {
-        let CatalogState { tables, logs_cascades, duration } = state;
-        if !logs_cascades {
+    async fn take(session: &mut Session, settings: &Settings, scope: Scope, emitter: &Emitter) -> Result<Survey> {
+        let catalog = CatalogState::read(session, settings, scope, &emitter.ledger.present_tables()).await?;
+
+        Ok(Survey::new(catalog, HashSet::new(), emitter))
+    }
+
+    fn new(catalog: CatalogState, outdated: HashSet<TableName>, emitter: &Emitter) -> Survey {
+        if !catalog.logs_cascades {
             emitter.ledger.expect_hidden_cascades();
         }
 
-        let known = emitter.ledger.entries().map(Entry::name);
-        let absent = known.filter(|name| !tables.contains_key(name) || !emitter.selects(name)).cloned().collect();
+        let known = emitter.ledger.entries().map(Entry::name).filter(|name| catalog.scope.includes(name));
+        let absent =
+            known.filter(|name| !catalog.tables.contains_key(name) || !emitter.selects(name)).cloned().collect();
 
-        Survey { tables, absent, outdated: HashSet::new(), duration }
+        Survey { catalog, absent, outdated }
     }
 
     pub fn has_table(&self, name: &TableName) -> bool {
-        self.tables.get(name).is_some_and(|table| table.definition.is_ok())
+        self.catalog.tables.get(name).is_some_and(|table| table.definition.is_ok())
     }
 
     pub fn definitions(&self) -> impl Iterator<Item = &TableDefinition> {
-        self.tables.values().filter_map(|table| table.definition.as_ref().ok())
+        self.catalog.tables.values().filter_map(|table| table.definition.as_ref().ok())
     }
 }
 
@@ -97,25 +99,28 @@ pub(super) struct Surveys {
     /// The definitions from the catalog that hold at the stream's position.
     definitions: BTreeMap<TableName, TableDefinition>,
     /// The listed tables that are not copied.
-    skipped: Vec<String>,
-    is_requested: bool,
-    /// When the last survey was applied, and how long it took.
-    last: Option<(Instant, Duration)>,
+    skipped: Vec<TableName>,
+    schedule: Schedule,
 }
 
 impl Surveys {
-    /// Outdates a read in the background, which may have preceded the cause of the request.
-    pub fn request(&mut self) {
-        self.is_requested = true;
-        self.background.outdate();
+    /// Discards a read in the background, which may have preceded the cause of the request.
+    pub fn request_all(&mut self) {
+        self.schedule.request_all();
+        self.background.discard();
+    }
+
+    pub fn request(&mut self, name: &TableName) {
+        self.schedule.request(name);
+        self.background.outdate(name);
     }
 
     pub fn is_requested(&self) -> bool {
-        self.is_requested
+        self.schedule.is_requested()
     }
 
     pub fn has_applied_one(&self) -> bool {
-        self.last.is_some()
+        self.schedule.has_applied_one()
     }
 
     /// Returns whether the table's definition and foreign keys are known, so that it can be read.
@@ -128,28 +133,12 @@ impl Surveys {
     }
 
     pub fn outdate(&mut self, name: &TableName) {
-        self.request();
+        self.request(name);
         self.definitions.remove(name);
 
         if let Some(survey) = &mut self.pending {
             survey.outdated.insert(name.clone());
         }
-    }
-
-    /// Only blocks permit the additional connection, because other configurations may be at the server's limit.
-    fn reads_in_background(&self, writes_blocks: bool) -> bool {
-        writes_blocks && !self.is_requested && !self.background.has_failed()
-    }
-
-    fn is_due(&self) -> bool {
-        let Some((applied_at, duration)) = self.last else { return false };
-
-        let rest = if self.is_requested {
-            (duration * REQUESTED_REST).min(REQUESTED_REST_MAX)
-        } else {
-            (duration * PERIODIC_REST).clamp(INTERVAL, PERIODIC_REST_MAX)
-        };
-        applied_at.elapsed() >= rest
     }
 }
 
@@ -166,40 +155,57 @@ fn fail_for_server_problem(problem: String, ledger: &mut Ledger) -> Result<()> {
 }
 
 impl Run<'_> {
+    /// Keeps periodic surveys in the stream if the account may need its connections, unless the source writes blocks.
+    pub(super) async fn choose_survey_connection(&mut self) -> Result<()> {
+        if !self.context.settings.writes_blocks && catalog::limits_connections(&mut self.session).await? {
+            self.surveys.background.disable();
+        }
+        Ok(())
+    }
+
     /// The caller then reads the end of the log, at which the survey is applied.
     pub(super) async fn take_survey_if_due(&mut self) -> Result<()> {
         match self.surveys.background.take_outcome() {
-            Some(Outcome::Catalog(state)) => {
-                self.surveys.pending = Some(Survey::new(state, self.emitter));
+            Some(Outcome::Catalog { catalog, outdated }) => {
+                self.surveys.pending = Some(Survey::new(catalog, outdated, self.emitter));
                 return Ok(());
             }
             Some(Outcome::ServerProblem(problem)) => return fail_for_server_problem(problem, &mut self.emitter.ledger),
             None => {}
         }
 
-        if !self.surveys.is_due() {
-            return Ok(());
+        let settings = &self.context.settings;
+        let now = Instant::now();
+
+        if self.surveys.schedule.is_periodic_due(now) {
+            if self.surveys.background.is_disabled() {
+                self.surveys.request_all();
+            } else {
+                self.surveys.background.start(self.session.endpoint(), settings, self.emitter.ledger.present_tables());
+            }
         }
 
-        if self.surveys.reads_in_background(self.context.settings.writes_blocks) {
-            let known = self.emitter.ledger.present_tables();
+        if let Some(scope) = self.surveys.schedule.take_due_request(now) {
+            // An older result must not follow this one.
+            if scope == Scope::All {
+                self.surveys.background.discard();
+            }
 
-            self.surveys.background.start(self.session.endpoint(), &self.context.settings, known);
-        } else {
-            check_server(&mut self.session, &self.context.settings, &mut self.emitter.ledger).await?;
-
-            self.surveys.is_requested = false;
-            self.surveys.pending = Some(Survey::take(&mut self.session, &self.context.settings, self.emitter).await?);
+            check_server(&mut self.session, settings, &mut self.emitter.ledger).await?;
+            self.surveys.pending = Some(Survey::take(&mut self.session, settings, scope, self.emitter).await?);
         }
         Ok(())
     }
 
     pub(super) fn apply_survey(&mut self, progress: &mut Vec<Progress>) -> Result<()> {
-        let Some(Survey { tables, absent, outdated, duration }) = self.surveys.pending.take() else { return Ok(()) };
+        let Some(Survey { catalog, absent, outdated }) = self.surveys.pending.take() else { return Ok(()) };
+        let CatalogState { scope, tables, duration, .. } = catalog;
         let origin = self.present_origin();
 
         self.emitter.become_current();
-        self.surveys.skipped.drain(..).for_each(|label| self.emitter.ledger.reporter().remove(&label));
+        for name in self.surveys.skipped.extract_if(.., |name| scope.includes(name) && !outdated.contains(name)) {
+            self.emitter.ledger.reporter().remove(&name.to_string());
+        }
 
         for name in absent.into_iter().filter(|name| !outdated.contains(name)) {
             self.surveys.definitions.remove(&name);
@@ -210,11 +216,17 @@ impl Run<'_> {
         }
 
         for (name, table) in tables.into_iter().filter(|(name, _)| !outdated.contains(name)) {
+            // A statement about an ancestor has only outdated the descendants that the ledger had.
+            let known = self.emitter.ledger.get(&name).map_or(&[][..], |entry| entry.ancestors());
+            if table.ancestors.iter().any(|ancestor| outdated.contains(&ancestor.table) && !known.contains(ancestor)) {
+                self.surveys.request(&name);
+            }
+
             if !self.emitter.selects(&name) {
                 self.list_skipped(&name);
             } else if table.is_transient {
                 self.surveys.definitions.remove(&name);
-                self.surveys.request();
+                self.surveys.request(&name);
 
                 let cause = table.definition.err().unwrap_or_default();
                 self.emitter.entry(&name).on_failure(SqlError::new(ErrorReason::Contention, cause));
@@ -232,7 +244,7 @@ impl Run<'_> {
 
         self.emitter.ledger.index_descendants();
         self.changes.forget_outdated_mappings(self.emitter);
-        self.surveys.last = Some((Instant::now(), duration));
+        self.surveys.schedule.on_applied(&scope, duration, Instant::now());
         Ok(())
     }
 
@@ -261,6 +273,6 @@ impl Run<'_> {
         };
 
         self.emitter.ledger.reporter().set(&name.to_string(), status);
-        self.surveys.skipped.push(name.to_string());
+        self.surveys.skipped.push(name.clone());
     }
 }

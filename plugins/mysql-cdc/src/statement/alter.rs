@@ -105,7 +105,7 @@ pub(super) fn classify(mut sql: Cursor<'_>, ignores_errors: bool) -> Option<Stat
     Some(if let Some(new_name) = new_name.filter(|name| *name != table) {
         Statement::Rename(vec![(table, new_name)])
     } else if effect == Effect::Nothing && !replaces_column && !adds_cascade {
-        Statement::Alter { table, columns }
+        Statement::Alter { table, columns, drops_constraint: sql.contains("DROP FOREIGN|CONSTRAINT") }
     } else {
         Statement::Change { tables: [vec![table], partners].concat(), keeps_rows: effect < Effect::Rows, adds_cascade }
     })

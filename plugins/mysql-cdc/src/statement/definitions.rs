@@ -116,7 +116,7 @@ fn is_rowless(sql: Cursor<'_>) -> bool {
 fn classify_index(mut sql: Cursor<'_>) -> Option<Statement> {
     sql.take_until("ON")?;
 
-    Some(Statement::Alter { table: sql.table()?, columns: ColumnChanges::default() })
+    Some(Statement::Alter { table: sql.table()?, columns: ColumnChanges::default(), drops_constraint: false })
 }
 
 fn classify_list(sql: Cursor<'_>) -> Option<Statement> {

@@ -194,7 +194,9 @@ fn describe(event: &QueryEvent, server: &ServerInfo) -> String {
         Statement::Harmless => ("harmless", vec![]),
         Statement::Truncate(table) => ("truncate", vec![table.to_string()]),
         Statement::Ensure(table) => ("ensure", vec![table.to_string()]),
-        Statement::Alter { table, columns } => ("alter", [vec![table.to_string()], describe_columns(columns)].concat()),
+        Statement::Alter { table, columns, .. } => {
+            ("alter", [vec![table.to_string()], describe_columns(columns)].concat())
+        }
         Statement::Change { tables, keeps_rows, adds_cascade } => {
             let cascade = adds_cascade.then(|| "cascade".to_owned());
             let names = cascade.into_iter().chain(tables.iter().map(TableName::to_string));

@@ -2,6 +2,7 @@
 //!
 //! It logs in at most once in a run, because repeated logins can lock the account or exceed its hourly limit.
 
+use std::collections::HashSet;
 use std::fmt::Display;
 use std::sync::Arc;
 
@@ -9,13 +10,18 @@ use connect_sql::Result;
 use tokio::task::JoinSet;
 
 use super::CatalogState;
+use super::schedule::Scope;
 use crate::connection_test::server_problem;
 use crate::session::{Endpoint, Session};
 use crate::settings::Settings;
 use crate::table::TableName;
 
 pub(super) enum Outcome {
-    Catalog(CatalogState),
+    Catalog {
+        catalog: CatalogState,
+        /// The tables that have been requested since the read began. The catalog may be older than their last survey.
+        outdated: HashSet<TableName>,
+    },
     /// The server's settings make its log incomplete.
     ServerProblem(String),
 }
@@ -26,34 +32,46 @@ pub(super) struct BackgroundReader {
     read: JoinSet<Result<(Session, Outcome)>>,
     /// The session between two reads.
     session: Option<Session>,
-    is_outdated: bool,
-    has_failed: bool,
+    /// See [`Outcome::Catalog`]. It is `None` unless a catalog is awaited.
+    outdated: Option<HashSet<TableName>>,
+    is_disabled: bool,
 }
 
 impl BackgroundReader {
-    /// After a failure, the caller reads the catalog itself.
-    pub fn has_failed(&self) -> bool {
-        self.has_failed
+    /// Returns whether the caller has to read the catalog itself, as after a failure.
+    pub fn is_disabled(&self) -> bool {
+        self.is_disabled
+    }
+
+    pub fn disable(&mut self) {
+        self.is_disabled = true;
     }
 
     /// Starts a read, unless there is one.
     pub fn start(&mut self, endpoint: &Endpoint, settings: &Arc<Settings>, known: Vec<TableName>) {
         if self.read.is_empty() {
-            self.is_outdated = false;
+            self.outdated = Some(HashSet::new());
             self.read.spawn(read(self.session.take(), endpoint.clone(), settings.clone(), known));
         }
     }
 
     /// Discards the catalog that the current read finds. Cancelling the read would close its session.
-    pub fn outdate(&mut self) {
-        self.is_outdated = true;
+    pub fn discard(&mut self) {
+        self.outdated = None;
+    }
+
+    /// Discards what the current read finds about one table.
+    pub fn outdate(&mut self, name: &TableName) {
+        if let Some(outdated) = &mut self.outdated {
+            outdated.insert(name.clone());
+        }
     }
 
     pub fn take_outcome(&mut self) -> Option<Outcome> {
         match self.read.try_join_next()? {
             Ok(Ok((session, outcome))) => {
                 self.session = Some(session);
-                return self.unless_outdated(outcome);
+                return self.unless_discarded(outcome);
             }
             Ok(Err(error)) => self.on_failure(&error),
             Err(error) => self.on_failure(&error),
@@ -62,16 +80,19 @@ impl BackgroundReader {
     }
 
     /// A problem always counts, because the log has a gap even if the server has been corrected since.
-    fn unless_outdated(&self, outcome: Outcome) -> Option<Outcome> {
+    fn unless_discarded(&mut self, outcome: Outcome) -> Option<Outcome> {
+        let outdated = self.outdated.take();
+
         match outcome {
-            Outcome::Catalog(_) if self.is_outdated => None,
-            outcome => Some(outcome),
+            Outcome::Catalog { catalog, .. } => Some(Outcome::Catalog { catalog, outdated: outdated? }),
+            problem @ Outcome::ServerProblem(_) => Some(problem),
         }
     }
 
     fn on_failure(&mut self, error: &dyn Display) {
         tracing::warn!(%error, "cannot check the catalog on a separate connection; the stream will pause for checks");
-        self.has_failed = true;
+        self.discard();
+        self.disable();
     }
 }
 
@@ -88,7 +109,10 @@ async fn read(
 
     let outcome = match server_problem(&mut session, &settings.tables).await? {
         Some(problem) => Outcome::ServerProblem(problem),
-        None => Outcome::Catalog(CatalogState::read(&mut session, &settings, &known).await?),
+        None => {
+            let catalog = CatalogState::read(&mut session, &settings, Scope::All, &known).await?;
+            Outcome::Catalog { catalog, outdated: HashSet::new() }
+        }
     };
     Ok((session, outcome))
 }
@@ -104,40 +128,47 @@ mod tests {
     use crate::engine::surveys::Surveys;
 
     fn catalog() -> Outcome {
-        Outcome::Catalog(CatalogState { tables: BTreeMap::new(), logs_cascades: false, duration: Duration::ZERO })
+        let catalog =
+            CatalogState { scope: Scope::All, tables: BTreeMap::new(), logs_cascades: false, duration: Duration::ZERO };
+
+        Outcome::Catalog { catalog, outdated: HashSet::new() }
     }
 
-    #[test]
-    fn only_periodic_surveys_with_blocks_use_the_background() {
+    fn reading() -> Surveys {
         let mut surveys = Surveys::default();
-        assert!(surveys.reads_in_background(true));
-        assert!(!surveys.reads_in_background(false));
-
-        surveys.request();
-        assert!(!surveys.reads_in_background(true));
+        surveys.background.outdated = Some(HashSet::new());
+        surveys
     }
 
     #[tokio::test]
     async fn failed_login_ends_the_use_of_the_background() {
-        let mut surveys = Surveys::default();
-        surveys.background.read.spawn(async { Err(SqlError::new(ErrorReason::Unreachable, "too many connections")) });
+        let mut background = BackgroundReader::default();
+        background.read.spawn(async { Err(SqlError::new(ErrorReason::Unreachable, "too many connections")) });
 
-        while !surveys.background.read.is_empty() {
-            assert!(surveys.background.take_outcome().is_none());
+        while !background.read.is_empty() {
+            assert!(background.take_outcome().is_none());
             tokio::task::yield_now().await;
         }
-        assert!(!surveys.reads_in_background(true));
+        assert!(background.is_disabled());
     }
 
     #[test]
-    fn request_discards_the_catalog_but_not_a_server_problem() {
-        let mut surveys = Surveys::default();
-        assert!(surveys.background.unless_outdated(catalog()).is_some());
+    fn request_for_a_table_outdates_only_that_table() {
+        let name = TableName::new("shop", "orders");
+        let mut surveys = reading();
+        surveys.request(&name);
 
-        surveys.request();
-        assert!(surveys.background.unless_outdated(catalog()).is_none());
+        let outcome = surveys.background.unless_discarded(catalog());
+        assert!(matches!(outcome, Some(Outcome::Catalog { outdated, .. }) if outdated == HashSet::from([name])));
+    }
+
+    #[test]
+    fn request_for_all_tables_discards_the_catalog_but_not_a_server_problem() {
+        let mut surveys = reading();
+        surveys.request_all();
+        assert!(surveys.background.unless_discarded(catalog()).is_none());
 
         let problem = Outcome::ServerProblem("binlog_format is STATEMENT".to_owned());
-        assert!(matches!(surveys.background.unless_outdated(problem), Some(Outcome::ServerProblem(_))));
+        assert!(matches!(surveys.background.unless_discarded(problem), Some(Outcome::ServerProblem(_))));
     }
 }
