@@ -42,6 +42,8 @@ struct Policy {
     sends_shapes: bool,
     /// Whether the consumers are sinks of a copy, which convert their values when a field gets another scale or unit.
     allows_new_formats: bool,
+    /// Whether all consumers give a new column the default that its definition event has.
+    states_initial_values: bool,
     cascade_rows_max: u64,
     /// Whether the log may omit cascades. Otherwise, a foreign key that was unknown for a while has done no harm.
     hides_cascades: AtomicBool,
@@ -83,6 +85,7 @@ impl Ledger {
             sends_markers: settings.has_copy_markers,
             sends_shapes: settings.provides_shapes,
             allows_new_formats: settings.provides_positions,
+            states_initial_values: settings.writes_blocks && settings.provides_shapes,
             cascade_rows_max: settings.cascade_rows_max,
             hides_cascades: AtomicBool::new(false),
             pacer: Mutex::new(Pacer::new(PAUSE_POLICY)),

@@ -13,8 +13,8 @@ mod tests;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use connect_api::Result;
 use connect_api::tables::TableReporter;
+use connect_api::{Result, Value};
 use connect_capture::SkippedOperations;
 use connect_capture::envelope::{EnvelopeFormat, run_headers};
 
@@ -79,7 +79,16 @@ impl RecordFactory {
 
     /// Creates the builder for an [observed](RecordFactory::observe) definition. A rename makes it obsolete.
     pub fn table(&self, definition: &TableDefinition) -> Result<TableRecords> {
-        TableRecords::new(self, definition)
+        self.table_with_defaults(definition, &[])
+    }
+
+    /// Like [`RecordFactory::table`], with a default in the fields of the columns that have these indexes.
+    pub fn table_with_defaults(
+        &self,
+        definition: &TableDefinition,
+        defaults: &[(usize, Value)],
+    ) -> Result<TableRecords> {
+        TableRecords::new(self, definition, defaults)
     }
 
     /// Records a table's columns. Definitions and renames must be reported in the order of the log.

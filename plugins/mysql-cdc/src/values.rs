@@ -1,6 +1,7 @@
 //! Converts the server's values to Debezium's. The log and queries share these conversions, so their rows are equal.
 
 mod charset;
+mod literal;
 mod query;
 mod schema;
 mod strings;
@@ -14,6 +15,7 @@ use self::temporal::DateTime;
 use crate::table::{Column, Row};
 
 pub(crate) use charset::{Charset, Collations};
+pub(crate) use literal::Literal;
 pub(crate) use query::{read_row, read_value, select_expression};
 pub(crate) use strings::{from_bytes, text};
 

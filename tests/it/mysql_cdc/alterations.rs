@@ -23,6 +23,16 @@ const WIDENINGS: &str = "
     ALTER TABLE @ CONVERT TO CHARACTER SET utf8mb4;
     INSERT INTO @ (id, note) VALUES (5000000001, '😀')";
 
+/// A later default, or a null in a later row, must not change the values of the existing rows.
+const CONSTANTS: &str = "
+    ALTER TABLE @ ADD flag tinyint(1) NOT NULL DEFAULT 0, ADD kind varchar(9) DEFAULT 'it''s' AFTER id;
+    ALTER TABLE @ ALTER flag DROP DEFAULT, ALTER kind SET DEFAULT 'other';
+    ALTER TABLE @ ADD total bigint unsigned NOT NULL, ADD rate decimal(6,3) DEFAULT -1.5, ADD share float DEFAULT 0.1,
+        ADD mood enum('a', 'b') NOT NULL DEFAULT 'b', ADD is_on bit NOT NULL DEFAULT b'1', ADD code char(3) NOT NULL,
+        ADD day date DEFAULT '2026-02-03', ADD due datetime(6) DEFAULT '2026-02-03 04:05:06',
+        ADD body longtext NOT NULL DEFAULT ('a');
+    INSERT INTO @ (id, v, flag, kind, total, code) VALUES (4000, '', 1, NULL, 7, 'x')";
+
 /// One table is ten times as large as the other.
 const SIZES: [(&str, usize); 2] = [("small", 100), ("large", 1000)];
 
@@ -30,14 +40,17 @@ fn on_table(table: &str, sql: &str) -> String {
     sql.replace(" @ ", &format!(" {table} "))
 }
 
-/// Creates the tables of [`SIZES`], and copies them.
-async fn copy_tables(pipeline: &Pipeline) {
+fn create_tables(pipeline: &Pipeline) {
     for (table, count) in SIZES {
         let row = |id| format!("({id}, 'é ', {id}, 1.5, 'old', '2026-01-02 03:04:05', 'ü')");
         let rows: Vec<String> = (0..count).map(row).collect();
 
         pipeline.shop.run(&on_table(table, &format!("{TABLE}; INSERT INTO @ VALUES {}", rows.join(","))));
     }
+}
+
+async fn copy_tables(pipeline: &Pipeline) {
+    create_tables(pipeline);
 
     pipeline.replicate(&[]).await;
     await_rows(pipeline, 0).await;
@@ -96,6 +109,45 @@ async fn wider_types_read_no_rows_for_iceberg() {
     pipeline.copy.use_blocks();
 
     check_widenings(&pipeline).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn constant_defaults_read_no_rows_at_any_size() {
+    for target in [Target::postgres, Target::iceberg] {
+        let mut pipeline = Pipeline::with_target(&[], target()).await;
+        pipeline.copy.use_blocks();
+        copy_tables(&pipeline).await;
+
+        alter_tables(&pipeline, CONSTANTS);
+        await_rows(&pipeline, 1).await;
+        assert_equal_without_reads(&pipeline).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn mysql_target_follows_wider_types_and_constant_defaults_without_reads() {
+    let mut pipeline = Pipeline::new(&[]).await;
+    pipeline.copy.use_blocks();
+    create_tables(&pipeline);
+
+    let Pipeline { copy, shop, .. } = &pipeline;
+    let await_rows = async |added: usize| {
+        for (table, count) in SIZES {
+            let query = format!("SELECT count(*) FROM moved.{table}");
+            assert!(copy.reaches(async || shop.try_run(&query) == Ok((count + added).to_string())).await);
+        }
+        pipeline.await_healthy().await;
+    };
+
+    shop.run("CREATE DATABASE moved");
+    copy.create_copy(&shop.url("copier"), &shop.url("admin").replace("/shop", "/moved"), &[]).await;
+    await_rows(0).await;
+
+    alter_tables(&pipeline, &format!("{WIDENINGS}; {CONSTANTS}"));
+    await_rows(3).await;
+    assert_equal_without_reads(&pipeline).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use connect_api::tables::TableReporter;
-use connect_api::{Record, Result};
+use connect_api::{Record, Result, Value};
 use connect_capture::{BlockBuilder, OversizedEvents, RunTracker};
 use connect_change_events::{CopyMarker, PartialTables, Phase, Position, ShapeEvent};
 
@@ -144,15 +144,27 @@ impl Emitter {
         self.factory.observe(definition);
         let version = self.build(definition.clone())?;
 
-        self.entry(&definition.name).on_definition(definition, &version.records.fields());
+        let initial_values = self.entry(&definition.name).on_definition(definition, &version.records.fields());
         self.versions.insert(definition.name.clone(), version.clone());
 
         self.announce(&version, origin)?;
         if self.settings.provides_definitions {
             let precedes_copy = false;
-            self.state(&version, precedes_copy, origin)?;
+            let stated = self.with_defaults(&version, &initial_values)?;
+
+            self.state(&stated, precedes_copy, origin)?;
         }
         Ok(version)
+    }
+
+    /// Returns a version that is only for a definition event. In a row's schema, a default could replace a null.
+    fn with_defaults(&self, version: &Arc<Version>, defaults: &[(usize, Value)]) -> Result<Arc<Version>> {
+        if defaults.is_empty() {
+            return Ok(version.clone());
+        }
+
+        let records = self.factory.table_with_defaults(&version.definition, defaults)?;
+        Ok(Arc::new(Version { definition: version.definition.clone(), label: version.label.clone(), records }))
     }
 
     /// Handles a table that is dropped or no longer selected. Returns whether no target will keep it.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use connect_api::Value;
 use connect_api::tables::Difference::{self, ExtraRows, MissingRows, WrongValues};
 use connect_api::tables::{MEMO_BYTES_MAX, TableState, TableStatus};
 use connect_capture::{Failures, oversized_row_cause};
@@ -321,7 +322,7 @@ impl Entry {
         // It may have dropped a foreign key that no survey has seen.
         self.needs_markers |= self.was_defined();
 
-        if let Err(cause) = self.memo.layout.alter(changes) {
+        if let Err(cause) = self.memo.layout.alter(changes, self.policy.states_initial_values) {
             self.on_rewrite(MissingRows, &cause);
         } else if self.memo.layout.has_redefined_key() || (changes.has_redefinition() && self.is_between_markers()) {
             // The key may have another order, in which the cursor would skip rows.
@@ -332,7 +333,9 @@ impl Entry {
     }
 
     /// Takes the definition of the following events. See [`Layout::update`].
-    pub fn on_definition(&mut self, definition: &TableDefinition, fields: &[SentField]) {
+    ///
+    /// Returns, by the index of a column, the value that the definition event must have as its default.
+    pub fn on_definition(&mut self, definition: &TableDefinition, fields: &[SentField]) -> Vec<(usize, Value)> {
         let earlier = self.memo.clone();
         let change = self.memo.layout.update(definition, fields, self.policy.allows_new_formats);
         self.memo.is_gone = false;
@@ -355,6 +358,7 @@ impl Entry {
         if self.memo != earlier {
             self.store();
         }
+        change.initial_values
     }
 
     /// Returns whether a repeated copy is being read. A sink gives it up if the columns change.

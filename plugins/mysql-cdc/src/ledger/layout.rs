@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use connect_api::Value;
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
 
@@ -9,6 +10,7 @@ use super::column_types::ColumnTypes;
 use crate::records::SentField;
 use crate::statement::{ColumnChanges, Declaration};
 use crate::table::{Column, TableDefinition};
+use crate::values::Literal;
 
 /// The number of column names that are remembered. Beyond it, every new column counts as reusing a name.
 const NAMES_MAX: usize = 2000;
@@ -22,8 +24,12 @@ pub(super) struct Layout {
     key: Vec<u32>,
     /// The present and former fields, in lower case. A target may have values for all of them.
     used_names: BTreeSet<u32>,
-    /// The columns that a statement has added with null in all rows.
+    /// The columns that a statement has added with null, or with an initial value, in all rows.
     expected: BTreeSet<u32>,
+    /// The constants that columns had in all rows when they were added. They stay while their columns are sent, because
+    /// a crash can lose the first definition event that has one.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    initial_values: BTreeMap<u32, Literal>,
     #[serde(skip_serializing_if = "ColumnTypes::is_empty")]
     pub types: ColumnTypes,
 }
@@ -35,6 +41,8 @@ pub(super) struct LayoutChange {
     pub doubt: Option<String>,
     /// The columns that still exist, but are no longer sent.
     pub excluded: Vec<String>,
+    /// By the index of a column, the value for the rows of a target that lacks it.
+    pub initial_values: Vec<(usize, Value)>,
 }
 
 impl Layout {
@@ -43,7 +51,7 @@ impl Layout {
     }
 
     /// Notes the changes of a statement. The error says why the rows that were sent may be wrong now.
-    pub fn alter(&mut self, changes: &ColumnChanges) -> Result<(), String> {
+    pub fn alter(&mut self, changes: &ColumnChanges, states_initial_values: bool) -> Result<(), String> {
         let hides_conversion = changes.sets_default_charset && self.types.depends_on_default_charset();
 
         if hides_conversion || changes.converted_to.is_some_and(|charset| !self.types.convert(charset)) {
@@ -52,8 +60,14 @@ impl Layout {
         if let Some((column, _)) = changes.redefined.iter().find(|(column, it)| !self.redefine(column, it)) {
             return Err(format!("the new definition of its column {column} may have changed values"));
         }
-        if let Some(column) = changes.added.iter().find(|column| !self.expect(column)) {
-            return Err(format!("its new column {column} has the name of an earlier one"));
+
+        for (column, value) in &changes.added {
+            if value.is_some() && !states_initial_values {
+                return Err(format!("its new column {column} has values without events"));
+            }
+            if !self.expect(column, value.as_ref()) {
+                return Err(format!("its new column {column} has the name of an earlier one"));
+            }
         }
         Ok(())
     }
@@ -67,16 +81,26 @@ impl Layout {
     fn redefine(&mut self, column: &str, declaration: &Declaration) -> bool {
         let name = hash(column);
 
-        if self.expected.contains(&name) { declaration.is_nullable } else { self.types.redefine(name, declaration) }
+        if self.expected.contains(&name) {
+            return declaration.is_nullable && !self.initial_values.contains_key(&name);
+        }
+        self.types.redefine(name, declaration)
     }
 
-    /// Notes a new column that is null in all rows. Returns false if a target may have old values under its name.
-    pub fn expect(&mut self, column: &str) -> bool {
+    /// Notes a new column that has one value in all rows. Returns false if a target may have old values under its name.
+    pub fn expect(&mut self, column: &str, value: Option<&Literal>) -> bool {
         let has_capacity = self.used_names.len() + self.expected.len() < NAMES_MAX;
         let is_unused = has_capacity && !self.used_names.contains(&hash(&column.to_lowercase()));
 
-        self.expected.extend(is_unused.then(|| hash(column)));
-        is_unused
+        if !is_unused {
+            return false;
+        }
+
+        let name = hash(column);
+        self.expected.insert(name);
+        self.initial_values.remove(&name);
+        self.initial_values.extend(value.map(|literal| (name, literal.clone())));
+        true
     }
 
     /// Takes the next definition. See [`ColumnTypes::find_loss`] for `allows_new_formats`.
@@ -109,6 +133,8 @@ impl Layout {
             };
         }
 
+        self.convert_initial_values(definition, fields, &mut change);
+
         for field in fields {
             if self.used_names.len() < NAMES_MAX {
                 self.used_names.insert(hash(&name(field.column).to_lowercase()));
@@ -121,6 +147,28 @@ impl Layout {
         self.key = new_key;
         self.types.set_definition(definition);
         change
+    }
+
+    /// Keeps only the initial values that the definition's events can state.
+    fn convert_initial_values(
+        &mut self,
+        definition: &TableDefinition,
+        fields: &[SentField],
+        change: &mut LayoutChange,
+    ) {
+        let mut earlier = std::mem::take(&mut self.initial_values);
+
+        for field in fields {
+            let Column { name, column_type, .. } = &definition.columns[field.column];
+            let Some(literal) = earlier.remove(&hash(name)) else { continue };
+
+            if let Some(value) = literal.value(column_type).filter(|_| field.rule.is_empty()) {
+                self.initial_values.insert(hash(name), literal);
+                change.initial_values.push((field.column, value));
+            } else {
+                change.doubt.get_or_insert_with(|| format!("its column {name} has values without events"));
+            }
+        }
     }
 
     /// Returns whether a target has values for this field, with the same rule and a type that statements explain.

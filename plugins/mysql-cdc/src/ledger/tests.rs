@@ -147,10 +147,10 @@ fn only_an_announced_column_with_an_unused_name_needs_no_copy() {
     };
 
     assert!(!needs_copy(&mut layout, &["id", "a"]));
-    assert!(layout.expect("b"));
+    assert!(layout.expect("b", None));
     assert!(!needs_copy(&mut layout, &["id", "b"]));
 
-    assert!(!layout.expect("A"));
+    assert!(!layout.expect("A", None));
     assert!(needs_copy(&mut layout, &["id", "b", "c"]));
     assert!(needs_copy(&mut layout, &["b", "id", "c"]), "the key has changed");
 }

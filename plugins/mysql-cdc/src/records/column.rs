@@ -78,7 +78,7 @@ impl<'a> RuledColumn<'a> {
         }
     }
 
-    pub fn to_sent(&self, index: usize, field_names: NameMode) -> Result<SentColumn> {
+    pub fn to_sent(&self, index: usize, field_names: NameMode, default: Option<Value>) -> Result<SentColumn> {
         let rule = self.rule.map(|rule| &rule.transform);
         let transform = rule.filter(|it| it.changes(self.schema.schema_type()) && self.schema.logical().is_none());
 
@@ -101,6 +101,10 @@ impl<'a> RuledColumn<'a> {
         if let Some(rule) = transform.or(rule.filter(|it| matches!(it, ColumnTransform::PropagateSourceType))) {
             let name = ColumnName { table: "", name: &self.column.name, type_name: &self.type_name, origins: None };
             schema = rule.annotate_schema(schema, name, size);
+        }
+
+        if let Some(default) = default {
+            schema = schema.default_value(default);
         }
 
         Ok(SentColumn {

@@ -39,7 +39,11 @@ pub(crate) struct TableRecords {
 }
 
 impl TableRecords {
-    pub(super) fn new(factory: &RecordFactory, table: &TableDefinition) -> Result<TableRecords> {
+    pub(super) fn new(
+        factory: &RecordFactory,
+        table: &TableDefinition,
+        defaults: &[(usize, Value)],
+    ) -> Result<TableRecords> {
         let settings = &factory.settings;
         let topic = factory.topic(&table.name);
         let named = |part| SchemaBuilder::new_struct().name(settings.schema_names.schema(&format!("{topic}.{part}")));
@@ -48,9 +52,18 @@ impl TableRecords {
             ConnectError::config(format!("cannot build a schema for {name}: {error}. Exclude or rename the column"))
         };
 
+        let is_narrowed = |index: &usize| settings.integers.schema(&table.columns[*index].column_type).is_some();
+        let default = |index: usize| {
+            let mut value = defaults.iter().find(|(column, _)| *column == index)?.1.clone();
+            if is_narrowed(&index) {
+                narrow(&mut value);
+            }
+            Some(value)
+        };
+
         let ruled: Vec<RuledColumn<'_>> = factory.ruled_columns(table).collect();
         let included = ruled.iter().enumerate().filter(|(_, column)| column.is_included);
-        let columns = included.map(|(index, column)| column.to_sent(index, settings.field_names));
+        let columns = included.map(|(index, column)| column.to_sent(index, settings.field_names, default(index)));
         let columns: Vec<SentColumn> = columns.collect::<Result<_>>().map_err(invalid)?;
 
         let row_schema = columns.iter().fold(named("Value"), |row, it| row.field(&*it.field, it.schema.clone()));
@@ -62,7 +75,6 @@ impl TableRecords {
             .fold(named("Key"), |key, it| key.field(settings.field_names.field(&it.column.name), it.schema.clone()));
         let key_schema = (!table.key.is_empty()).then_some(key_schema.try_build().map_err(invalid)?);
 
-        let is_narrowed = |index: &usize| settings.integers.schema(&table.columns[*index].column_type).is_some();
         let has_tombstones = settings.emits_tombstones && key_schema.is_some();
 
         Ok(TableRecords {

@@ -1,6 +1,6 @@
 mod blocks;
 
-use connect_api::{Record, Value};
+use connect_api::Record;
 use connect_change_events::{ChangeEvent, InvalidDate, Operation, SourceColumn};
 
 use super::*;

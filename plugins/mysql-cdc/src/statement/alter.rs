@@ -7,7 +7,7 @@ use super::cursor::Cursor;
 use super::declaration::Declaration;
 use super::tokens::{STRICT_MODES, UNUSUAL_MODES};
 use crate::table::TableName;
-use crate::values::Charset;
+use crate::values::{Charset, Literal};
 
 /// Harmless clauses that end with a list, so that no other clause can follow.
 const LIST_CLAUSES: [&str; 2] = ["ANALYZE|CHECK|OPTIMIZE|REBUILD PARTITION", "ORDER BY"];
@@ -44,8 +44,8 @@ enum Effect {
 /// What an `ALTER TABLE` does to the columns that the table has afterwards.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ColumnChanges {
-    /// The new columns, which are null in all rows.
-    pub added: Vec<String>,
+    /// The new columns, each with the constant that it has in all rows, or `None` if that is null.
+    pub added: Vec<(String, Option<Literal>)>,
     /// The columns that keep their names in `MODIFY` or `CHANGE`.
     pub redefined: Vec<(String, Declaration)>,
     /// The character set that all columns get.
@@ -63,8 +63,9 @@ impl ColumnChanges {
     pub(super) fn depend_on_mode(&self, sql_mode: u64) -> bool {
         // A conversion turns an invalid date into a zero date, unless it fails.
         let has_datetime = self.redefined.iter().any(|(_, declaration)| declaration.is_datetime());
+        let sets_values = self.has_redefinition() || self.added.iter().any(|(_, value)| value.is_some());
 
-        (self.has_redefinition() && sql_mode & UNUSUAL_MODES != 0) || (has_datetime && sql_mode & STRICT_MODES == 0)
+        (sets_values && sql_mode & UNUSUAL_MODES != 0) || (has_datetime && sql_mode & STRICT_MODES == 0)
     }
 }
 
@@ -99,7 +100,7 @@ pub(super) fn classify(mut sql: Cursor<'_>, ignores_errors: bool) -> Option<Stat
     }
 
     let Alteration { columns, changed, new_name, partners } = alteration;
-    let replaces_column = columns.added.iter().any(|column| changed.contains(&column.to_lowercase()));
+    let replaces_column = columns.added.iter().any(|(column, _)| changed.contains(&column.to_lowercase()));
     let adds_cascade = adds_cascade(sql);
 
     Some(if let Some(new_name) = new_name.filter(|name| *name != table) {
@@ -238,13 +239,16 @@ impl Alteration {
             return if item.contains("PRIMARY") { Effect::Values } else { Effect::Nothing };
         }
 
-        match item.identifier() {
-            Some(column) if Declaration::read(item).is_some_and(|it| it.starts_as_null()) => {
-                self.columns.added.push(column);
-                Effect::Nothing
-            }
-            _ => Effect::Values,
+        let Some(column) = item.identifier() else { return Effect::Values };
+        let Some(declaration) = Declaration::read(item) else { return Effect::Values };
+
+        let value = declaration.initial_value();
+        if value.is_none() && !declaration.starts_as_null() {
+            return Effect::Values;
         }
+
+        self.columns.added.push((column, value));
+        Effect::Nothing
     }
 
     fn read_drop(&mut self, mut clause: Cursor<'_>) -> Effect {

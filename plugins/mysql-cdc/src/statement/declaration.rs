@@ -1,7 +1,8 @@
 //! Reads what follows a column's name in `ADD`, `MODIFY` or `CHANGE`.
 
 use super::cursor::Cursor;
-use crate::values::Charset;
+use crate::catalog::parse_type;
+use crate::values::{Charset, Literal};
 
 const TYPE_WORDS: &str = "TINYINT|SMALLINT|MEDIUMINT|INT|INTEGER|BIGINT|BOOL|BOOLEAN|BIT|DECIMAL|NUMERIC|DEC|FLOAT|\
     REAL|DOUBLE|PRECISION|SIGNED|UNSIGNED|ZEROFILL|YEAR|DATE|TIME|DATETIME|TIMESTAMP|NATIONAL|CHAR|CHARACTER|NCHAR|\
@@ -36,8 +37,17 @@ pub(crate) struct Declaration {
     pub charset: Option<Charset>,
     pub is_nullable: bool,
     pub is_auto_increment: bool,
-    /// Whether it has a default other than null, or `ON UPDATE`.
-    has_default: bool,
+    default: ColumnDefault,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+enum ColumnDefault {
+    #[default]
+    Absent,
+    Null,
+    Constant(Literal),
+    /// An expression, `ON UPDATE`, or more than one default.
+    Other,
 }
 
 /// The parts of a declaration, as the statement has them.
@@ -51,7 +61,7 @@ struct Parts<'a> {
     says_null: bool,
     says_not_null: bool,
     is_auto_increment: bool,
-    has_default: bool,
+    default: ColumnDefault,
 }
 
 impl Declaration {
@@ -79,13 +89,28 @@ impl Declaration {
             charset,
             is_nullable: !is_required,
             is_auto_increment: parts.is_auto_increment,
-            has_default: parts.has_default,
+            default: parts.default,
         })
     }
 
     /// Returns whether a new column with this declaration is null in all rows.
     pub(super) fn starts_as_null(&self) -> bool {
-        self.is_nullable && !self.has_default
+        self.is_nullable && matches!(self.default, ColumnDefault::Absent | ColumnDefault::Null)
+    }
+
+    /// Returns the constant that a new column with this declaration has in all rows.
+    pub(super) fn initial_value(&self) -> Option<Literal> {
+        let sql_type = self.sql_type.as_ref().filter(|_| !self.is_auto_increment)?;
+        let column_type = parse_type(sql_type, self.charset.or(Some(Charset::Utf8Mb4)))?;
+
+        let literal = match &self.default {
+            ColumnDefault::Absent if !self.is_nullable => Literal::Implicit,
+            // Without a strict mode, MySQL ignores the default of a `TEXT`.
+            ColumnDefault::Constant(_) if self.is_nullable && sql_type.ends_with("text") => return None,
+            ColumnDefault::Constant(literal) => literal.clone(),
+            _ => return None,
+        };
+        literal.value(&column_type).is_some().then_some(literal)
     }
 
     pub(super) fn is_datetime(&self) -> bool {
@@ -107,11 +132,14 @@ impl<'a> Parts<'a> {
             self.collation = Some(sql.keyword()?);
         } else if sql.eat("COMMENT|AFTER|SRID") {
             sql.skip();
-        } else if sql.eat("DEFAULT NULL") || sql.eat("UNIQUE KEY") || sql.eat("UNIQUE|CHECK|VISIBLE|INVISIBLE|FIRST") {
+        } else if sql.eat("UNIQUE KEY") || sql.eat("UNIQUE|CHECK|VISIBLE|INVISIBLE|FIRST") {
             sql.group();
-        } else if sql.eat("DEFAULT") || sql.eat("ON UPDATE") {
-            skip_value(sql);
-            self.has_default = true;
+        } else if sql.eat("DEFAULT") {
+            let default = read_default(take_value(sql));
+            self.default = if self.default == ColumnDefault::Absent { default } else { ColumnDefault::Other };
+        } else if sql.eat("ON UPDATE") {
+            take_value(sql);
+            self.default = ColumnDefault::Other;
         } else if sql.is_at(TYPE_WORDS) {
             self.type_words.push(sql.keyword()?);
             self.arguments = sql.group().or(self.arguments);
@@ -164,7 +192,8 @@ fn plain_arguments(arguments: Cursor<'_>) -> Option<String> {
 }
 
 /// Consumes a literal, a function call or an expression in parentheses.
-fn skip_value(sql: &mut Cursor<'_>) {
+fn take_value<'a>(sql: &mut Cursor<'a>) -> Cursor<'a> {
+    let mut value = *sql;
     sql.eat("-|+");
 
     let length = match sql.tokens {
@@ -179,6 +208,35 @@ fn skip_value(sql: &mut Cursor<'_>) {
         sql.skip();
     }
     sql.group();
+
+    value.tokens = &value.tokens[..value.tokens.len() - sql.tokens.len()];
+    value
+}
+
+fn read_default(mut value: Cursor<'_>) -> ColumnDefault {
+    let is_expression = value.is_at("(");
+    let value = value.group().unwrap_or(value);
+
+    let words: Vec<&str> = value.tokens.iter().map(|token| token.text).collect();
+    let number = |digits: &str| ColumnDefault::Constant(Literal::Number(digits.to_owned()));
+
+    match words[..] {
+        [_] if value.is_at("NULL") && !is_expression => ColumnDefault::Null,
+        [_] if value.is_at("FALSE") => number("0"),
+        [_] if value.is_at("TRUE") => number("1"),
+        ["b" | "B", "'0'"] => number("0"),
+        ["b" | "B", "'1'"] => number("1"),
+        [digits] | ["-", digits] if is_digits(digits) => number(&words.concat()),
+        [whole, ".", fraction] | ["-", whole, ".", fraction] if is_digits(whole) && is_digits(fraction) => {
+            number(&words.concat())
+        }
+        [string] if is_plain_string(string) => {
+            let text = string.get(1..string.len() - 1).unwrap_or_default();
+
+            ColumnDefault::Constant(Literal::Text(text.replace("''", "'")))
+        }
+        _ => ColumnDefault::Other,
+    }
 }
 
 fn is_digits(text: &str) -> bool {

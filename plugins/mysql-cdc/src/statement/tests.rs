@@ -61,6 +61,18 @@ alter d.t c
     @ ADD c timestamp(6) NULL
     @ ADD c integer UNSIGNED NULL UNIQUE KEY CHECK (c >= 0)
     @ ADD c int /*M 999999 NOT NULL */
+alter d.t c Implicit
+    @ ADD c int NOT NULL
+    @ ADD c int /*!50100 NOT*/ NULL
+alter d.t c Number("1")
+    @ ADD c int /*M!100100 DEFAULT 1 */
+    @ ADD c bool DEFAULT TRUE NOT NULL
+    @ ADD c bit NOT NULL DEFAULT b'1'
+alter d.t c Number("-1.5")
+    @ ADD c decimal(5, 2) DEFAULT -1.5 AFTER b
+alter d.t c Text("it's")
+    @ ADD c varchar(9) DEFAULT 'it''s'
+    @ ADD c longtext DEFAULT ('it''s') NOT NULL
 alter d.t a vector
     @ ADD (a decimal(5, 2), INDEX (a), vector text)
 alter d.t c=varchar(40)
@@ -85,9 +97,14 @@ alter d.t utf8mb4
 values d.t
     @ ADD c timestamp
     @ ADD c timestamp DEFAULT NULL
-    @ ADD c int NOT NULL
-    @ ADD c int /*!50100 NOT*/ NULL
-    @ ADD c int /*M!100100 DEFAULT 1 */
+    @ ADD c int DEFAULT (1 + 1)
+    @ ADD c int DEFAULT 1 DEFAULT 2
+    @ ADD c int DEFAULT 1.5
+    @ ADD c double(5, 1) DEFAULT 1.25
+    @ ADD c text DEFAULT ''
+    @ ADD c varchar(9) DEFAULT 'a' 'b'
+    @ ADD c datetime DEFAULT now()
+    @ ADD c datetime NOT NULL
     @ ADD c int DEFAULT (NULL IS NULL)
     @ ADD c serial
     @ ADD c int KEY
@@ -212,7 +229,12 @@ fn describe(event: &QueryEvent, server: &ServerInfo) -> String {
 }
 
 fn describe_columns(columns: ColumnChanges) -> Vec<String> {
-    let mut words = columns.added;
+    let mut words = Vec::new();
+
+    for (name, value) in columns.added {
+        words.push(name);
+        words.extend(value.map(|literal| format!("{literal:?}")));
+    }
 
     for (name, declaration) in columns.redefined {
         words.push(format!("{name}={}", declaration.sql_type.as_deref().unwrap_or("unknown")));
@@ -279,7 +301,7 @@ fn names_and_comments_follow_the_server() {
     let event = QueryEvent { database: "D".to_owned(), ..query("ALTER TABLE ÄΣ ADD C int /*M! NOT NULL */") };
 
     assert_eq!(describe(&event, &folding), "alter d.äσ C");
-    check(event, "values D.ÄΣ");
+    check(event, "alter D.ÄΣ C Implicit");
 }
 
 #[test]

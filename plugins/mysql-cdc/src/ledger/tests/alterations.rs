@@ -3,6 +3,7 @@
 use connect_api::Props;
 use connect_api::tables::{MEMO_BYTES_MAX, TableReporter};
 use connect_api::testing::props;
+use connect_copy::preset::BLOCK_CONVERTER;
 use serde_json::Value;
 
 use super::{send_copy, start, start_with};
@@ -35,6 +36,11 @@ fn column(text: &str) -> Column {
 
 /// States [`COLUMNS`], with these columns replaced or added. `rule` applies to `v`.
 fn define(entry: &mut Entry, changed: &str, rule: &str) {
+    define_with_rule(entry, changed, 1, rule);
+}
+
+/// Returns the defaults that the definition event gets.
+fn define_with_rule(entry: &mut Entry, changed: &str, ruled_column: usize, rule: &str) -> Vec<String> {
     let mut columns: Vec<Column> = COLUMNS.split("; ").map(column).collect();
     for new in changed.split("; ").filter(|text| !text.is_empty()).map(column) {
         match columns.iter().position(|old| old.name == new.name) {
@@ -44,10 +50,11 @@ fn define(entry: &mut Entry, changed: &str, rule: &str) {
     }
 
     let mut fields: Vec<_> = (0..columns.len()).map(|column| SentField { column, ..SentField::default() }).collect();
-    fields[1].rule = rule.to_owned();
-    fields[1].is_hashed = rule == "hash";
+    fields[ruled_column].rule = rule.to_owned();
+    fields[ruled_column].is_hashed = rule == "hash";
 
-    entry.on_definition(&TableDefinition { name: entry.name().clone(), columns, key: vec![0] }, &fields);
+    let definition = TableDefinition { name: entry.name().clone(), columns, key: vec![0] };
+    entry.on_definition(&definition, &fields).iter().map(|(_, value)| value.to_string()).collect()
 }
 
 fn survey(entry: &mut Entry, changed: &str, rule: &str) {
@@ -196,4 +203,51 @@ async fn types_that_exceed_the_memo_cause_no_backfill_unless_a_column_is_redefin
     let mut ledger = start(&reporter).await;
     define(orders(&mut ledger), &format!("{large}; v varchar(20) latin1"), "");
     assert!(orders(&mut ledger).awaits_rows());
+}
+
+fn with_blocks() -> Props {
+    props([
+        ("provide.positions", "true"),
+        ("provide.table.shapes", "true"),
+        ("record.format", "blocks"),
+        ("value.converter", BLOCK_CONVERTER),
+    ])
+}
+
+#[tokio::test]
+async fn constant_default_needs_a_backfill_without_blocks_or_after_a_redefinition() {
+    let addition = "ADD c int DEFAULT 300";
+
+    assert!(!needs_backfill(&with_blocks(), addition, "c int").await);
+    assert!(needs_backfill(&Props::new(), addition, "c int").await);
+    assert!(needs_backfill(&with_blocks(), &format!("{addition}; MODIFY c tinyint; MODIFY c int"), "c int").await);
+}
+
+#[tokio::test]
+async fn every_run_states_the_value_with_which_a_column_was_added() {
+    let reporter = TableReporter::default();
+    let mut ledger = start_with(&reporter, with_blocks()).await;
+    survey_and_copy(orders(&mut ledger), "", "");
+
+    for clauses in ["ADD c int DEFAULT 1, ADD d int DEFAULT 2", "DROP d", "ADD d int", "ALTER c SET DEFAULT 3"] {
+        alter(orders(&mut ledger), clauses);
+    }
+
+    for _ in 0..2 {
+        let mut ledger = start_with(&reporter, with_blocks()).await;
+
+        assert_eq!(define_with_rule(orders(&mut ledger), "c int; d int", 0, ""), ["1"]);
+        assert!(!orders(&mut ledger).awaits_rows());
+    }
+}
+
+#[tokio::test]
+async fn default_of_a_masked_column_is_not_stated() {
+    let mut ledger = start_with(&TableReporter::default(), with_blocks()).await;
+    let entry = orders(&mut ledger);
+    survey_and_copy(entry, "", "");
+
+    alter(entry, "ADD c varchar(9) DEFAULT 'secret'");
+    assert!(define_with_rule(entry, "c varchar(9)", 5, "mask 3").is_empty());
+    assert!(entry.awaits_rows());
 }
