@@ -2,6 +2,8 @@
 //! instead of Debian's MariaDB.
 
 #[cfg(feature = "slow-tests")]
+mod alterations;
+#[cfg(feature = "slow-tests")]
 mod dates;
 #[cfg(feature = "slow-tests")]
 mod debezium;
@@ -20,6 +22,8 @@ mod records;
 mod replicas;
 #[cfg(feature = "slow-tests")]
 mod snapshots;
+#[cfg(feature = "slow-tests")]
+mod surveys;
 #[cfg(feature = "slow-tests")]
 mod targets;
 #[cfg(feature = "slow-tests")]

@@ -2,6 +2,7 @@
 
 mod cascades;
 mod columns;
+mod computed;
 mod description;
 mod queries;
 
@@ -17,8 +18,10 @@ use crate::settings::TableFilter;
 use crate::table::{TableDefinition, TableName};
 
 pub(crate) use cascades::Ancestor;
+pub(crate) use columns::parse_type;
+pub(crate) use computed::ComputedColumns;
 pub(crate) use description::Description;
-pub(crate) use queries::{account, logs_cascades};
+pub(crate) use queries::{account, limits_connections, logs_cascades};
 
 /// The number of tables that one query describes.
 const TABLES_PER_QUERY: usize = 500;
@@ -32,6 +35,7 @@ pub(crate) struct CatalogTable {
     pub estimated_rows: u64,
     /// The name and the expression of each generated column.
     pub generated: Vec<(String, String)>,
+    pub computed: ComputedColumns,
     pub ancestors: Vec<Ancestor>,
     /// Why `ancestors` may be incomplete.
     pub warning: Option<String>,
@@ -47,6 +51,7 @@ impl CatalogTable {
             definition: definition.map_err(|error| error.to_string()),
             estimated_rows: description.as_ref().map_or(0, |it| it.estimated_rows),
             generated: generated.map(|it| (it.name.clone(), it.expression.clone())).collect(),
+            computed: description.as_ref().map(|it| ComputedColumns::of(&it.columns)).unwrap_or_default(),
             ancestors: Vec::new(),
             warning: None,
         }
@@ -78,11 +83,38 @@ pub(crate) async fn survey(
 ) -> Result<BTreeMap<TableName, CatalogTable>> {
     let mut catalog = Catalog::open(session).await?;
 
-    let mut seen = catalog.list(filter).await?;
-    seen.extend(known.iter().filter(|name| filter.includes(name)).cloned());
+    let mut selected = catalog.list(filter).await?;
+    selected.extend(known.iter().filter(|name| filter.includes(name)).cloned());
 
+    describe_with_ancestors(&mut catalog, &selected).await
+}
+
+/// Returns the part of a [`survey`] that has these names. It describes no other tables, except for their ancestors.
+pub(crate) async fn survey_named(
+    session: &mut Session,
+    filter: &TableFilter,
+    names: &BTreeSet<TableName>,
+    known: &[TableName],
+) -> Result<BTreeMap<TableName, CatalogTable>> {
+    let mut catalog = Catalog::open(session).await?;
+
+    let is_wanted = |name: &&TableName| names.contains(*name) && filter.includes(name);
+    let mut selected: BTreeSet<TableName> = known.iter().filter(is_wanted).cloned().collect();
+
+    let unknown: Vec<&TableName> = names.iter().filter(is_wanted).filter(|name| !selected.contains(*name)).collect();
+    for chunk in unknown.chunks(TABLES_PER_QUERY) {
+        selected.extend(catalog.list_among(chunk).await?);
+    }
+
+    describe_with_ancestors(&mut catalog, &selected).await
+}
+
+async fn describe_with_ancestors(
+    catalog: &mut Catalog<'_>,
+    selected: &BTreeSet<TableName>,
+) -> Result<BTreeMap<TableName, CatalogTable>> {
+    let mut seen = selected.clone();
     let mut pending: Vec<TableName> = seen.iter().cloned().collect();
-    let selected: BTreeSet<TableName> = seen.clone();
     let mut tables = BTreeMap::new();
     let mut foreign_keys = ForeignKeys::new();
 

@@ -1,10 +1,12 @@
 //! Converts the server's values to Debezium's. The log and queries share these conversions, so their rows are equal.
 
 mod charset;
+mod literal;
 mod query;
 mod schema;
 mod strings;
 pub(crate) mod temporal;
+mod widening;
 
 use bytes::Bytes;
 use connect_api::{Decimal, Value};
@@ -13,6 +15,7 @@ use self::temporal::DateTime;
 use crate::table::{Column, Row};
 
 pub(crate) use charset::{Charset, Collations};
+pub(crate) use literal::Literal;
 pub(crate) use query::{read_row, read_value, select_expression};
 pub(crate) use strings::{from_bytes, text};
 
