@@ -4,11 +4,13 @@
 //! * `slot` runs one partition's jobs in the background.
 //! * `writer` decides what a partition's table needs, and does its I/O.
 //! * `changes` converts events, `draft` collects them, and `keys` finds the rows that they remove.
+//! * `key_ranges` limits that search to the files that can have those rows.
 
 mod block_rows;
 mod changes;
 mod draft;
 mod key_collisions;
+mod key_ranges;
 mod keys;
 mod omitted;
 mod reports;

@@ -10,6 +10,7 @@ use arrow_array::{Array, ArrayRef, ListArray};
 use arrow_schema::{DataType, TimeUnit};
 use connect_api::Value;
 use connect_change_events::FieldType;
+use iceberg::spec::{Datum, PrimitiveLiteral, PrimitiveType};
 
 use crate::error::Result;
 
@@ -29,6 +30,17 @@ pub(crate) fn replace_former_infinities(array: ArrayRef) -> Result<ArrayRef> {
         }
         _ => array,
     })
+}
+
+/// Returns whether a bound of a file is such a value.
+pub(crate) fn is_former_infinity(bound: &Datum) -> bool {
+    match (bound.data_type(), bound.literal()) {
+        (PrimitiveType::Date, PrimitiveLiteral::Int(day)) => current_day(*day) != *day,
+        (PrimitiveType::Timestamp | PrimitiveType::Timestamptz, PrimitiveLiteral::Long(micros)) => {
+            current_micros(*micros) != *micros
+        }
+        _ => false,
+    }
 }
 
 fn current_day(day: i32) -> i32 {

@@ -9,7 +9,8 @@ use connect_change_events::{ChangeEvent, Entry, Fields, InvalidDate, KeyChange, 
 use connect_positions::{Failure, FailureKind};
 use iceberg::spec::Schema;
 
-use super::keys::{Key, KeyRange, hash_rows};
+use super::key_ranges::KeyRanges;
+use super::keys::{Key, hash_rows};
 use crate::columns::Encoder;
 use crate::error::Error;
 
@@ -127,7 +128,7 @@ pub(super) struct Changes {
     /// The added rows, in order.
     pub rows: RecordBatch,
     /// Covers the removed keys.
-    pub range: KeyRange,
+    pub ranges: KeyRanges,
 }
 
 impl Changes {
@@ -171,13 +172,14 @@ impl Changes {
         }
 
         let columns: Vec<usize> = fields.iter().map(|field| encoder.column_of(*field)).collect();
-        let field_ids = columns.iter().map(|column| schema.as_struct().fields()[*column].id).collect();
+        let field_ids: Vec<i32> = columns.iter().map(|column| schema.as_struct().fields()[*column].id).collect();
+        let ranges = KeyRanges::of(&key_columns, &field_ids);
 
         Ok(Changes {
             identity: Identity { columns, field_ids, is_unique: events[0].change.key.is_some() },
             list,
             rows: encoder.encode(&rows, &omitted_cells).map_err(unstorable)?,
-            range: KeyRange::of(&key_columns[0]),
+            ranges,
         })
     }
 

@@ -5,7 +5,8 @@ use arrow_select::filter::filter_record_batch;
 use futures_util::TryStreamExt;
 
 use super::changes::{Changes, Identity};
-use super::keys::{Key, KeyMap, KeyRange, Matcher, Removals, hash_rows};
+use super::key_ranges::KeyRanges;
+use super::keys::{Key, KeyMap, Matcher, Removals, hash_rows};
 use crate::error::Result;
 use crate::files::Files;
 use crate::snapshot::LiveFile;
@@ -16,7 +17,8 @@ pub(super) struct Draft {
     pub replaces_rows: bool,
     identity: Identity,
     removals: Removals,
-    range: KeyRange,
+    /// Covers the removed keys.
+    pub ranges: KeyRanges,
     /// The number of the last row. See [`Removals`].
     last_row: u64,
     /// The latest rows, which have no file yet.
@@ -36,8 +38,14 @@ pub(super) struct DraftFile {
     pub file: LiveFile,
     /// Stands for the numbers of all its rows, because earlier removals were applied before it was written.
     last_row: u64,
-    /// Covers the keys that have been removed since.
-    range: KeyRange,
+    /// Whether it may have a key that has been removed since.
+    needs_scan: bool,
+}
+
+impl DraftFile {
+    fn new(file: LiveFile, last_row: u64) -> DraftFile {
+        DraftFile { file, last_row, needs_scan: false }
+    }
 }
 
 impl Draft {
@@ -50,19 +58,21 @@ impl Draft {
     }
 
     pub fn key_bytes(&self) -> usize {
-        self.removals.bytes()
+        self.removals.bytes() + self.ranges.bytes()
     }
 
     /// Returns false if it has changes that identify rows by other columns.
     pub fn accepts(&self, changes: &Changes) -> bool {
-        !self.removals.may_remove(0) || self.identity == changes.identity
+        self.ranges.is_empty() || self.identity == changes.identity
     }
 
     pub fn add(&mut self, changes: Changes) {
         self.identity = changes.identity;
 
-        self.files.iter_mut().for_each(|file| file.range.extend(changes.range.clone()));
-        self.range.extend(changes.range);
+        for draft_file in &mut self.files {
+            draft_file.needs_scan |= changes.ranges.overlaps(&draft_file.file.data);
+        }
+        self.ranges.extend(changes.ranges);
 
         for change in changes.list {
             if let Some(key) = change.removed {
@@ -102,7 +112,7 @@ impl Draft {
         }
 
         for data in files.write(&kept).await? {
-            self.files.push(DraftFile { file: LiveFile::new(data), last_row: self.last_row, range: KeyRange::Empty });
+            self.files.push(DraftFile::new(LiveFile::new(data), self.last_row));
         }
 
         let remaining = matcher.remaining;
@@ -124,11 +134,15 @@ impl Draft {
         }
 
         for file in published.iter_mut() {
-            self.remove_rows(file, 0, &self.range, files, &mut matcher).await?;
+            if self.ranges.overlaps(&file.data) {
+                self.remove_rows(file, 0, files, &mut matcher).await?;
+            }
         }
 
-        for DraftFile { mut file, last_row, range } in self.files.iter().cloned() {
-            self.remove_rows(&mut file, last_row, &range, files, &mut matcher).await?;
+        for DraftFile { mut file, last_row, needs_scan } in self.files.iter().cloned() {
+            if needs_scan {
+                self.remove_rows(&mut file, last_row, files, &mut matcher).await?;
+            }
             published.push(file);
         }
         Ok(!self.may_miss_rows && matcher.has_missed_rows())
@@ -139,23 +153,13 @@ impl Draft {
         let mut resolved = Vec::new();
         self.apply_to(&mut resolved, files).await?;
 
-        self.files = resolved.into_iter().map(|file| DraftFile { file, last_row: 0, range: KeyRange::Empty }).collect();
+        self.files = resolved.into_iter().map(|file| DraftFile::new(file, 0)).collect();
         self.removals = Removals::default();
+        self.ranges = KeyRanges::default();
         Ok(())
     }
 
-    async fn remove_rows(
-        &self,
-        file: &mut LiveFile,
-        row: u64,
-        range: &KeyRange,
-        files: &Files,
-        matcher: &mut Matcher<'_>,
-    ) -> Result<()> {
-        if !self.removals.may_remove(row) || !range.overlaps(&file.data, self.identity.field_ids[0]) {
-            return Ok(());
-        }
-
+    async fn remove_rows(&self, file: &mut LiveFile, row: u64, files: &Files, matcher: &mut Matcher<'_>) -> Result<()> {
         let mut stream = files.read(file, &self.identity.field_ids).await?;
         while let Some(rows) = stream.try_next().await? {
             let keys = hash_rows(rows.batch.columns())?;

@@ -5,10 +5,8 @@ use std::hash::{BuildHasherDefault, Hash, Hasher, RandomState};
 use std::sync::LazyLock;
 
 use arrow_array::cast::AsArray;
-use arrow_array::types::{Int32Type, Int64Type};
 use arrow_array::{Array, ArrayRef};
 use arrow_schema::DataType;
-use iceberg::spec::{DataFile, Datum, PrimitiveLiteral};
 use twox_hash::XxHash3_128;
 
 use crate::error::{Error, Result};
@@ -113,65 +111,6 @@ fn write_bytes(bytes: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(bytes);
 }
 
-/// The values in the first column of some keys. Files outside this range need no scan.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub(super) enum KeyRange {
-    #[default]
-    Empty,
-    Numbers(i64, i64),
-    Strings(String, String),
-    Unknown,
-}
-
-impl KeyRange {
-    pub fn of(column: &dyn Array) -> KeyRange {
-        let numbers = |(min, max)| KeyRange::Numbers(min, max);
-        let strings = |(min, max): (&str, &str)| KeyRange::Strings(min.to_owned(), max.to_owned());
-
-        let range = match column.data_type() {
-            _ if column.is_empty() => None,
-            _ if column.null_count() > 0 => Some(KeyRange::Unknown),
-            DataType::Int32 => min_max(column.as_primitive::<Int32Type>().iter().flatten().map(i64::from)).map(numbers),
-            DataType::Int64 => min_max(column.as_primitive::<Int64Type>().iter().flatten()).map(numbers),
-            DataType::Utf8 => min_max(column.as_string::<i32>().iter().flatten()).map(strings),
-            _ => Some(KeyRange::Unknown),
-        };
-        range.unwrap_or_default()
-    }
-
-    pub fn extend(&mut self, other: KeyRange) {
-        use KeyRange::{Empty, Numbers, Strings, Unknown};
-
-        *self = match (std::mem::take(self), other) {
-            (range, Empty) | (Empty, range) => range,
-            (Numbers(min, max), Numbers(low, high)) => Numbers(min.min(low), max.max(high)),
-            (Strings(min, max), Strings(low, high)) => Strings(min.min(low), max.max(high)),
-            _ => Unknown,
-        };
-    }
-
-    pub fn overlaps(&self, file: &DataFile, field_id: i32) -> bool {
-        use PrimitiveLiteral::{Int, Long, String};
-
-        let lower = file.lower_bounds().get(&field_id).map(Datum::literal);
-        let upper = file.upper_bounds().get(&field_id).map(Datum::literal);
-
-        match (self, lower.zip(upper)) {
-            (KeyRange::Empty, _) => false,
-            (KeyRange::Numbers(min, max), Some((Int(low), Int(high)))) => {
-                *min <= i64::from(*high) && i64::from(*low) <= *max
-            }
-            (KeyRange::Numbers(min, max), Some((Long(low), Long(high)))) => min <= high && low <= max,
-            (KeyRange::Strings(min, max), Some((String(low), String(high)))) => min <= high && low <= max,
-            _ => true,
-        }
-    }
-}
-
-fn min_max<T: Ord + Copy>(values: impl Iterator<Item = T>) -> Option<(T, T)> {
-    values.map(|value| (value, value)).reduce(|(min, max), (value, _)| (min.min(value), max.max(value)))
-}
-
 /// The changes that remove rows. A draft numbers its rows from 1, and a published row has the number 0. Each removal
 /// has the number of the last row before it, and spares all later rows.
 #[derive(Default)]
@@ -180,23 +119,15 @@ pub(super) struct Removals {
     keyed: KeyMap<u64>,
     /// Each removes one of several identical rows. They are in ascending order.
     keyless: KeyMap<VecDeque<u64>>,
-    /// The highest number of any removal.
-    latest: Option<u64>,
 }
 
 impl Removals {
     pub fn add(&mut self, key: Key, is_unique: bool, after_row: u64) {
-        self.latest = Some(after_row);
-
         if is_unique {
             self.keyed.insert(key, after_row);
         } else {
             self.keyless.entry(key).or_default().push_back(after_row);
         }
-    }
-
-    pub fn may_remove(&self, row: u64) -> bool {
-        self.latest >= Some(row)
     }
 
     /// Estimates its memory, with the spare capacity of the maps.
@@ -247,6 +178,7 @@ impl Matcher<'_> {
 mod tests {
     use std::sync::Arc;
 
+    use arrow_array::types::Int32Type;
     use arrow_array::{Int64Array, ListArray, StringArray};
 
     use super::*;

@@ -34,7 +34,12 @@ pub(super) async fn fill(changes: &Changes, draft: &Draft, published: &[LiveFile
         search.visit_batch(batch)?;
     }
 
-    for file in &draft.files.iter().rev().map(|it| &it.file).chain(published).collect::<Vec<_>>() {
+    // The former key of a moved row is among the draft's if an earlier batch has removed it.
+    let continues_move = changes.list.first().is_some_and(|change| change.is_moved);
+    let mut candidates: Vec<&LiveFile> = draft.files.iter().rev().map(|it| &it.file).chain(published).collect();
+    candidates.retain(|it| changes.ranges.overlaps(&it.data) || (continues_move && draft.ranges.overlaps(&it.data)));
+
+    for file in candidates {
         search.visit_file(file, files).await?;
     }
 

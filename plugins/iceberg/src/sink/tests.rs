@@ -1,5 +1,8 @@
 //! Runs the task against a catalog in a temporary directory.
 
+mod counting_store;
+mod reads;
+
 use std::sync::Arc;
 
 use arrow_array::cast::AsArray;
