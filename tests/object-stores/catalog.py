@@ -9,9 +9,10 @@ is the location of a new table, even if a renamed table still uses it. RULES is 
     forbidden_column    Commits that result in a column of this name are rejected.
     can_rename          The default is true.
 
-Each rejected commit adds a line to the file RULES.rejections.
+Each rejected commit adds a line to the file RULES.rejections, and each request its status and URL to RULES.requests.
 """
 
+import hashlib
 import json
 import re
 import shutil
@@ -141,9 +142,14 @@ def name_of(identifier: Json) -> Name:
 
 
 def describe(metadata: TableMetadata) -> Json:
-    location = f"{metadata.location}/metadata/current.metadata.json"
+    content = metadata.model_dump_json()
+    location = f"{metadata.location}/metadata/{digest(content.encode())}.metadata.json"
 
-    return {"metadata-location": location, "metadata": json.loads(metadata.model_dump_json())}
+    return {"metadata-location": location, "metadata": json.loads(content)}
+
+
+def digest(content: bytes) -> str:
+    return hashlib.sha256(content).hexdigest()
 
 
 def main() -> None:
@@ -158,7 +164,15 @@ def main() -> None:
                 status, body = error.status, error.body
 
             response = json.dumps(body).encode()
+            etag = f'"{digest(response)}"'
+            if self.headers.get("If-None-Match") == etag:
+                status, response = 304, b""
+
+            with open(f"{catalog.rules}.requests", "a") as requests:
+                print(status, self.path, file=requests)
+
             self.send_response_only(status)
+            self.send_header("ETag", etag)
             self.send_header("Content-Length", str(len(response)))
             self.end_headers()
             self.wfile.write(response)

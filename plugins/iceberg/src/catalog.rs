@@ -2,6 +2,7 @@
 
 mod directory;
 pub(crate) mod rest;
+mod version;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use iceberg::{TableRequirement, TableUpdate};
 
 use self::directory::DirectoryCatalog;
 use self::rest::RestCatalog;
+pub(crate) use self::version::TableVersion;
 use crate::error::{Error, Result};
 use crate::settings::{CatalogSettings, Settings};
 use crate::storage::TableStorage;
@@ -51,6 +53,11 @@ impl Table {
 #[async_trait]
 pub(crate) trait Catalog: Send + Sync {
     async fn load(&self, name: &TargetName) -> Result<Option<Table>>;
+
+    /// Returns the current version of a table as cheaply as possible, or `None` if only a load can tell.
+    async fn version(&self, _name: &TargetName, _known: &TableVersion) -> Result<Option<TableVersion>> {
+        Ok(None)
+    }
 
     /// Creates a table and its namespace, or fails with a conflict if the table exists. Field IDs may be renumbered.
     async fn create(&self, name: &TargetName, schema: Schema, properties: HashMap<String, String>) -> Result<Table>;

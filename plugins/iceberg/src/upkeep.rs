@@ -5,6 +5,7 @@ mod expiry;
 mod unused;
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use iceberg::spec::TableMetadata;
 
@@ -59,13 +60,26 @@ struct Situation {
 }
 
 impl Upkeep {
-    pub fn is_due(&self, table: &Table) -> bool {
-        self.is_due_at(&table.metadata, jiff::Timestamp::now().as_millisecond())
+    /// Returns the time until a table needs upkeep, if it does not change.
+    pub fn delay(&self, metadata: &TableMetadata) -> Duration {
+        let now_ms = jiff::Timestamp::now().as_millisecond();
+
+        Duration::from_millis((self.due_time_ms(metadata, now_ms) - now_ms).unsigned_abs())
     }
 
     /// Does a bounded amount of work. Unpublished files count as unused once they are three days old.
     pub async fn run(&mut self, catalog: &dyn Catalog, table: Table) -> Result<()> {
         self.run_at(catalog, &table, jiff::Timestamp::now().as_millisecond()).await
+    }
+
+    /// Returns the first time from `now_ms` on at which something is due.
+    pub fn due_time_ms(&self, metadata: &TableMetadata, now_ms: i64) -> i64 {
+        let idle_ms = metadata.current_snapshot().map_or(now_ms, |it| it.timestamp_ms().saturating_add(IDLE_MS));
+        let expiry_ms = self.expired_at_ms + expiry::interval_ms(metadata);
+        let sweep_ms = now_ms.max(self.swept_at_ms + DAY_MS);
+
+        let times = [now_ms, idle_ms, expiry_ms].into_iter();
+        times.filter(|time_ms| *time_ms >= now_ms && self.is_due_at(metadata, *time_ms)).fold(sweep_ms, i64::min)
     }
 
     pub fn is_due_at(&self, metadata: &TableMetadata, now_ms: i64) -> bool {

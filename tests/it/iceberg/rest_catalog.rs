@@ -1,7 +1,8 @@
 //! Tests copies through a small REST catalog that rejects commits and renames tables.
 
 use std::fs;
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 
 use serde_json::{Value, json};
@@ -17,6 +18,7 @@ const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/object-stores/c
 
 struct RestCatalog {
     python: Child,
+    address: String,
     directory: TempDir,
 }
 
@@ -33,9 +35,9 @@ impl RestCatalog {
 
         let mut port = String::new();
         BufReader::new(python.stdout.as_mut().unwrap()).read_line(&mut port).unwrap();
-        let catalog = RestCatalog { python, directory };
+        let catalog = RestCatalog { python, address: format!("127.0.0.1:{}", port.trim()), directory };
 
-        let url = format!("iceberg:http://127.0.0.1:{}?warehouse={}", port.trim(), pipeline.lake.path.display());
+        let url = format!("iceberg:http://{}?warehouse={}", catalog.address, pipeline.lake.path.display());
         let options = [&["--managed", FREQUENT_COMMITS], options].concat();
         pipeline.copy.create_copy(&pipeline.source_url(), &url, &options).await;
 
@@ -49,6 +51,22 @@ impl RestCatalog {
 
         fs::write(&staged, rules.to_string()).unwrap();
         fs::rename(staged, self.directory.path().join("rules")).unwrap();
+    }
+
+    /// Drops a table as another engine would.
+    fn drop_table(&self, table: &str) {
+        let mut stream = TcpStream::connect(&self.address).unwrap();
+        write!(stream, "DELETE /v1/namespaces/public/tables/{table}?purgeRequested=true HTTP/1.0\r\n\r\n").unwrap();
+
+        let response = std::io::read_to_string(stream).unwrap();
+        assert!(response.starts_with("HTTP/1.0 200"), "{response}");
+    }
+
+    /// Returns the status and the URL of each request.
+    fn requests(&self) -> Vec<String> {
+        let log = fs::read_to_string(self.directory.path().join("rules.requests")).unwrap();
+
+        log.lines().map(str::to_owned).collect()
     }
 
     fn rejections(&self) -> usize {
@@ -76,6 +94,23 @@ async fn expiry_frees_a_table_whose_metadata_is_too_large() {
     drop(writes);
 
     pipeline.await_equal().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn idle_table_is_checked_conditionally_and_returns_after_a_drop() {
+    let pipeline = Pipeline::new(&[ORDERS]).await;
+    let catalog = RestCatalog::start(&pipeline, &[]).await;
+
+    let is_check = |request: &String| request == "304 /v1/namespaces/public/tables/orders?snapshots=refs";
+    let only_checks = async || catalog.requests().iter().rev().take(2).all(is_check);
+    assert!(pipeline.copy.reaches(only_checks).await, "{:?}", catalog.requests());
+
+    let uuid = pipeline.metadata("orders")["table-uuid"].clone();
+    catalog.drop_table("orders");
+
+    pipeline.await_equal().await;
+    assert_ne!(pipeline.metadata("orders")["table-uuid"], uuid);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -27,7 +27,7 @@ use self::client::Client;
 use self::response::Response;
 use self::store_config::StoreConfig;
 use self::vended::TableKeys;
-use super::{Catalog, Table};
+use super::{Catalog, Table, TableVersion};
 use crate::error::{Error, ErrorKind, Result};
 use crate::files::{Layout, is_sink_file};
 use crate::settings::{CatalogSettings, Settings};
@@ -35,6 +35,8 @@ use crate::storage::{Stores, TableStorage};
 
 const NAMESPACES: &str = "namespaces";
 const RENAME: &str = "tables/rename";
+/// Asks for a table without the snapshots that no branch or tag names.
+const WITHOUT_HISTORY: (&str, &str) = ("snapshots", "refs");
 const MAX_PAGES: usize = 2000;
 const MAX_LISTED_NAMES: usize = 100_000;
 
@@ -164,6 +166,20 @@ impl Catalog for RestCatalog {
             return Ok(None);
         }
         self.open_table(name, response).await.map(Some)
+    }
+
+    async fn version(&self, name: &TargetName, known: &TableVersion) -> Result<Option<TableVersion>> {
+        let response =
+            self.client.get_if_changed(&table_path(name)?, &[WITHOUT_HISTORY], known.etag.as_deref()).await?;
+        if response.status() == 304 {
+            return Ok(Some(known.clone()));
+        }
+
+        match response.version() {
+            Err(error) if error.kind == ErrorKind::Unreachable => Err(error),
+            // A load tells a missing table from an error, and works if the catalog rejects only the parameter.
+            result => Ok(result.ok()),
+        }
     }
 
     async fn create(&self, name: &TargetName, schema: Schema, properties: HashMap<String, String>) -> Result<Table> {

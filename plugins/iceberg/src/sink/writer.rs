@@ -25,7 +25,7 @@ use super::changes::{Changes, Event, invalid_date_loss, is_same};
 use super::draft::Draft;
 use super::key_collisions::{KEY_COLLISION, KeyCollisions};
 use super::reports::Reports;
-use crate::catalog::{Catalog, Table};
+use crate::catalog::{Catalog, Table, TableVersion};
 use crate::columns::{Encoder, Fit, SourceColumns, evolve};
 use crate::files::Files;
 use crate::ownership::has_rows;
@@ -84,6 +84,8 @@ struct Base {
 struct Target {
     name: TargetName,
     base: Base,
+    /// The last version that is known to have that base.
+    version: TableVersion,
     has_rows: bool,
     /// Has the draft's schema.
     files: Files,

@@ -84,10 +84,37 @@ async fn deletes_are_compacted_while_busy_and_again_when_idle() {
     }
     assert_eq!(deleted_rows(&lake).await, Some(2));
 
-    lake.maintain_with(&mut upkeep, now_ms() + 60_000).await.unwrap();
+    let committed_ms = lake.table.metadata.current_snapshot().unwrap().timestamp_ms();
+    let idle_ms = upkeep.due_time_ms(&lake.table.metadata, committed_ms);
+    assert_eq!(idle_ms - committed_ms, 5000);
+
+    lake.maintain_with(&mut upkeep, idle_ms).await.unwrap();
 
     assert_eq!(deleted_rows(&lake).await, Some(0));
     assert_eq!(lake.scan(lake.head()).await, rows(0..165));
+}
+
+#[tokio::test]
+async fn idle_table_needs_upkeep_daily_once_its_history_has_expired() {
+    let mut lake = Lake::new(&[]).await;
+    let mut upkeep = Upkeep::default();
+    lake.commit(&rows(0..2), &[], false).await;
+    lake.commit(&rows(2..4), &[], false).await;
+
+    let mut time_ms = now_ms() + 60_000;
+    assert_eq!(upkeep.due_time_ms(&lake.table.metadata, time_ms), time_ms);
+
+    let mut delays = Vec::new();
+    for _ in 0..12 {
+        lake.maintain_with(&mut upkeep, time_ms).await.unwrap();
+
+        let due_ms = upkeep.due_time_ms(&lake.table.metadata, time_ms);
+        delays.push(due_ms - time_ms);
+        time_ms = due_ms;
+    }
+
+    assert_eq!(delays, [&[DAY_MS / 10; 10][..], &[DAY_MS; 2]].concat());
+    assert_eq!(lake.table.metadata.snapshots().len(), 1);
 }
 
 #[tokio::test]

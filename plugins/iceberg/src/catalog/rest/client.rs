@@ -74,7 +74,7 @@ impl Client {
     async fn fetch_config(&self) -> Result<Expiring<Arc<CatalogConfig>>> {
         let query = self.settings.warehouse.as_deref().map(|warehouse| ("warehouse", warehouse));
         let url = endpoint(&self.settings.uri, "v1/config", query.as_slice());
-        let response = self.exchange(Method::GET, &url, None).await?;
+        let response = self.exchange(Method::GET, &url, &self.headers, None).await?;
 
         let body = response.json().map_err(|error| match (response.status(), error.setting) {
             (400 | 404, None) if response.mentions("warehouse") => blame(error.kind, &error.message, WAREHOUSE),
@@ -87,6 +87,17 @@ impl Client {
 
     pub async fn get(&self, path: &str, query: &[(&str, &str)]) -> Result<Response> {
         self.send(Method::GET, path, query, None).await
+    }
+
+    /// Asks for no credentials. The response has the status 304 if the resource still has this entity tag.
+    pub async fn get_if_changed(&self, path: &str, query: &[(&str, &str)], etag: Option<&str>) -> Result<Response> {
+        let url = endpoint(&self.config().await?.base_url, path, query);
+
+        let mut headers = self.headers.clone();
+        headers.remove(&DELEGATION_HEADER.to_lowercase());
+        headers.extend(etag.map(|etag| ("if-none-match".to_owned(), etag.to_owned())));
+
+        Box::pin(self.exchange(Method::GET, &url, &headers, None)).await
     }
 
     pub async fn post(&self, path: &str, body: &Value) -> Result<Response> {
@@ -103,16 +114,16 @@ impl Client {
     ) -> Result<Response> {
         let url = endpoint(&self.config().await?.base_url, path, query);
 
-        Box::pin(self.exchange(method, &url, body)).await
+        Box::pin(self.exchange(method, &url, &self.headers, body)).await
     }
 
     /// Repeats a request only if its token was rejected, in which case the catalog has not processed it.
-    async fn exchange(&self, method: Method, url: &Url, body: Option<&[u8]>) -> Result<Response> {
+    async fn exchange(&self, method: Method, url: &Url, headers: &Headers, body: Option<&[u8]>) -> Result<Response> {
         let mut is_first_attempt = true;
 
         loop {
             let authorization = self.login.headers(&self.http, &method, url, body.unwrap_or_default()).await?;
-            let mut headers = self.headers.clone();
+            let mut headers = headers.clone();
             headers.extend(authorization.clone());
 
             let request = Request::new(method.clone(), url.as_str(), body.map(<[u8]>::to_vec));

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use iceberg::spec::TableMetadataRef;
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use uuid::Uuid;
 
+use crate::catalog::TableVersion;
 use crate::error::{Error, ErrorKind, Result};
 use crate::settings::{HEADER_PREFIX, TIMEOUT, URI};
 
@@ -37,10 +39,15 @@ struct ErrorBody {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
-struct TableBody<'a> {
-    #[serde(borrow)]
-    metadata: &'a RawValue,
+struct TableBody<M> {
+    metadata: M,
     metadata_location: String,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
+struct TableIdentity {
+    table_uuid: Uuid,
 }
 
 impl Response {
@@ -107,10 +114,17 @@ impl Response {
         })
     }
 
+    pub fn version(&self) -> Result<TableVersion> {
+        let TableBody { metadata: TableIdentity { table_uuid }, metadata_location } = self.json()?;
+        let etag = self.http.headers.iter().find(|(name, _)| name == "etag").map(|(_, value)| value.clone());
+
+        Ok(TableVersion { uuid: table_uuid, metadata_location, etag })
+    }
+
     /// Returns a table's metadata and its location.
     pub async fn metadata(self) -> Result<(TableMetadataRef, String)> {
         let parse = move || {
-            let body: TableBody<'_> = self.json()?;
+            let body: TableBody<&RawValue> = self.json()?;
             let metadata = serde_json::from_str(body.metadata.get())
                 .map_err(|error| Error::other(format!("cannot read the table metadata from {}: {error}", self.url)))?;
 

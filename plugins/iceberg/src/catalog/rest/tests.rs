@@ -1,6 +1,6 @@
 mod mock;
 
-use self::mock::{DISCONNECT, Mock};
+use self::mock::{DISCONNECT, ETAG, Mock};
 use super::*;
 use crate::settings::{CREDENTIAL, TOKEN, URI, WAREHOUSE};
 
@@ -196,6 +196,39 @@ async fn only_the_catalog_can_report_a_missing_table() {
         mock.on(LOAD, 404, body);
         assert!(catalog.load(&orders()).await.is_err());
     }
+}
+
+#[tokio::test]
+async fn version_is_requested_without_the_history_and_then_conditionally() {
+    let (mock, catalog) = start(&[]).await;
+    let loaded = TableVersion::of(&load(&mock, &catalog, "VENDED").await);
+
+    let check = async |known: &TableVersion, status: u16, body: Value| {
+        mock.on(&format!("{LOAD}?snapshots=refs"), status, body);
+
+        catalog.version(&orders(), known).await
+    };
+
+    let checked = check(&loaded, 200, table_body("VENDED")).await.unwrap().unwrap();
+    assert!(checked.is_same(&loaded) && !mock.last_request().contains("if-none-match"));
+    assert!(!mock.last_request().contains("delegation"));
+
+    let unchanged = check(&checked, 304, Value::Null).await.unwrap().unwrap();
+    assert!(unchanged.is_same(&loaded) && unchanged.etag == checked.etag);
+    assert!(mock.last_request().contains(&format!("if-none-match: {ETAG}")));
+
+    for (pointer, value) in [("/metadata-location", json!("next")), ("/metadata/table-uuid", json!(Uuid::from_u128(2)))]
+    {
+        let mut changed = table_body("VENDED");
+        *changed.pointer_mut(pointer).unwrap() = value;
+
+        assert!(!check(&checked, 200, changed).await.unwrap().unwrap().is_same(&loaded), "{pointer}");
+    }
+
+    for (status, error_type) in [(404, "NoSuchTableException"), (400, "BadRequestException")] {
+        assert!(check(&checked, status, error(error_type, "")).await.unwrap().is_none());
+    }
+    assert_eq!(check(&checked, 429, Value::Null).await.unwrap_err().kind, ErrorKind::Unreachable);
 }
 
 #[test]

@@ -8,6 +8,7 @@ use connect_login::TokenError;
 use connect_login::aws::Keys;
 use connect_object_store::store::VendedKeys;
 
+use super::WITHOUT_HISTORY;
 use super::client::Client;
 use super::renewable::{Expiring, Renewable};
 use super::store_config::StoreConfig;
@@ -33,7 +34,7 @@ impl TableKeys {
     /// Loads the table, because not every catalog has the endpoint that returns only credentials.
     async fn fetch(&self) -> Result<Expiring<Keys>> {
         let catalog_config = self.client.config().await?;
-        let table_config = self.client.get(&self.path, &[("snapshots", "refs")]).await?.json()?;
+        let table_config = self.client.get(&self.path, &[WITHOUT_HISTORY]).await?.json()?;
 
         let keys = StoreConfig::new(&catalog_config.properties, &table_config, &self.location).keys();
         keys.map(expiring).ok_or_else(|| Error::other("the catalog has sent none; check the login's privileges"))

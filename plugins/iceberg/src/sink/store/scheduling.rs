@@ -21,11 +21,6 @@ const TASK_BYTES_MAX: usize = 96 << 20;
 const RESERVED_BYTES: usize = 4 << 20;
 const MEMORY_WAIT: Duration = Duration::from_secs(10);
 
-/// How often a table is loaded, to notice what other engines and tasks have done.
-const CHECK_INTERVAL: Duration = Duration::from_secs(8);
-/// Is added for each table, which limits the catalog's load.
-const CHECK_SPACING: Duration = Duration::from_millis(100);
-
 const SLOW_JOB: Duration = Duration::from_secs(60);
 const SLOW_UPKEEP: Duration = Duration::from_secs(600);
 const SLOW_CONDITION: &str = "slow table";
@@ -41,12 +36,12 @@ impl IcebergStore {
 
     pub fn start_due_jobs(&mut self) {
         let now = Instant::now();
-        let check_interval = CHECK_INTERVAL + CHECK_SPACING * self.slots.len() as u32;
+        let table_count = self.slots.len();
 
         for slot in self.slots.values_mut() {
             let is_requested = slot.progress().durable_offset.unwrap_or(0) < slot.requested_offset;
 
-            if let Some(job) = slot.writer().and_then(|writer| due_job(writer, is_requested, check_interval, now)) {
+            if let Some(job) = slot.writer().and_then(|writer| due_job(writer, is_requested, table_count, now)) {
                 slot.start(job);
             }
         }
@@ -181,7 +176,7 @@ impl IcebergStore {
     }
 }
 
-fn due_job(writer: &Writer, is_requested: bool, check_interval: Duration, now: Instant) -> Option<Job> {
+fn due_job(writer: &Writer, is_requested: bool, table_count: usize, now: Instant) -> Option<Job> {
     writer.table()?;
 
     let is_due = can_publish(writer) && (is_requested || writer.schedule.is_due(now));
@@ -190,7 +185,7 @@ fn due_job(writer: &Writer, is_requested: bool, check_interval: Duration, now: I
     } else if writer.draft.batch_bytes > ROW_BYTES_MAX {
         Some(Job::Spill)
     } else {
-        (now - writer.schedule.loaded_at >= check_interval).then_some(Job::Check)
+        writer.schedule.is_check_due(now, table_count).then_some(Job::Check)
     }
 }
 

@@ -3,13 +3,11 @@
 //! A job that finds its table changed drops the draft, takes the table's position, and succeeds. That also recognizes a
 //! commit whose response was lost.
 
-use std::time::Duration;
-
 use connect_positions::{Recopy, Row, TargetName};
 use tokio::time::Instant;
 
 use super::{Base, TableSummary, Target, Writer};
-use crate::catalog::Table;
+use crate::catalog::{Table, TableVersion};
 use crate::columns::{Evolution, Fit, SourceColumns, evolve};
 use crate::error::{Error, ErrorKind, Result};
 use crate::files::Files;
@@ -20,8 +18,6 @@ use crate::sink::draft::Draft;
 use crate::sink::omitted;
 use crate::snapshot::{Edit, PendingCommit, TRUSTED_AGE};
 use crate::upkeep::{self, default_properties};
-
-const UPKEEP_RETRY: Duration = Duration::from_secs(30);
 
 const INCOMPLETE: &str = "a row lacks a large value that an update did not change";
 const MISSING_ROW: &str = "it has no key, and lacks a row that the source has updated or deleted";
@@ -74,7 +70,7 @@ impl Writer {
         match job {
             Job::Open(name) => self.reopen(name).await,
             Job::Attach(name, columns) => self.attach(name, columns).await,
-            Job::Check => self.load_unchanged().await.map(drop),
+            Job::Check => self.check().await,
             Job::Spill => self.spill().await.map(drop),
             Job::Publish if self.recopy.is_some() => self.release_keys().await,
             Job::Publish => self.publish().await.map(drop),
@@ -113,6 +109,7 @@ impl Writer {
         Ok(Target {
             name: table.name.clone(),
             base: self.base_of(table),
+            version: TableVersion::of(table),
             has_rows: has_rows(&table.metadata),
             files: Files::new(table, table.metadata.current_schema().clone())?,
             encoding: None,
@@ -130,7 +127,7 @@ impl Writer {
 
     pub(super) fn remember(&mut self, name: &TargetName, table: Option<&Table>) {
         self.shared.tables.lock().insert(name.clone(), table.map(TableSummary::of));
-        self.schedule.loaded_at = Instant::now();
+        self.schedule.checked_at = Instant::now();
     }
 
     async fn load(&mut self, name: &TargetName) -> Result<Option<Table>> {
@@ -182,11 +179,27 @@ impl Writer {
 
         match table {
             Some(table) if self.base_of(&table) == self.target().base => {
+                self.target().version = TableVersion::of(&table);
                 self.plan_upkeep(&table);
                 Ok(Some(table))
             }
             changed => self.restart(changed.as_ref()).map(|()| None),
         }
+    }
+
+    /// Loads the table only if it may have another version.
+    async fn check(&mut self) -> Result<()> {
+        let catalog = self.shared.catalog.clone();
+        let target = self.target();
+        let current = catalog.version(&target.name, &target.version).await?;
+
+        let Some(version) = current.filter(|current| current.is_same(&target.version)) else {
+            return self.load_unchanged().await.map(drop);
+        };
+
+        target.version = version;
+        self.schedule.checked_at = Instant::now();
+        Ok(())
     }
 
     async fn reopen(&mut self, name: &TargetName) -> Result<()> {
@@ -399,8 +412,8 @@ impl Writer {
     }
 
     fn plan_upkeep(&mut self, table: &Table) {
-        if self.shared.settings.does_upkeep && self.schedule.upkeep_at.is_none() && self.upkeep.is_due(table) {
-            self.schedule.upkeep_at = Some(Instant::now());
+        if self.shared.settings.does_upkeep {
+            self.schedule.plan_upkeep(Instant::now(), self.upkeep.delay(&table.metadata));
         }
     }
 
@@ -420,9 +433,15 @@ impl Writer {
     async fn maintain(&mut self) -> Result<()> {
         let Some(table) = self.load_unchanged().await? else { return Ok(()) };
         let name = table.name.clone();
+        let metadata = table.metadata.clone();
 
         let result = self.upkeep.run(&*self.shared.catalog, table).await;
-        self.schedule.upkeep_at = result.is_err().then(|| Instant::now() + UPKEEP_RETRY);
+
+        // After a compaction, the earlier metadata still calls for one, and so the next run sees what remains to be done.
+        match result {
+            Ok(()) => self.schedule.on_upkeep_done(Instant::now(), self.upkeep.delay(&metadata)),
+            Err(_) => self.schedule.on_upkeep_failed(Instant::now()),
+        }
 
         self.shared.reports.maintained(&name, result.err().filter(|error| error.kind != ErrorKind::Conflict));
         Ok(())

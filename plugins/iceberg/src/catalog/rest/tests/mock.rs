@@ -11,6 +11,9 @@ use tokio::net::{TcpListener, TcpStream};
 /// In place of a status, closes the connection without a response.
 pub const DISCONNECT: u16 = 0;
 
+/// The entity tag of every response.
+pub const ETAG: &str = "W/\"tag\"";
+
 #[derive(Default)]
 struct Script {
     steps: VecDeque<(String, u16, Value)>,
@@ -71,7 +74,8 @@ async fn respond(mut stream: BufReader<TcpStream>, script: &Mutex<Script>) {
     script.lock().requests.push(request);
 
     let body = body.to_string();
-    let head = format!("HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: {}\r\n\r\n", body.len());
+    let headers = format!("Connection: close\r\nETag: {ETAG}\r\nContent-Length: {}", body.len());
+    let head = format!("HTTP/1.1 {status} X\r\n{headers}\r\n\r\n");
 
     if status != DISCONNECT {
         stream.write_all((head + &body).as_bytes()).await.unwrap();
