@@ -4,6 +4,8 @@
 mod faults;
 mod fixture;
 #[cfg(feature = "slow-tests")]
+mod names;
+#[cfg(feature = "slow-tests")]
 mod operations;
 #[cfg(feature = "slow-tests")]
 mod ownership;

@@ -38,22 +38,41 @@ pub struct Preset {
     required: Settings<'static>,
     /// The settings that keep a value which a user has chosen.
     defaults: Props,
+    /// The defaults that only a new connector gets, because they would change what an existing one has written.
+    initial: Props,
 }
 
 impl Preset {
+    fn new(required: Settings<'static>) -> Preset {
+        Preset { required, defaults: Props::new(), initial: Props::new() }
+    }
+
     /// Returns what the built-in CDC connectors have in common.
     pub fn source() -> Preset {
-        Preset { required: SOURCE, defaults: Props::new() }.with_defaults(HEADERS).with_defaults(PRODUCER)
+        Preset::new(SOURCE).with_defaults(HEADERS).with_defaults(PRODUCER)
     }
 
     /// Returns what the built-in sinks have in common.
     pub fn sink() -> Preset {
-        Preset { required: SINK, defaults: Props::new() }.with_defaults(HEADERS).with_defaults(CONSUMER)
+        Preset::new(SINK).with_defaults(HEADERS).with_defaults(CONSUMER)
     }
 
     #[must_use]
     pub fn with_defaults(mut self, settings: Settings<'_>) -> Preset {
         set(&mut self.defaults, settings);
+        self
+    }
+
+    #[must_use]
+    pub fn with_initial(mut self, settings: Settings<'_>) -> Preset {
+        set(&mut self.initial, settings);
+        self
+    }
+
+    /// Returns the preset of a connector that has written nothing yet.
+    #[must_use]
+    pub fn for_new_connector(mut self) -> Preset {
+        self.defaults.append(&mut self.initial);
         self
     }
 

@@ -9,6 +9,7 @@ mod tests;
 mod types;
 mod values;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use connect_change_events::{FieldType, SourceColumn, encoding_loss};
@@ -22,11 +23,14 @@ pub(crate) use self::infinity::{is_former_infinity, replace_former_infinities};
 use self::types::ColumnType;
 pub(crate) use self::values::hex;
 use crate::error::{Error, Result};
+use crate::settings::LOWERCASE_NAMES;
+use crate::spelling::Spelling;
 
 /// The columns that the rows of change events have, in the order of their fields.
 #[derive(Debug, Clone)]
 pub(crate) struct SourceColumns {
     columns: Arc<[Column]>,
+    spelling: Spelling,
     /// Whether the source itself marks a table whose values have changed without events.
     is_built_in: bool,
 }
@@ -42,13 +46,15 @@ struct Column {
 }
 
 impl SourceColumns {
-    pub fn new(row_schema: &connect_api::SchemaRef) -> Result<SourceColumns> {
+    pub fn new(row_schema: &connect_api::SchemaRef, spelling: Spelling) -> Result<SourceColumns> {
         if row_schema.fields().is_empty() {
             return Err(Error::other("Iceberg cannot store rows without columns. Remove the table from the copy"));
         }
 
-        let columns = row_schema.fields().iter().map(Column::new).collect();
-        Ok(SourceColumns { columns, is_built_in: true })
+        let columns: Arc<[Column]> = row_schema.fields().iter().map(|field| Column::new(field, spelling)).collect();
+        check_collisions(columns.iter().map(|column| &*column.source_name), spelling)?;
+
+        Ok(SourceColumns { columns, spelling, is_built_in: true })
     }
 
     /// Sets whether the events have stamps. Without them, [`evolve`] does not rely on the source to notice anything.
@@ -73,12 +79,12 @@ impl SourceColumns {
 }
 
 impl Column {
-    fn new(field: &connect_api::schema::Field) -> Column {
+    fn new(field: &connect_api::schema::Field, spelling: Spelling) -> Column {
         let source_name = SourceColumn::of(&field.schema).name.unwrap_or(&field.name);
         let field_type = FieldType::of(&field.schema);
 
         Column {
-            name: column_name(source_name),
+            name: column_name(source_name, spelling),
             source_name: source_name.to_owned(),
             schema: field.schema.clone(),
             column_type: ColumnType::for_field(&field_type, &field.schema),
@@ -89,10 +95,30 @@ impl Column {
 
 /// Returns a column's name in the table. Iceberg reserves names such as `_pos`, so that becomes `_pos_`, and `_pos_`
 /// becomes `_pos__`.
-pub(crate) fn column_name(source_name: &str) -> String {
-    let suffix = if is_metadata_column_name(source_name.trim_end_matches('_')) { "_" } else { "" };
+pub(crate) fn column_name(source_name: &str, spelling: Spelling) -> String {
+    let name = spelling.column(source_name);
+    let suffix = if is_metadata_column_name(name.trim_end_matches('_')) { "_" } else { "" };
 
-    [source_name, suffix].concat()
+    name + suffix
+}
+
+/// Fails if the spelling gives two columns of a table the same name.
+pub(crate) fn check_collisions<'a>(source_names: impl Iterator<Item = &'a str>, spelling: Spelling) -> Result<()> {
+    let mut seen = HashMap::new();
+
+    for source_name in source_names {
+        let name = column_name(source_name, spelling);
+        let Some(first) = seen.insert(name.clone(), source_name).filter(|first| *first != source_name) else {
+            continue;
+        };
+
+        let message = format!(
+            "the columns {first} and {source_name} would both be named {name}; exclude or rename one of them, or set \
+             {LOWERCASE_NAMES}=false"
+        );
+        return Err(Error::other(message).with_setting(LOWERCASE_NAMES));
+    }
+    Ok(())
 }
 
 fn position_of(schema: &Schema, name: &str) -> Option<usize> {

@@ -11,10 +11,12 @@ use connect_positions::{Claim, TargetName};
 use tokio::time::{Instant, timeout_at};
 
 use crate::catalog::{self, Catalog};
+use crate::columns::check_collisions;
 use crate::error::{Error, Result};
 use crate::ownership::{Ownership, has_rows};
 use crate::position;
-use crate::settings::{CatalogSettings, Settings, TAKE_OVER, URI, WAREHOUSE, value};
+use crate::settings::{CatalogSettings, LOWERCASE_NAMES, Settings, TAKE_OVER, URI, WAREHOUSE, value};
+use crate::spelling::Spelling;
 
 const CATALOG: &str = "catalog";
 const TABLES: &str = "tables";
@@ -92,6 +94,10 @@ impl SinkTest<'_> {
         let planned = self.test.captured_tables();
         let sampled = self.check_samples()?;
         let names = planned.as_ref().map_or(Ok(sampled), |source| self.planned_names(source))?;
+
+        if let Some(source) = &planned {
+            self.check_column_names(source);
+        }
 
         let database = planned.as_ref().map(|source| &*source.database);
         let deadline = Instant::now() + TIME_MAX;
@@ -175,8 +181,7 @@ impl SinkTest<'_> {
             let table = target(table)?;
 
             if !names.insert((table.schema.clone(), table.name.clone())) {
-                let message = format!("several source tables would be written to {table}");
-                self.test.failed(TABLES, name_format::SETTING, message, "Change the format, or copy only one of them.");
+                self.report_collision(&table);
             }
         }
 
@@ -185,6 +190,30 @@ impl SinkTest<'_> {
             names.remove(&(table.schema, table.name));
         }
         Ok(names)
+    }
+
+    fn report_collision(&self, table: &TargetName) {
+        let message = format!("several source tables would be written to {table}");
+        let remedy = match self.settings.names.spelling {
+            Spelling::Source => "Change the format, or copy only one of them.".to_owned(),
+            Spelling::Lowercase => format!(
+                "Change the format, or copy only one of them. If their names differ only in case or punctuation, you \
+                 can also set {LOWERCASE_NAMES}=false."
+            ),
+        };
+
+        self.test.failed(TABLES, name_format::SETTING, message, remedy);
+    }
+
+    fn check_column_names(&self, source: &CapturedTables) {
+        for table in source.definitions.iter().filter(|table| !source.skipped_tables.contains(&table.name)) {
+            let names = table.columns.iter().map(|(name, _)| name.as_str());
+
+            if let Err(error) = check_collisions(names, self.settings.names.spelling) {
+                let message = format!("in the table {}, {error}", table.name.1);
+                self.fail(TABLES, Error { message, ..error });
+            }
+        }
     }
 
     async fn inspect(

@@ -13,7 +13,9 @@ use connect_copy::{
 };
 
 use crate::connector::PLUGIN;
-use crate::settings::{COMMIT_INTERVAL, DEFAULT_COMMIT_INTERVAL_MS, PREFIX, TOKEN, URI, WAREHOUSE, value};
+use crate::settings::{
+    COMMIT_INTERVAL, DEFAULT_COMMIT_INTERVAL_MS, LOWERCASE_NAMES, PREFIX, TOKEN, URI, WAREHOUSE, value,
+};
 use crate::verification;
 
 /// The limit of file systems and of Glue.
@@ -49,7 +51,7 @@ impl CopyConnector for IcebergTarget {
     }
 
     fn preset(&self) -> Option<Preset> {
-        Some(Preset::sink())
+        Some(Preset::sink().with_initial(&[(LOWERCASE_NAMES, "true")]))
     }
 
     fn is_managed(&self, config: &Props) -> bool {

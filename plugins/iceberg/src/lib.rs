@@ -13,6 +13,7 @@ mod position;
 mod settings;
 mod sink;
 mod snapshot;
+mod spelling;
 mod storage;
 mod upkeep;
 mod verification;

@@ -5,22 +5,25 @@ use connect_copy::name_format;
 use connect_positions::TargetName;
 
 use crate::error::{Error, Result};
+use crate::spelling::Spelling;
 
 pub(crate) const DEFAULT_FORMAT: &str = "${source.schema}.${source.table}";
 
 #[derive(Debug, Clone)]
 pub(crate) struct Names {
     format: String,
+    pub spelling: Spelling,
 }
 
 impl Names {
     /// Returns `None` if the format has an unknown placeholder, or cannot result in a valid name.
-    pub fn parse(format: &str) -> Option<Names> {
-        let names = Names { format: format.to_owned() };
+    pub fn parse(format: &str, spelling: Spelling) -> Option<Names> {
+        // The mapping would hide an unknown placeholder.
+        let names = Names { format: format.to_owned(), spelling: Spelling::Source };
         let source = SourceTable { connector: "", database: "db", schema: None, name: "table" };
         let example = names.table("topic", source).ok()?;
 
-        name_format::is_literal(&example.to_string()).then_some(names)
+        name_format::is_literal(&example.to_string()).then_some(Names { spelling, ..names })
     }
 
     /// `route` is the topic after the sink's transformations. An unqualified table is in the source's namespace.
@@ -34,7 +37,7 @@ impl Names {
 
         match &parts[..] {
             [namespace, name] if !namespace.is_empty() && !name.is_empty() => {
-                Ok(TargetName { schema: Some(namespace.clone()), name: name.clone() })
+                Ok(TargetName { schema: Some(self.spelling.table(namespace)), name: self.spelling.table(name) })
             }
             _ => {
                 let message = format!(
@@ -62,9 +65,22 @@ mod tests {
             ("${topic}", Some("eu"), None),
         ] {
             let source = SourceTable { connector: "postgresql", database: "shop", schema, name: "a.\"é" };
-            let table = Names::parse(format).unwrap().table("a.b.c", source).ok();
+            let table = Names::parse(format, Spelling::Source).unwrap().table("a.b.c", source).ok();
 
             assert_eq!(table.as_ref().map(|it| (it.schema.as_deref().unwrap(), &*it.name)), expected, "{format}");
+        }
+    }
+
+    #[test]
+    fn lower_case_applies_to_the_whole_name() {
+        let source = SourceTable { connector: "postgresql", database: "shop", schema: Some("E.U"), name: "_User" };
+
+        for (format, expected) in
+            [(DEFAULT_FORMAT, Some("e_u.user")), ("Raw.App${source.table}", Some("raw.app_user")), ("${table}", None)]
+        {
+            let names = Names::parse(format, Spelling::Lowercase);
+
+            assert_eq!(names.map(|names| names.table("", source).unwrap().to_string()).as_deref(), expected);
         }
     }
 }

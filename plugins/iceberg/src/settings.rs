@@ -19,6 +19,7 @@ use connect_object_store::store::{SettingError, StoreFamily, StoreSettings};
 pub(crate) use self::definition::*;
 pub(crate) use self::rest::{Auth, RestSettings, http_url};
 use crate::names::Names;
+use crate::spelling::Spelling;
 
 /// Ignoring an unknown setting with one of these prefixes could lose encryption or partitioning unnoticed.
 const OWN_PREFIXES: [&str; 7] = ["iceberg.", "store.", "s3.", "aws.", "gcs.", "azblob.", "hdfs."];
@@ -88,7 +89,8 @@ impl Settings {
             return Err(invalid(name, "this sink has no such setting; remove it"));
         }
 
-        let names = Names::parse(config.string(name_format::SETTING)).ok_or_else(|| {
+        let spelling = if config.bool(LOWERCASE_NAMES) { Spelling::Lowercase } else { Spelling::Source };
+        let names = Names::parse(config.string(name_format::SETTING), spelling).ok_or_else(|| {
             let reason = "must be TABLE or NAMESPACE.TABLE, with the placeholders ${source.db}, ${source.schema}, \
                           ${source.table} and ${topic}";
             invalid(name_format::SETTING, reason)

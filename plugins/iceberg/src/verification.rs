@@ -18,8 +18,9 @@ use iceberg::spec::Schema;
 
 use self::scan::Scan;
 use crate::catalog::{self, Catalog};
-use crate::columns::{Encoder, SourceColumns};
+use crate::columns::{Encoder, SourceColumns, column_name};
 use crate::settings::Settings;
+use crate::spelling::Spelling;
 
 /// Returns the catalog of a sink with these resolved settings. It connects on demand.
 pub(crate) fn open(props: &Props) -> Result<Box<dyn Target>> {
@@ -93,7 +94,8 @@ impl Target for SinkCatalog {
         let EventRow { table, row, order, .. } = EventRow::read(record)?;
         let name = self.settings.names.table(&record.topic, table)?;
 
-        let source = SourceColumns::new(row.schema())?;
+        let spelling = self.settings.names.spelling;
+        let source = SourceColumns::new(row.schema(), spelling)?;
         let expected = source.initial_schema()?;
         let stored = self.catalog.load(&name).await?.map(|table| table.metadata.current_schema().clone());
 
@@ -129,7 +131,8 @@ impl Target for SinkCatalog {
         let is_complete = encoder.is_some();
         let encoder = encoder.map_or_else(|| Encoder::new(&expected, &source), Ok)?;
 
-        Ok(Box::new(SinkTable { catalog: self.catalog.clone(), name, columns, other_columns, encoder, is_complete }))
+        let catalog = self.catalog.clone();
+        Ok(Box::new(SinkTable { catalog, name, spelling, columns, other_columns, encoder, is_complete }))
     }
 }
 
@@ -152,6 +155,7 @@ fn with_finite_times(form: Form, data_type: &DataType) -> Form {
 struct SinkTable {
     catalog: Arc<dyn Catalog>,
     name: TargetName,
+    spelling: Spelling,
     columns: Vec<ComparedColumn>,
     other_columns: Vec<String>,
     encoder: Encoder,
@@ -175,6 +179,10 @@ impl TargetTable for SinkTable {
     /// Iceberg has no generated columns, so no repair could add them. The table list names them instead.
     fn mismatched_columns(&self, _fields: &[ComparedField], _generated: &[SourceColumn]) -> Vec<String> {
         self.columns.iter().filter(|column| column.is_mismatched).map(|column| column.name.clone()).collect()
+    }
+
+    fn substitute_names(&self, column: &str) -> Vec<String> {
+        vec![column_name(column, self.spelling)]
     }
 
     fn other_columns(&self) -> Option<Vec<String>> {

@@ -16,15 +16,14 @@ use crate::support::object_stores::install;
 
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/object-stores/catalog.py");
 
-struct RestCatalog {
+pub struct RestCatalog {
     python: Child,
     address: String,
     directory: TempDir,
 }
 
 impl RestCatalog {
-    /// Also creates a managed copy through it, and waits for its rows.
-    async fn start(pipeline: &Pipeline, options: &[&str]) -> RestCatalog {
+    pub fn launch(pipeline: &Pipeline) -> RestCatalog {
         let directory = tempfile::tempdir().unwrap();
         let rules = directory.path().join("rules");
         fs::write(&rules, "{}").unwrap();
@@ -35,11 +34,20 @@ impl RestCatalog {
 
         let mut port = String::new();
         BufReader::new(python.stdout.as_mut().unwrap()).read_line(&mut port).unwrap();
-        let catalog = RestCatalog { python, address: format!("127.0.0.1:{}", port.trim()), directory };
 
-        let url = format!("iceberg:http://{}?warehouse={}", catalog.address, pipeline.lake.path.display());
+        RestCatalog { python, address: format!("127.0.0.1:{}", port.trim()), directory }
+    }
+
+    pub fn url(&self, pipeline: &Pipeline) -> String {
+        format!("iceberg:http://{}?warehouse={}", self.address, pipeline.lake.path.display())
+    }
+
+    /// Also creates a managed copy through it, and waits for its rows.
+    async fn start(pipeline: &Pipeline, options: &[&str]) -> RestCatalog {
+        let catalog = RestCatalog::launch(pipeline);
+
         let options = [&["--managed", FREQUENT_COMMITS], options].concat();
-        pipeline.copy.create_copy(&pipeline.source_url(), &url, &options).await;
+        pipeline.copy.create_copy(&pipeline.source_url(), &catalog.url(pipeline), &options).await;
 
         pipeline.await_equal().await;
         catalog

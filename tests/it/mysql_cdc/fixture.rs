@@ -1,7 +1,7 @@
 //! Provides a source database, and a managed copy of it.
 
 use crate::support::copy_worker::CopyWorker;
-use crate::support::lake::{FREQUENT_COMMITS, Lake};
+use crate::support::lake::{FREQUENT_COMMITS, Lake, SOURCE_NAMES};
 use crate::support::mariadb::{MariaDb, is_mysql, logging_server};
 use crate::support::postgres::postgres;
 use crate::support::unique;
@@ -107,7 +107,9 @@ impl Pipeline {
     /// Creates a managed copy, without waiting for its rows.
     pub async fn replicate(&self, options: &[&str]) {
         let mut options = [&["--managed"], options].concat();
-        options.extend(matches!(self.target, Target::Iceberg(_)).then_some(FREQUENT_COMMITS));
+        if matches!(self.target, Target::Iceberg(_)) {
+            options.extend([FREQUENT_COMMITS, SOURCE_NAMES]);
+        }
 
         self.copy.create_copy(&self.shop.url("copier"), &self.target_url(), &options).await;
     }

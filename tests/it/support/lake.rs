@@ -15,6 +15,9 @@ use super::object_stores::install;
 /// An option of `replicate`, without which a change takes a minute to become visible.
 pub const FREQUENT_COMMITS: &str = "--sink-setting=iceberg.control.commit.interval-ms=500";
 
+/// An option of `copy`, with which the tables can be compared by the names that they have in the source.
+pub const SOURCE_NAMES: &str = "--sink-setting=iceberg.tables.lowercase-names=false";
+
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/object-stores/lake.py");
 
 /// Its methods block, and take the names of tables without their namespace.

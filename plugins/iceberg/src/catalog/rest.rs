@@ -31,6 +31,7 @@ use super::{Catalog, Table, TableVersion};
 use crate::error::{Error, ErrorKind, Result};
 use crate::files::{Layout, is_sink_file};
 use crate::settings::{CatalogSettings, Settings};
+use crate::spelling::Spelling;
 use crate::storage::{Stores, TableStorage};
 
 const NAMESPACES: &str = "namespaces";
@@ -112,6 +113,8 @@ impl RestCatalog {
         if created.check().is_err() && self.client.get(&path, &[]).await?.check().is_ok() {
             return Ok(());
         }
+
+        created.check_names(is_lowercase(namespace))?;
         created.check()
     }
 
@@ -165,6 +168,8 @@ impl Catalog for RestCatalog {
             self.vended.lock().remove(&path);
             return Ok(None);
         }
+
+        response.check_names(is_lowercase(namespace(name)) && is_lowercase(&name.name))?;
         self.open_table(name, response).await.map(Some)
     }
 
@@ -197,6 +202,10 @@ impl Catalog for RestCatalog {
             request["location"] = self.choose_location(name).await?.into();
             response = self.client.post(&path, &request).await?;
         }
+
+        let mut columns = schema.as_struct().fields().iter();
+        let has_lowercase_columns = columns.all(|field| Spelling::Lowercase.column(&field.name) == field.name);
+        response.check_names(is_lowercase(namespace(name)) && is_lowercase(&name.name) && has_lowercase_columns)?;
 
         self.open_table(name, response).await
     }
@@ -346,6 +355,10 @@ fn too_many_names() -> Error {
 
 fn namespace(name: &TargetName) -> &str {
     name.schema.as_deref().unwrap_or_default()
+}
+
+fn is_lowercase(name: &str) -> bool {
+    Spelling::Lowercase.table(name) == name
 }
 
 /// Rejects the names that would address another resource even when encoded. U+001F separates nested namespaces.

@@ -164,9 +164,11 @@ impl<'a> Plan<'a> {
             self.doubt("the source has removed a partition, and its rows got no delete events".to_owned());
         }
 
+        let spelling = self.source.spelling;
+
         // The index in the table of each column of the previous shape.
         let owned: Vec<_> =
-            known.columns.iter().map(|(_, name)| position_of(self.current, &column_name(name))).collect();
+            known.columns.iter().map(|(_, name)| position_of(self.current, &column_name(name, spelling))).collect();
         let predecessors = known.find_columns(shape, self.source.columns.iter().map(|it| &*it.source_name));
 
         for (position, (column, predecessor)) in self.source.columns.iter().zip(predecessors).enumerate() {
@@ -247,6 +249,10 @@ impl<'a> Plan<'a> {
             loss = Some(format!("the new column {} cannot store its default", column.name));
         }
 
+        if self.has_other_spelling(column) {
+            loss = Some(format!("its rows have the column {} under another name", column.name));
+        }
+
         let is_filled = loss.is_none() && !default.is_null();
         self.needs_rewrite |= is_filled;
         self.doubt = self.doubt.take().or(loss);
@@ -254,6 +260,15 @@ impl<'a> Plan<'a> {
         let field = self.new_field(column, &column.column_type);
         self.push(field, if is_filled { Fill::Default(position) } else { Fill::Null });
         Ok(())
+    }
+
+    /// Returns whether the table may have got a column before the user changed the spelling. No source notices that.
+    fn has_other_spelling(&self, column: &Column) -> bool {
+        let other_name = column_name(&column.source_name, self.source.spelling.other());
+        let is_left_over =
+            position_of(self.current, &other_name).is_some() && self.source_column(&other_name).is_none();
+
+        other_name != column.name && is_left_over
     }
 
     /// The field keeps its ID only if readers can still use the existing files.

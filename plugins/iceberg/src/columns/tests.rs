@@ -60,10 +60,14 @@ fn source(description: &str) -> Source {
     }
 
     let row_schema = row.build();
-    Source { columns: SourceColumns::new(&row_schema).unwrap(), row_schema, shape }
+    Source { columns: SourceColumns::new(&row_schema, Spelling::Source).unwrap(), row_schema, shape }
 }
 
 impl Source {
+    fn in_lower_case(self) -> Source {
+        Source { columns: SourceColumns::new(&self.row_schema, Spelling::Lowercase).unwrap(), ..self }
+    }
+
     fn schema(&self) -> Schema {
         self.columns.initial_schema().unwrap()
     }
@@ -223,6 +227,40 @@ fn shapes_match_columns_by_number() {
     ] {
         assert_eq!(describe(source(new).follow(&source(table).schema(), &old)), expected, "{table} to {new}");
     }
+}
+
+#[test]
+fn shapes_find_columns_under_their_lowercase_names() {
+    let old = source("Id:int:1 firstName:text:2").in_lower_case();
+
+    for (new, expected) in [
+        ("ID:int:1 FirstName:text:2", "unchanged"),
+        ("Id:int:1 Given-Name:text:2 _POS:int:3", "id:int:1 given_name:string:2 _pos_:int:11"),
+        ("Id:int:1 FIRSTNAME:text:3", "id:int:1 firstname:string:11"),
+    ] {
+        assert_eq!(describe(source(new).in_lower_case().follow(&old.schema(), &old)), expected);
+    }
+}
+
+#[test]
+fn changed_spelling_is_a_doubt_only_if_it_changes_a_name() {
+    for (description, has_doubt) in [("id:int Name:text", true), ("id:int name:text", false)] {
+        let original = source(description);
+        let lowercase = source(description).in_lower_case();
+
+        for (old, new) in [(&original, &lowercase), (&lowercase, &original)] {
+            assert_eq!(describe(new.evolve(&old.schema(), Fit::Widen)).ends_with("doubt"), has_doubt);
+        }
+    }
+
+    assert_eq!(describe(source("a:int A:int").evolve(&source("a:int").schema(), Fit::Widen)), "a:int:1 A:int:11");
+}
+
+#[test]
+fn columns_with_the_same_lowercase_name_are_an_error() {
+    let error = SourceColumns::new(&source("a-b:int id:int A_b:int").row_schema, Spelling::Lowercase).unwrap_err();
+
+    assert!(error.message.contains("a-b and A_b") && error.setting == Some(LOWERCASE_NAMES), "{error}");
 }
 
 #[test]

@@ -33,6 +33,7 @@ pub(crate) const SIGNING_REGION: &str = "iceberg.catalog.rest.signing-region";
 pub(crate) const COMMIT_INTERVAL: &str = "iceberg.control.commit.interval-ms";
 pub(crate) const UPKEEP: &str = "iceberg.tables.upkeep-enabled";
 pub(crate) const TAKE_OVER: &str = "iceberg.tables.take-over";
+pub(crate) const LOWERCASE_NAMES: &str = "iceberg.tables.lowercase-names";
 pub(crate) const PLACEHOLDER: &str = "unavailable.value.placeholder";
 pub(crate) const RETRY_BACKOFF: &str = "retry.backoff.ms";
 pub(crate) const HEALTH_CHECKS: &str = "health.checks.enabled";
@@ -117,6 +118,8 @@ fn table_keys() -> Vec<ConfigKey> {
     let interval = "How long a table collects changes for a commit, in milliseconds.";
     let format = "TABLE or NAMESPACE.TABLE, with the placeholders ${source.db}, ${source.schema}, ${source.table} and \
                   ${topic}.";
+    let lowercase = "Whether the names of namespaces, tables and columns are mapped to a-z, 0-9 and _, which some \
+                     catalogs and engines require.";
     let follow = "Whether the sink alters, renames and drops its tables as a source with provide.table.shapes states.";
     let stale_rows = "Whether a repeated copy of a table deletes the rows that it did not send. Turn this off if the \
                       tables also get rows from elsewhere.";
@@ -129,6 +132,7 @@ fn table_keys() -> Vec<ConfigKey> {
     vec![
         duration(COMMIT_INTERVAL, DEFAULT_COMMIT_INTERVAL_MS, High, interval),
         string(name_format::SETTING, Medium, format).default_value(DEFAULT_FORMAT),
+        flag(LOWERCASE_NAMES, false, Medium, lowercase),
         flag(FOLLOW_SCHEMA, false, Medium, follow),
         flag(DELETE_STALE_ROWS, true, Low, stale_rows),
         ConfigKey::new(TAKE_OVER, Type::List, Medium, take_over).default_value(""),

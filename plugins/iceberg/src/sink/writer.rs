@@ -210,7 +210,7 @@ impl Writer {
         let name = self.shared.settings.names.table(&last.record.topic, last.change.table)?;
         if self.table() != Some(&name) {
             self.claim = Claim::of(&work.row);
-            return Ok(Some(Job::Attach(name, SourceColumns::new(row_schema)?)));
+            return Ok(Some(Job::Attach(name, self.columns(row_schema)?)));
         }
 
         self.shared.reports.accepted(&name, last);
@@ -218,7 +218,7 @@ impl Writer {
         match (&work.alteration, &work.marker) {
             (Some(Alteration::Reshape(reshape)), _) => self.reshape(reshape, row_schema, &work.row),
             (_, Some(Marker::Begin(recopy))) if recopy.begin >= self.abandoned_before => {
-                Ok(Some(Job::Begin(recopy.clone(), SourceColumns::new(row_schema)?, work.row.clone())))
+                Ok(Some(Job::Begin(recopy.clone(), self.columns(row_schema)?, work.row.clone())))
             }
             (_, Some(Marker::End(_))) => self.end_recopy(&work.row),
             _ if last.change.operation == Operation::Truncate => {
@@ -230,6 +230,10 @@ impl Writer {
                 None => self.add_events(&events, work),
             },
         }
+    }
+
+    fn columns(&self, row_schema: &SchemaRef) -> Result<SourceColumns, Failure> {
+        Ok(SourceColumns::new(row_schema, self.shared.settings.names.spelling)?)
     }
 
     /// The draft of a repeated copy is both the table and its work table.
@@ -246,7 +250,7 @@ impl Writer {
 
     fn reshape(&mut self, reshape: &Reshape, row_schema: &SchemaRef, next: &Row) -> Result<Option<Job>, Failure> {
         let fit = Fit::Shape { shape: &reshape.shape, previous: reshape.previous.as_deref() };
-        let job = self.fit(&SourceColumns::new(row_schema)?, fit, Some(next), reshape.may_lose_rows)?;
+        let job = self.fit(&self.columns(row_schema)?, fit, Some(next), reshape.may_lose_rows)?;
 
         if job.is_none() {
             self.advance(next);
@@ -259,7 +263,7 @@ impl Writer {
             return Ok(None);
         }
 
-        let columns = SourceColumns::new(row_schema)?.with_stamps(has_stamps);
+        let columns = self.columns(row_schema)?.with_stamps(has_stamps);
         if let Some(job) = self.fit(&columns, Fit::Widen, None, false)? {
             return Ok(Some(job));
         }

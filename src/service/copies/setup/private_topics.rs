@@ -85,10 +85,14 @@ pub(super) fn check_implementation(
     if is_built_in { Ok(()) } else { Err(rejection(&format!("that needs {}, and no JAR", plugin.title()))) }
 }
 
-/// Applies the preset to a connector's planned or stored settings.
+/// Applies the preset to the settings of a new connector.
 pub(super) fn apply_preset(plugin: &dyn CopyConnector, config: &mut Props) {
-    let Some(preset) = plugin.preset() else { return };
+    if let Some(preset) = plugin.preset() {
+        apply(preset.for_new_connector(), plugin, config);
+    }
+}
 
+fn apply(preset: Preset, plugin: &dyn CopyConnector, config: &mut Props) {
     let recommended = plugin.recommended();
     let mut standard = recommended.general;
     standard.extend(recommended.copy_only);
@@ -145,7 +149,7 @@ impl OptionMapper<'_> {
             }
 
             let earlier = connector.config.clone();
-            apply_preset(plugin, &mut connector.config);
+            apply(preset_of(plugin)?, plugin, &mut connector.config);
             connector.config.retain(|name, _| earlier.contains_key(name) || forbidden_override(worker, name).is_none());
 
             connector.changes.extend(describe_change(&earlier, &connector.config));

@@ -6,7 +6,7 @@ use connect_test_size::rounds;
 
 use super::target::Target;
 use super::{Run, Stage};
-use crate::support::lake::{FREQUENT_COMMITS, Lake};
+use crate::support::lake::{FREQUENT_COMMITS, Lake, SOURCE_NAMES};
 use crate::support::random_changes::seed_batches;
 
 const SEEDS: (usize, usize) = (8, 100);
@@ -15,7 +15,7 @@ async fn check(mut run: Run) {
     run.pipeline.target = Target::Iceberg(Arc::new(Lake::create()));
 
     let stages = [Stage::SchemaChanges, Stage::RepeatedCopy, Stage::LostSlot];
-    run.check(&[FREQUENT_COMMITS.to_owned()], &stages).await.unwrap();
+    run.check(&[FREQUENT_COMMITS, SOURCE_NAMES].map(str::to_owned), &stages).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

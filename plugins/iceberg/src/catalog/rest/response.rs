@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use crate::catalog::TableVersion;
 use crate::error::{Error, ErrorKind, Result};
-use crate::settings::{HEADER_PREFIX, TIMEOUT, URI};
+use crate::settings::{HEADER_PREFIX, LOWERCASE_NAMES, TIMEOUT, URI};
 
 pub(super) const DELEGATION_HEADER: &str = "X-Iceberg-Access-Delegation";
 
@@ -84,9 +84,8 @@ impl Response {
             return Ok(());
         }
 
-        let (error_type, message) = self.explanation();
-        let secrets: Vec<&str> = self.secrets.iter().map(String::as_str).collect();
-        let rejection = connect_login::rejection(&self.url, &self.http, &[&error_type, &message], &secrets);
+        let (error_type, _) = self.explanation();
+        let rejection = self.rejection();
         let cause = format!("the catalog at {rejection}");
 
         Err(match self.status() {
@@ -100,6 +99,24 @@ impl Response {
             _ if error_type.is_empty() => blame(ErrorKind::Other, &cause, URI),
             _ => Error::other(cause),
         })
+    }
+
+    /// Suggests the mapping of names if the catalog calls a request invalid whose names that mapping would change.
+    pub fn check_names(&self, are_lowercase: bool) -> Result<()> {
+        if are_lowercase || !matches!(self.status(), 400 | 422) || self.mentions("vending") {
+            return Ok(());
+        }
+
+        let message =
+            format!("the catalog at {}; if it allows only lower case, set {LOWERCASE_NAMES}=true", self.rejection());
+        Err(Error::other(message).with_setting(LOWERCASE_NAMES))
+    }
+
+    fn rejection(&self) -> connect_login::TokenError {
+        let (error_type, message) = self.explanation();
+        let secrets: Vec<&str> = self.secrets.iter().map(String::as_str).collect();
+
+        connect_login::rejection(&self.url, &self.http, &[&error_type, &message], &secrets)
     }
 
     /// Parses a successful response. The parser's message is omitted, because it may quote credentials.

@@ -1,8 +1,10 @@
 mod mock;
 
+use iceberg::spec::{NestedField, PrimitiveType};
+
 use self::mock::{DISCONNECT, ETAG, Mock};
 use super::*;
-use crate::settings::{CREDENTIAL, TOKEN, URI, WAREHOUSE};
+use crate::settings::{CREDENTIAL, LOWERCASE_NAMES, TOKEN, URI, WAREHOUSE};
 
 const CONFIG: &str = "GET /v1/config";
 const ISSUE_TOKEN: &str = "POST /v1/oauth/tokens";
@@ -229,6 +231,33 @@ async fn version_is_requested_without_the_history_and_then_conditionally() {
         assert!(check(&checked, status, error(error_type, "")).await.unwrap().is_none());
     }
     assert_eq!(check(&checked, 429, Value::Null).await.unwrap_err().kind, ErrorKind::Unreachable);
+}
+
+#[tokio::test]
+async fn rejected_name_suggests_lower_case_if_that_would_change_it() {
+    let (mock, catalog) = start(&[]).await;
+    let invalid = || error("BadRequestException", "not valid");
+
+    for (namespace, table, status, expected) in [
+        ("shop", "User", 400, Some(LOWERCASE_NAMES)),
+        ("my-shop", "user", 400, Some(LOWERCASE_NAMES)),
+        ("shop", "user", 400, None),
+        ("shop", "User", 403, None),
+    ] {
+        mock.on(&format!("GET /v1/namespaces/{namespace}/tables/{table}"), status, invalid());
+
+        assert_eq!(catalog.load(&name(namespace, table)).await.err().unwrap().setting, expected);
+    }
+
+    for (column, expected) in [("createdAt", Some(LOWERCASE_NAMES)), ("_id", None)] {
+        mock.on("GET /v1/namespaces/shop", 200, json!({}));
+        mock.on(CREATE, 400, invalid());
+
+        let field = NestedField::optional(1, column, PrimitiveType::Int.into());
+        let schema = Schema::builder().with_fields([Arc::new(field)]).build().unwrap();
+
+        assert_eq!(catalog.create(&orders(), schema, HashMap::new()).await.err().unwrap().setting, expected);
+    }
 }
 
 #[test]

@@ -13,10 +13,12 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::files::Files;
 use crate::ownership::{Ownership, foreign_table, has_rows};
 use crate::position::{self, Memo};
+use crate::settings::LOWERCASE_NAMES;
 use crate::sink::changes::Changes;
 use crate::sink::draft::Draft;
 use crate::sink::omitted;
 use crate::snapshot::{Edit, PendingCommit, TRUSTED_AGE};
+use crate::spelling::Spelling;
 use crate::upkeep::{self, default_properties};
 
 const INCOMPLETE: &str = "a row lacks a large value that an update did not change";
@@ -161,7 +163,12 @@ impl Writer {
         match rows.first().filter(|_| rows.iter().all(|row| row.topic != *self.partition.topic)) {
             Some(other) => {
                 let topic = &other.topic;
-                let message = format!("it has the rows of the topic {topic}. Drop it, or choose another name");
+                let remedy = match self.shared.settings.names.spelling {
+                    Spelling::Source => "Drop it, or choose another name".to_owned(),
+                    Spelling::Lowercase => format!("Drop it, choose another name, or set {LOWERCASE_NAMES}=false"),
+                };
+
+                let message = format!("it has the rows of the topic {topic}. {remedy}");
                 Err(Error::other(message).with_setting("table.name.format"))
             }
             None => Ok(()),

@@ -77,6 +77,33 @@ fn conversion_of_an_unmanaged_copy_omits_what_would_copy_tables_again() {
     assert!(repeated.source.changes.is_empty() && repeated.sink.changes.is_empty());
 }
 
+#[cfg(feature = "iceberg")]
+#[test]
+fn only_a_new_copy_gets_lowercase_names_in_iceberg() {
+    const LOWERCASE_NAMES: &str = "iceberg.tables.lowercase-names";
+
+    let registry = Registry::built_in();
+    let worker = worker(&[]);
+    let replicate = ReplicationRequest { managed: true, ..request(SHOP, "iceberg:/lake") };
+    let copy = ReplicationRequest { private_topics: true, ..request(SHOP, "iceberg:/lake") };
+
+    let source = source_of_class(&registry, SHOP, &Props::new()).unwrap();
+    let mapper = Planner::new(&copy, source, &registry, &worker).unwrap().mapper();
+    let update = |stored: &CopyConfigs| {
+        configs_of(&plan_update(&StoredCopy::named("shop"), &mapper, stored, &copy.options(), &worker).unwrap())
+    };
+
+    assert_eq!(update(&created(&copy)).sink[LOWERCASE_NAMES], "true");
+
+    let converted = update(&created(&replicate));
+    assert!(reads_blocks(&converted.sink) && !converted.sink.contains_key(LOWERCASE_NAMES));
+    assert!(!update(&converted).sink.contains_key(LOWERCASE_NAMES));
+
+    let overridden =
+        ReplicationRequest { private_topics: true, ..request(SHOP, &format!("iceberg:/lake?{LOWERCASE_NAMES}=false")) };
+    assert_eq!(created(&overridden).sink[LOWERCASE_NAMES], "false");
+}
+
 #[test]
 fn interrupted_conversion_continues_with_the_source() {
     let stored = CopyConfigs { sink: created(&copy_request()).sink, ..replicated(true) };
