@@ -27,14 +27,17 @@ use self::client::Client;
 use self::response::Response;
 use self::store_config::StoreConfig;
 use self::vended::TableKeys;
-use super::{Catalog, Table};
+use super::{Catalog, Table, TableVersion};
 use crate::error::{Error, ErrorKind, Result};
 use crate::files::{Layout, is_sink_file};
 use crate::settings::{CatalogSettings, Settings};
+use crate::spelling::Spelling;
 use crate::storage::{Stores, TableStorage};
 
 const NAMESPACES: &str = "namespaces";
 const RENAME: &str = "tables/rename";
+/// Asks for a table without the snapshots that no branch or tag names.
+const WITHOUT_HISTORY: (&str, &str) = ("snapshots", "refs");
 const MAX_PAGES: usize = 2000;
 const MAX_LISTED_NAMES: usize = 100_000;
 
@@ -110,6 +113,8 @@ impl RestCatalog {
         if created.check().is_err() && self.client.get(&path, &[]).await?.check().is_ok() {
             return Ok(());
         }
+
+        created.check_names(is_lowercase(namespace))?;
         created.check()
     }
 
@@ -163,7 +168,23 @@ impl Catalog for RestCatalog {
             self.vended.lock().remove(&path);
             return Ok(None);
         }
+
+        response.check_names(is_lowercase(namespace(name)) && is_lowercase(&name.name))?;
         self.open_table(name, response).await.map(Some)
+    }
+
+    async fn version(&self, name: &TargetName, known: &TableVersion) -> Result<Option<TableVersion>> {
+        let response =
+            self.client.get_if_changed(&table_path(name)?, &[WITHOUT_HISTORY], known.etag.as_deref()).await?;
+        if response.status() == 304 {
+            return Ok(Some(known.clone()));
+        }
+
+        match response.version() {
+            Err(error) if error.kind == ErrorKind::Unreachable => Err(error),
+            // A load tells a missing table from an error, and works if the catalog rejects only the parameter.
+            result => Ok(result.ok()),
+        }
     }
 
     async fn create(&self, name: &TargetName, schema: Schema, properties: HashMap<String, String>) -> Result<Table> {
@@ -181,6 +202,10 @@ impl Catalog for RestCatalog {
             request["location"] = self.choose_location(name).await?.into();
             response = self.client.post(&path, &request).await?;
         }
+
+        let mut columns = schema.as_struct().fields().iter();
+        let has_lowercase_columns = columns.all(|field| Spelling::Lowercase.column(&field.name) == field.name);
+        response.check_names(is_lowercase(namespace(name)) && is_lowercase(&name.name) && has_lowercase_columns)?;
 
         self.open_table(name, response).await
     }
@@ -330,6 +355,10 @@ fn too_many_names() -> Error {
 
 fn namespace(name: &TargetName) -> &str {
     name.schema.as_deref().unwrap_or_default()
+}
+
+fn is_lowercase(name: &str) -> bool {
+    Spelling::Lowercase.table(name) == name
 }
 
 /// Rejects the names that would address another resource even when encoded. U+001F separates nested namespaces.

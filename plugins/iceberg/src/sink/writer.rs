@@ -25,7 +25,7 @@ use super::changes::{Changes, Event, invalid_date_loss, is_same};
 use super::draft::Draft;
 use super::key_collisions::{KEY_COLLISION, KeyCollisions};
 use super::reports::Reports;
-use crate::catalog::{Catalog, Table};
+use crate::catalog::{Catalog, Table, TableVersion};
 use crate::columns::{Encoder, Fit, SourceColumns, evolve};
 use crate::files::Files;
 use crate::ownership::has_rows;
@@ -84,6 +84,8 @@ struct Base {
 struct Target {
     name: TargetName,
     base: Base,
+    /// The last version that is known to have that base.
+    version: TableVersion,
     has_rows: bool,
     /// Has the draft's schema.
     files: Files,
@@ -208,7 +210,7 @@ impl Writer {
         let name = self.shared.settings.names.table(&last.record.topic, last.change.table)?;
         if self.table() != Some(&name) {
             self.claim = Claim::of(&work.row);
-            return Ok(Some(Job::Attach(name, SourceColumns::new(row_schema)?)));
+            return Ok(Some(Job::Attach(name, self.columns(row_schema)?)));
         }
 
         self.shared.reports.accepted(&name, last);
@@ -216,7 +218,7 @@ impl Writer {
         match (&work.alteration, &work.marker) {
             (Some(Alteration::Reshape(reshape)), _) => self.reshape(reshape, row_schema, &work.row),
             (_, Some(Marker::Begin(recopy))) if recopy.begin >= self.abandoned_before => {
-                Ok(Some(Job::Begin(recopy.clone(), SourceColumns::new(row_schema)?, work.row.clone())))
+                Ok(Some(Job::Begin(recopy.clone(), self.columns(row_schema)?, work.row.clone())))
             }
             (_, Some(Marker::End(_))) => self.end_recopy(&work.row),
             _ if last.change.operation == Operation::Truncate => {
@@ -228,6 +230,10 @@ impl Writer {
                 None => self.add_events(&events, work),
             },
         }
+    }
+
+    fn columns(&self, row_schema: &SchemaRef) -> Result<SourceColumns, Failure> {
+        Ok(SourceColumns::new(row_schema, self.shared.settings.names.spelling)?)
     }
 
     /// The draft of a repeated copy is both the table and its work table.
@@ -244,7 +250,7 @@ impl Writer {
 
     fn reshape(&mut self, reshape: &Reshape, row_schema: &SchemaRef, next: &Row) -> Result<Option<Job>, Failure> {
         let fit = Fit::Shape { shape: &reshape.shape, previous: reshape.previous.as_deref() };
-        let job = self.fit(&SourceColumns::new(row_schema)?, fit, Some(next), reshape.may_lose_rows)?;
+        let job = self.fit(&self.columns(row_schema)?, fit, Some(next), reshape.may_lose_rows)?;
 
         if job.is_none() {
             self.advance(next);
@@ -257,7 +263,7 @@ impl Writer {
             return Ok(None);
         }
 
-        let columns = SourceColumns::new(row_schema)?.with_stamps(has_stamps);
+        let columns = self.columns(row_schema)?.with_stamps(has_stamps);
         if let Some(job) = self.fit(&columns, Fit::Widen, None, false)? {
             return Ok(Some(job));
         }

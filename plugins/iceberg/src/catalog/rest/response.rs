@@ -5,9 +5,11 @@ use std::sync::Arc;
 use iceberg::spec::TableMetadataRef;
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use uuid::Uuid;
 
+use crate::catalog::TableVersion;
 use crate::error::{Error, ErrorKind, Result};
-use crate::settings::{HEADER_PREFIX, TIMEOUT, URI};
+use crate::settings::{HEADER_PREFIX, LOWERCASE_NAMES, TIMEOUT, URI};
 
 pub(super) const DELEGATION_HEADER: &str = "X-Iceberg-Access-Delegation";
 
@@ -37,10 +39,15 @@ struct ErrorBody {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
-struct TableBody<'a> {
-    #[serde(borrow)]
-    metadata: &'a RawValue,
+struct TableBody<M> {
+    metadata: M,
     metadata_location: String,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
+struct TableIdentity {
+    table_uuid: Uuid,
 }
 
 impl Response {
@@ -77,9 +84,8 @@ impl Response {
             return Ok(());
         }
 
-        let (error_type, message) = self.explanation();
-        let secrets: Vec<&str> = self.secrets.iter().map(String::as_str).collect();
-        let rejection = connect_login::rejection(&self.url, &self.http, &[&error_type, &message], &secrets);
+        let (error_type, _) = self.explanation();
+        let rejection = self.rejection();
         let cause = format!("the catalog at {rejection}");
 
         Err(match self.status() {
@@ -95,6 +101,24 @@ impl Response {
         })
     }
 
+    /// Suggests the mapping of names if the catalog calls a request invalid whose names that mapping would change.
+    pub fn check_names(&self, are_lowercase: bool) -> Result<()> {
+        if are_lowercase || !matches!(self.status(), 400 | 422) || self.mentions("vending") {
+            return Ok(());
+        }
+
+        let message =
+            format!("the catalog at {}; if it allows only lower case, set {LOWERCASE_NAMES}=true", self.rejection());
+        Err(Error::other(message).with_setting(LOWERCASE_NAMES))
+    }
+
+    fn rejection(&self) -> connect_login::TokenError {
+        let (error_type, message) = self.explanation();
+        let secrets: Vec<&str> = self.secrets.iter().map(String::as_str).collect();
+
+        connect_login::rejection(&self.url, &self.http, &[&error_type, &message], &secrets)
+    }
+
     /// Parses a successful response. The parser's message is omitted, because it may quote credentials.
     pub fn json<'a, T: Deserialize<'a>>(&'a self) -> Result<T> {
         self.check()?;
@@ -107,10 +131,17 @@ impl Response {
         })
     }
 
+    pub fn version(&self) -> Result<TableVersion> {
+        let TableBody { metadata: TableIdentity { table_uuid }, metadata_location } = self.json()?;
+        let etag = self.http.headers.iter().find(|(name, _)| name == "etag").map(|(_, value)| value.clone());
+
+        Ok(TableVersion { uuid: table_uuid, metadata_location, etag })
+    }
+
     /// Returns a table's metadata and its location.
     pub async fn metadata(self) -> Result<(TableMetadataRef, String)> {
         let parse = move || {
-            let body: TableBody<'_> = self.json()?;
+            let body: TableBody<&RawValue> = self.json()?;
             let metadata = serde_json::from_str(body.metadata.get())
                 .map_err(|error| Error::other(format!("cannot read the table metadata from {}: {error}", self.url)))?;
 

@@ -1,8 +1,10 @@
 mod mock;
 
-use self::mock::{DISCONNECT, Mock};
+use iceberg::spec::{NestedField, PrimitiveType};
+
+use self::mock::{DISCONNECT, ETAG, Mock};
 use super::*;
-use crate::settings::{CREDENTIAL, TOKEN, URI, WAREHOUSE};
+use crate::settings::{CREDENTIAL, LOWERCASE_NAMES, TOKEN, URI, WAREHOUSE};
 
 const CONFIG: &str = "GET /v1/config";
 const ISSUE_TOKEN: &str = "POST /v1/oauth/tokens";
@@ -195,6 +197,66 @@ async fn only_the_catalog_can_report_a_missing_table() {
     {
         mock.on(LOAD, 404, body);
         assert!(catalog.load(&orders()).await.is_err());
+    }
+}
+
+#[tokio::test]
+async fn version_is_requested_without_the_history_and_then_conditionally() {
+    let (mock, catalog) = start(&[]).await;
+    let loaded = TableVersion::of(&load(&mock, &catalog, "VENDED").await);
+
+    let check = async |known: &TableVersion, status: u16, body: Value| {
+        mock.on(&format!("{LOAD}?snapshots=refs"), status, body);
+
+        catalog.version(&orders(), known).await
+    };
+
+    let checked = check(&loaded, 200, table_body("VENDED")).await.unwrap().unwrap();
+    assert!(checked.is_same(&loaded) && !mock.last_request().contains("if-none-match"));
+    assert!(!mock.last_request().contains("delegation"));
+
+    let unchanged = check(&checked, 304, Value::Null).await.unwrap().unwrap();
+    assert!(unchanged.is_same(&loaded) && unchanged.etag == checked.etag);
+    assert!(mock.last_request().contains(&format!("if-none-match: {ETAG}")));
+
+    for (pointer, value) in [("/metadata-location", json!("next")), ("/metadata/table-uuid", json!(Uuid::from_u128(2)))]
+    {
+        let mut changed = table_body("VENDED");
+        *changed.pointer_mut(pointer).unwrap() = value;
+
+        assert!(!check(&checked, 200, changed).await.unwrap().unwrap().is_same(&loaded), "{pointer}");
+    }
+
+    for (status, error_type) in [(404, "NoSuchTableException"), (400, "BadRequestException")] {
+        assert!(check(&checked, status, error(error_type, "")).await.unwrap().is_none());
+    }
+    assert_eq!(check(&checked, 429, Value::Null).await.unwrap_err().kind, ErrorKind::Unreachable);
+}
+
+#[tokio::test]
+async fn rejected_name_suggests_lower_case_if_that_would_change_it() {
+    let (mock, catalog) = start(&[]).await;
+    let invalid = || error("BadRequestException", "not valid");
+
+    for (namespace, table, status, expected) in [
+        ("shop", "User", 400, Some(LOWERCASE_NAMES)),
+        ("my-shop", "user", 400, Some(LOWERCASE_NAMES)),
+        ("shop", "user", 400, None),
+        ("shop", "User", 403, None),
+    ] {
+        mock.on(&format!("GET /v1/namespaces/{namespace}/tables/{table}"), status, invalid());
+
+        assert_eq!(catalog.load(&name(namespace, table)).await.err().unwrap().setting, expected);
+    }
+
+    for (column, expected) in [("createdAt", Some(LOWERCASE_NAMES)), ("_id", None)] {
+        mock.on("GET /v1/namespaces/shop", 200, json!({}));
+        mock.on(CREATE, 400, invalid());
+
+        let field = NestedField::optional(1, column, PrimitiveType::Int.into());
+        let schema = Schema::builder().with_fields([Arc::new(field)]).build().unwrap();
+
+        assert_eq!(catalog.create(&orders(), schema, HashMap::new()).await.err().unwrap().setting, expected);
     }
 }
 
