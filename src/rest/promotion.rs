@@ -11,6 +11,10 @@ pub(super) async fn promote(call: ApiCall) -> ApiResult {
     respond(&call, false).await
 }
 
+pub(super) async fn job(call: ApiCall) -> ApiResult {
+    ok(&call.service().promotion_job(call.name().into()).await?)
+}
+
 pub(super) async fn dry_run(call: ApiCall) -> ApiResult {
     respond(&call, true).await
 }

@@ -174,7 +174,8 @@ routes! {
                                                       POST(Edit) replication::create
                                                           [dry_run replication::dry_run_create];
     "/replications/plugins"                        => GET(View) replication::plugins;
-    "/replications/{copy}/promotion"               => POST(Edit) promotion::promote [dry_run promotion::dry_run];
+    "/replications/{copy}/promotion"               => GET(Edit) promotion::job,
+                                                      POST(Edit) promotion::promote [dry_run promotion::dry_run];
     "/replications/{copy}"                         => GET(View) copies::details,
                                                       PATCH(Edit) replication::update
                                                           [dry_run replication::dry_run_update],

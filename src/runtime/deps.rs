@@ -54,6 +54,8 @@ pub struct Deps {
     pub taps: Taps,
     /// The comparisons of tables with their copies that this worker runs or has run.
     pub verifications: connect_copy::Jobs,
+    /// The promotions that complete a schema, and that this worker runs or has run.
+    pub promotions: connect_copy::moving::PromotionJobs,
     /// Takes the names of connectors whose tasks should commit their offsets before the interval has passed.
     pub commit_requests: tokio::sync::broadcast::Sender<String>,
     /// Executes plugin code.

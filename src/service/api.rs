@@ -200,6 +200,9 @@ pub trait ManagementApi: Send + Sync {
         is_dry_run: bool,
     ) -> Pending<'_, connect_rest_model::Promotion>;
 
+    /// Returns the progress or the result of a copy's latest promotion that runs in the background.
+    fn promotion_job(&self, name: String) -> Pending<'_, connect_rest_model::Promotion>;
+
     /// Lists the sources and targets of copies, with their recommended settings.
     fn copy_plugins(&self) -> Pending<'_, CopyPlugins>;
 

@@ -40,6 +40,7 @@ const QUERIES: &[(&str, AnswerFn)] = &[
     query::<super::copies::verification::JobQuery>(),
     query::<super::copies::verification::CommitQuery>(),
     query::<super::copies::progress::PublishQuery>(),
+    query::<super::copies::setup::PromotionQuery>(),
     query::<PromiseQuery>(),
 ];
 

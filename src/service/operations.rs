@@ -283,6 +283,10 @@ impl ManagementApi for ConnectService {
         })
     }
 
+    fn promotion_job(&self, name: String) -> Pending<'_, connect_rest_model::Promotion> {
+        self.run_on_copy(Needs::LATEST_CONFIG, move |context| async move { context.promotion_job(&name).await })
+    }
+
     fn copy_plugins(&self) -> Pending<'_, CopyPlugins> {
         Box::pin(async { Ok(super::copies::setup::connectors::describe_all(&self.deps.registry(), &self.deps.config)) })
     }

@@ -48,7 +48,7 @@ NEVER_SUCCEED |= {"POST /connectors/{connector}/tables/copy"}
 # These need a copy of a PostgreSQL database.
 NEVER_SUCCEED |= {f"{method} /connectors/{{connector}}/verification" for method in ("GET", "POST", "DELETE")}
 NEVER_SUCCEED |= {"POST /connectors/{connector}/verification/repair", "POST /replications/{copy}/promotion"}
-NEVER_SUCCEED |= {"POST /connectors/{connector}/publish"}
+NEVER_SUCCEED |= {"POST /connectors/{connector}/publish", "GET /replications/{copy}/promotion"}
 # These need a mirror flow between two Kafka clusters.
 NEVER_SUCCEED |= {
     "GET /connectors/{connector}/migration",

@@ -1,5 +1,7 @@
 //! `connect-node promote`: checks that an application can move to the target of a copy, and stops the copy.
 
+mod job;
+
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
@@ -8,14 +10,15 @@ use connect_rest_model::{NOTE_HEADER, Promotion, PromotionRequest};
 
 use crate::cluster::fetch_extension;
 use crate::format::{plural, shell_word};
-use crate::{Connection, Console, Line, ProblemsFound, Style, verify};
+use crate::{Connection, Console, Line, ProblemsFound, Style, copies, verify};
 
 /// Options of `connect-node promote`.
 #[derive(clap::Args)]
 pub struct Arguments {
     /// The name of the copy.
     name: String,
-    /// Only list what the target lacks, and estimate the pause. The application may keep writing.
+    /// List what prevents the move, and estimate the pause. The application may keep writing. For a copy from `copy`
+    /// between PostgreSQL databases, also build the target's indexes.
     #[arg(long)]
     rehearse: bool,
     /// Do not ask for confirmation.
@@ -36,9 +39,19 @@ pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
         console.confirm(&format!("Stop the copy {name} permanently if its target is complete?"), arguments.yes)?;
     }
 
-    let started = Instant::now();
-    let mut promotion = send(&client, console, name, None, true)?;
+    // Only a worker that has such copies knows the field in the request.
+    let complete_schema = copies::list(&client)?.iter().any(|copy| copy.name == *name && copy.has_private_topics);
+    let request = |checkpoint| PromotionRequest { checkpoint, complete_schema };
+
+    let mut started = Instant::now();
+    let mut promotion = send(&client, console, name, &request(None), !complete_schema)?;
     let was_promoted = promotion.promoted;
+
+    // The next promotion finds the indexes built.
+    let has_built = promotion.job.is_some();
+    if has_built && *rehearse {
+        started = Instant::now();
+    }
 
     // The application is waiting, so a real promotion ends at the first obstacle.
     let is_verified = promotion.checkpoint.is_some() && (*rehearse || !promotion.has_obstacles());
@@ -46,11 +59,17 @@ pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
         verify::all_tables(arguments.connection.client()?, console, format!("{name}-sink"))?;
     }
 
-    if is_verified && !rehearse {
-        promotion = commit(&client, console, name, promotion.checkpoint)?;
-    } else if is_verified || was_promoted {
-        promotion = send(&client, console, name, promotion.checkpoint, *rehearse)?;
+    if is_verified {
+        let request = request(promotion.checkpoint.clone());
+        let last = match rehearse {
+            true => send(&client, console, name, &request, true)?,
+            false => commit(&client, console, name, &request)?,
+        };
+        promotion = if has_built { merge(promotion, last) } else { last };
+    } else if was_promoted {
+        promotion = send(&client, console, name, &PromotionRequest::default(), *rehearse)?;
     }
+    promotion.job = None;
 
     let is_ready = promotion.findings.is_empty() && (*rehearse || promotion.promoted);
     let pause = is_verified.then(|| started.elapsed());
@@ -67,15 +86,28 @@ pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
         console.json(&json)?;
     } else {
         console.lines(&lines(&promotion, *rehearse))?;
-        console.line(conclusion(&promotion, *rehearse, pause))?;
+        console.line(conclusion(&promotion, *rehearse, has_built, pause))?;
     }
 
     if is_ready { Ok(()) } else { bail!(ProblemsFound) }
 }
 
+/// Only the first step reports on the objects that it has built, or has failed to build.
+fn merge(first: Promotion, mut last: Promotion) -> Promotion {
+    last.findings.retain(|finding| !first.findings.contains(finding));
+    last.notes.retain(|note| !first.notes.contains(note));
+
+    Promotion {
+        findings: [first.findings, last.findings].concat(),
+        omitted_findings: first.omitted_findings.max(last.omitted_findings),
+        notes: [first.notes, last.notes].concat(),
+        ..last
+    }
+}
+
 /// Sends the request that promotes the copy. It may take effect although it fails, so it is then repeated.
-fn commit(client: &Client, console: &Console, name: &str, checkpoint: Option<String>) -> Result<Promotion> {
-    let attempt = || send(client, console, name, checkpoint.clone(), false);
+fn commit(client: &Client, console: &Console, name: &str, body: &PromotionRequest) -> Result<Promotion> {
+    let attempt = || send(client, console, name, body, false);
 
     attempt().or_else(|error| match attempt() {
         // The only finding is about the first attempt, and the application has not run since.
@@ -90,19 +122,20 @@ fn send(
     client: &Client,
     console: &Console,
     name: &str,
-    checkpoint: Option<String>,
+    body: &PromotionRequest,
     is_dry_run: bool,
 ) -> Result<Promotion> {
-    let activity = if checkpoint.is_none() { "Waiting for the last change" } else { "Checking the target" };
-    let _progress = console.progress(activity);
+    let activity = if body.checkpoint.is_none() { "Waiting for the last change" } else { "Checking the target" };
+    let progress = console.progress(activity);
 
-    let request = Request::post(&["replications", name, "promotion"]).json(&PromotionRequest { checkpoint });
+    let request = Request::post(&["replications", name, "promotion"]).json(body);
     let request = match is_dry_run {
         true => request.query("dryRun", true).repeatable(),
         false => request.text_header(NOTE_HEADER, "promote"),
     };
 
-    fetch_extension(client, "promote", &request)
+    let promotion = fetch_extension(client, "promote", &request)?;
+    job::follow(client, name, promotion, |activity| progress.set(activity))
 }
 
 fn lines(promotion: &Promotion, is_rehearsal: bool) -> Vec<Line> {
@@ -130,7 +163,7 @@ fn lines(promotion: &Promotion, is_rehearsal: bool) -> Vec<Line> {
     lines
 }
 
-fn conclusion(promotion: &Promotion, is_rehearsal: bool, pause: Option<Duration>) -> String {
+fn conclusion(promotion: &Promotion, is_rehearsal: bool, has_built: bool, pause: Option<Duration>) -> String {
     let verdict = if promotion.findings.is_empty() { "The target is ready" } else { "The target is not ready" };
 
     match (promotion.promoted, pause.map(|pause| pause.as_secs_f64().ceil())) {
@@ -139,6 +172,9 @@ fn conclusion(promotion: &Promotion, is_rehearsal: bool, pause: Option<Duration>
             plural(promotion.sequences, "sequence")
         ),
         (true, _) => "Nothing was checked. Use the target only if the source has had no writes since.".to_owned(),
+        (false, Some(seconds)) if is_rehearsal && has_built => {
+            format!("{verdict}. Writes would have to stop for about {seconds} s, plus the time to add the constraints.")
+        }
         (false, Some(seconds)) if is_rehearsal => {
             format!("{verdict}. Writes would have to stop for about {seconds} s. Nothing was changed.")
         }

@@ -1,8 +1,13 @@
 //! Defines what a plugin provides so that an application can move from the source of a copy to its target.
 
-use connect_api::{Props, Result, async_trait};
+mod jobs;
+
+use std::collections::BTreeMap;
+
+use connect_api::{ConnectError, Props, Result, async_trait};
 use connect_rest_model::ConnectionCheck;
 pub use connect_rest_model::PromotionFinding as Finding;
+pub use jobs::{JobStatus, PromotionJob, PromotionJobs};
 
 /// The sink setting that records a promotion. A sink that has it must not write to its target.
 pub const PROMOTED_SETTING: &str = "target.promoted";
@@ -16,15 +21,44 @@ pub const SCHEMA_CHECK: &str = "schema";
 /// Takes the resolved settings of a source and a sink. Returns `None` if the target is another database product.
 pub type OpenMover = fn(source: &Props, sink: &Props) -> Result<Option<Box<dyn Mover>>>;
 
+/// Takes a description of the present activity.
+pub type ShowProgress<'a> = dyn Fn(String) + Send + Sync + 'a;
+
+/// How much of the source's schema a target has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SchemaStage {
+    /// What the sink's tables may need, such as types and functions.
+    Copy,
+    /// Also what takes long to build and does not obstruct the copy, such as indexes.
+    Rehearsal,
+    /// All of it. The target may now reject rows that the source holds.
+    Move,
+}
+
 /// Two databases of the same product. The caller limits the time of each method by cancelling it.
 #[async_trait]
 pub trait Mover: Send + Sync {
-    /// Checks whether the target can get the source's schema. Unless that fails or this is a dry run, creates all of
-    /// it or nothing. A target that has the schema already stays as it is.
-    async fn prepare_schema(&self, is_dry_run: bool) -> Result<Vec<ConnectionCheck>>;
+    /// Checks whether the target can get the source's schema. Unless that fails or this is a dry run, creates the part
+    /// for `stage`. It can be repeated, and a target that has the schema already stays as it is.
+    async fn prepare_schema(&self, stage: SchemaStage, is_dry_run: bool) -> Result<Vec<ConnectionCheck>>;
+
+    /// Returns whether it has a [`Mover::schema_builder`].
+    fn can_build_schema(&self) -> bool {
+        false
+    }
+
+    /// Takes the source's memos, and waits until the target has no other builder.
+    async fn schema_builder<'a>(&'a self, _memos: BTreeMap<String, String>) -> Result<Box<dyn SchemaBuilder + 'a>> {
+        Err(ConnectError::fatal("the schema of this target cannot be completed"))
+    }
 
     /// Compares all that the connectors do not copy. It changes nothing.
     async fn compare(&self) -> Result<Comparison>;
+
+    /// Like [`Mover::compare`], without what a [`SchemaBuilder`] compares.
+    async fn compare_data(&self) -> Result<Comparison> {
+        self.compare().await
+    }
 
     async fn activity(&self) -> Result<Activity>;
 
@@ -42,6 +76,16 @@ pub trait Mover: Send + Sync {
 
     /// Replaces a stopped sink's positions with a row in [`PROMOTED_STATE`], so that no copy overwrites the target.
     async fn release_target(&self, sink: &str) -> Result<()>;
+}
+
+/// Changes the schema of a target. Its methods may take any time, and can be repeated after a failure.
+#[async_trait]
+pub trait SchemaBuilder: Send + Sync {
+    /// Gives the target its part of the source's current schema. The findings are what would prevent the move.
+    async fn build(&self, stage: SchemaStage, progress: &ShowProgress<'_>) -> Result<Comparison>;
+
+    /// Drops what was only built for [`SchemaStage::Move`]. Returns notes on what it could not drop.
+    async fn withdraw(&self, progress: &ShowProgress<'_>) -> Result<Vec<String>>;
 }
 
 #[derive(Debug, Default)]

@@ -69,7 +69,7 @@ pub use placement::{
     TaskPlacement, WorkerPlacement,
 };
 pub use plugin::{ConfigKeyInfo, ConfigValueInfo, PluginInfo, ValidatedSetting, ValidationResponse, ValidationWarning};
-pub use promotion::{Promotion, PromotionFinding, PromotionRequest};
+pub use promotion::{Promotion, PromotionFinding, PromotionProgress, PromotionRequest};
 pub use rebalance::{PlannedMove, PlannedWorker, RebalancePlan};
 pub use record::{HeaderView, RecordData, RecordView};
 pub use replication::{

@@ -9,6 +9,10 @@ use serde::{Deserialize, Serialize};
 pub struct PromotionRequest {
     /// From the dry run that preceded the sink's latest verification. Only that dry run omits it.
     pub checkpoint: Option<String>,
+    /// Whether the worker creates what the target's schema lacks, if the copy has private topics and is between two
+    /// PostgreSQL databases. Without a checkpoint, it then only builds indexes and the like, and returns one.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub complete_schema: bool,
 }
 
 /// The result of a promotion or of its dry run.
@@ -29,6 +33,18 @@ pub struct Promotion {
     pub notes: Vec<String>,
     /// The number of sequences that this request has advanced.
     pub sequences: usize,
+    /// Set if the request runs in the background. The other fields are empty until that has ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job: Option<PromotionProgress>,
+}
+
+/// The state of a request that completes the target's schema.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct PromotionProgress {
+    pub id: String,
+    /// What it is doing. Null once it has ended.
+    pub activity: Option<String>,
 }
 
 impl Promotion {

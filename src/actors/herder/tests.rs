@@ -193,6 +193,7 @@ impl Fixture {
         let deps = Arc::new(Deps {
             commit_requests: tokio::sync::broadcast::Sender::new(1),
             verifications: Default::default(),
+            promotions: Default::default(),
             taps: connect_tap::Taps::default(),
             lag_monitor: connect_pipeline::LagMonitor::new(&metrics),
             backend: backend.clone(),

@@ -7,6 +7,11 @@ use crate::rest::openapi::operation::{Operation, typed};
 
 pub fn promotion() -> Vec<Operation> {
     vec![
+        Operation::new("GET /replications/{copy}/promotion", "getPromotion", "Follow a promotion")
+            .details("Poll it after a response with a `job`. A copy is only promoted while a client does so.")
+            .returns(200, typed::<Promotion>(), "The progress or the result of the latest job.")
+            .fails(404, "The copy does not exist, or no worker has a job for it.")
+            .fails(409, "The job has failed."),
         Operation::new("POST /replications/{copy}/promotion", "promote", "Hand a copy's target to the application")
             .details("Send a dry run, verify the sink, and send the checkpoint. The role must cover both connectors.")
             .shared(&["Change-Note"])

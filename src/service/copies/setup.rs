@@ -24,6 +24,7 @@ mod views;
 
 use connect_access::Role;
 use connect_api::{ConnectionTest, Props};
+use connect_copy::moving::SchemaStage;
 use connect_copy::{CopyConnector, Endpoint, URL_CHECK, check};
 use connect_rest_model::{CheckOutcome, PlannedConnector, ReplicationPlan, ReplicationRequest};
 use connect_storage::records::RawConfig;
@@ -36,6 +37,7 @@ use crate::service::{HerderError, HerderResult, TrialConfig};
 use connectors::{source_for, source_of_class, sources_for};
 use options::{CopyConfigs, TABLE_LIST, has_rules};
 use plan::{Planner, is_same_connector};
+pub(in crate::service) use promotion::PromotionQuery;
 use stored::StoredCopy;
 
 impl CopyContext {
@@ -72,7 +74,8 @@ impl CopyContext {
 
         self.test_plan(&planner, &mut plan, test_slots).await?;
         if request.prepare_schema {
-            self.prepare_schema(planner.source, &mut plan, is_dry_run, test_slots).boxed().await?;
+            let stage = if request.private_topics { SchemaStage::Copy } else { SchemaStage::Move };
+            self.prepare_schema(planner.source, &mut plan, stage, is_dry_run, test_slots).boxed().await?;
         }
 
         let may_create = !is_dry_run && !plan.has_failure();

@@ -1,11 +1,13 @@
 //! Tests `replicate --prepare-schema` and `promote`.
 
+mod completion;
+
 use serde_json::{Value, json};
 
 use super::verify::Database;
 use super::{Finished, run};
 use crate::support::node::until;
-use crate::support::postgres::postgres;
+use crate::support::postgres::{Postgres, postgres};
 use crate::support::process::{Worker, binary};
 use crate::support::unique;
 
@@ -13,24 +15,30 @@ const SCHEMA: &str = concat!(r"\i '", env!("CARGO_MANIFEST_DIR"), "/tests/it/com
 const ORDERS: &str = "CREATE TABLE orders (id serial PRIMARY KEY, item text); INSERT INTO orders VALUES (DEFAULT)";
 
 /// A worker, and two databases whose owner is no superuser.
-struct Move {
+struct Move<'a> {
     worker: Worker,
     url: String,
     user: String,
-    source: Database<'static>,
-    target: Database<'static>,
+    source: Database<'a>,
+    target: Database<'a>,
 }
 
-impl Move {
-    async fn new(schema: &str, settings: &[(&str, &str)]) -> Move {
+impl<'a> Move<'a> {
+    async fn new(schema: &str, settings: &[(&str, &str)]) -> Self {
+        Move::between([postgres(); 2], schema, settings).await
+    }
+
+    async fn between(servers: [&'a Postgres; 2], schema: &str, settings: &[(&str, &str)]) -> Self {
         let user = unique("mover").replace('-', "_");
-        postgres().run(&format!("CREATE ROLE {user} LOGIN REPLICATION"));
+        for server in &servers[..if servers[0].port == servers[1].port { 1 } else { 2 }] {
+            server.run(&format!("CREATE ROLE {user} LOGIN REPLICATION"));
+        }
 
         let extension = format!(
             "CREATE SCHEMA tools; COMMENT ON SCHEMA tools IS 'shared'; GRANT USAGE ON SCHEMA tools TO {user}; \
              CREATE EXTENSION pg_buffercache SCHEMA tools"
         );
-        let [source, target] = [(); 2].map(|()| Database::create(postgres(), &extension));
+        let [source, target] = servers.map(|server| Database::create(server, &extension));
         for database in [&source, &target] {
             database.run(&format!("ALTER DATABASE {} OWNER TO {user}", database.name));
         }
@@ -46,9 +54,14 @@ impl Move {
         Move { url: worker.url().to_owned(), worker, user, source, target }
     }
 
-    async fn replicate(&self, options: &[&str]) -> Finished {
+    fn urls(&self) -> [String; 2] {
         let login = format!("//{}:", self.user);
-        let [source, target] = [&self.source, &self.target].map(|it| it.url().replace("//postgres:", &login));
+
+        [&self.source, &self.target].map(|it| it.url().replace("//postgres:", &login))
+    }
+
+    async fn replicate(&self, options: &[&str]) -> Finished {
+        let [source, target] = self.urls();
         let arguments = ["replicate", &source, &target, "--name=shop", "--managed", "--prepare-schema", "--yes"];
 
         run(&self.url, &[&arguments, options].concat()).await

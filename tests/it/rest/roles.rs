@@ -34,6 +34,7 @@ const EXCEPTIONS: &[(Requirement, &[&str])] = &[
             "DELETE /connectors/{connector}/verification",
         ],
     ),
+    (Requirement::Role(Role::Edit), &["GET /replications/{copy}/promotion"]),
     (
         Requirement::Role(Role::Admin),
         &[

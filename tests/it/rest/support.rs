@@ -515,6 +515,13 @@ impl ManagementApi for FakeService {
         })
     }
 
+    fn promotion_job(&self, name: String) -> Pending<'_, connect_rest_model::Promotion> {
+        Box::pin(async move {
+            self.record_call(format!("promotion job {name}"));
+            Ok(Default::default())
+        })
+    }
+
     fn copy_plugins(&self) -> Pending<'_, connect_rest_model::CopyPlugins> {
         Box::pin(async { Ok(Default::default()) })
     }

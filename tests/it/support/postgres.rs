@@ -42,16 +42,24 @@ pub fn dedicated_postgres() -> Postgres {
     Postgres::start(require_bin_dir()).unwrap_or_else(|error| panic!("cannot start PostgreSQL: {error}"))
 }
 
+/// Starts a dedicated server of Debian's version, which is older than the one that CI selects.
+#[cfg(feature = "slow-tests")]
+pub fn debian_postgres() -> Postgres {
+    let bin_dir = debian_bin_dir().unwrap_or_else(require_bin_dir);
+
+    Postgres::start(bin_dir).unwrap_or_else(|error| panic!("cannot start PostgreSQL: {error}"))
+}
+
 fn require_bin_dir() -> PathBuf {
     bin_dir().expect("PostgreSQL is not installed; on Debian: apt install postgresql")
 }
 
 /// Returns the `bin` directory of the selected version, or else of the newest one from Debian.
 fn bin_dir() -> Option<PathBuf> {
-    if let Some(selected) = std::env::var_os(BIN_DIR_VARIABLE) {
-        return Some(selected.into());
-    }
+    std::env::var_os(BIN_DIR_VARIABLE).map(PathBuf::from).or_else(debian_bin_dir)
+}
 
+fn debian_bin_dir() -> Option<PathBuf> {
     let versions = fs::read_dir(INSTALL_DIR).ok()?.filter_map(|entry| Some(entry.ok()?.path().join("bin")));
     versions.filter(|bin_dir| bin_dir.join("initdb").exists()).max()
 }
@@ -116,6 +124,17 @@ impl Postgres {
 
         pgbench.args(["-h", "127.0.0.1", "-p", &self.port.to_string(), "-U", USER]).args(options).arg(database);
         pgbench
+    }
+
+    /// Returns the statements that this version's `pg_dump` prints for a database, without the sink's own schema.
+    #[cfg(feature = "slow-tests")]
+    pub fn dump_schema(&self, url: &str) -> String {
+        let mut dump = Command::new(self.bin_dir.join("pg_dump"));
+        let output = dump.args(["--schema-only", "--exclude-schema=__connect", url]).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+
+        let script = String::from_utf8(output.stdout).unwrap();
+        script.lines().filter(|line| !line.starts_with(['-', '\\'])).flat_map(|line| [line, "\n"]).collect()
     }
 
     /// Like `try_run`, in another database.

@@ -8,7 +8,7 @@ use connect_api::{ParsedConfig, Result};
 use connect_capture::NamePatterns;
 use serde::{Deserialize, Serialize};
 
-pub(super) use self::originals::restore;
+pub(super) use self::originals::{replaced_identities, restore};
 use self::plan::IdentityChange;
 pub(super) use self::plan::needed_changes;
 pub(super) use self::setter::{IdentitySetter, LOCK_TIMEOUT_MS};

@@ -1,10 +1,12 @@
 //! Moves an application from one PostgreSQL database to another.
 //!
 //! * `prepare` gives the target its schema. It runs `programs`, which log in as `libpq` describes.
+//! * `completion` creates the schema in stages instead, for a copy of `connect-node copy`.
 //! * `objects` compares the two schemas, and `relations` the rows that the connectors do not copy.
 //! * `parameters` copies the settings of the database and its roles.
 //! * `sequences` reads and advances sequences.
 
+mod completion;
 mod libpq;
 mod objects;
 mod parameters;
@@ -13,16 +15,17 @@ mod programs;
 mod relations;
 mod sequences;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use connect_api::{Props, Result, async_trait};
 use connect_copy::ConnectionCheck;
-use connect_copy::moving::{Activity, Comparison, Finding, Mover};
+use connect_copy::moving::{Activity, Comparison, Finding, Mover, SchemaBuilder, SchemaStage};
 use connect_sql::url::ServerConfig;
 use connect_sql::{JdbcUrl, MoveTarget};
 use tokio::try_join;
 use tokio_postgres::types::Type;
 
+use self::completion::{Builder, Record};
 use super::catalog;
 use super::session::{SqlSession, get};
 use super::settings::ConnectorSettings;
@@ -108,6 +111,18 @@ impl PostgresMover {
         Ok(tables.iter().map(|table| (table.oid, format!("{}.{}", table.schema, table.name))).unzip())
     }
 
+    async fn compare_schemas(&self) -> Result<Comparison> {
+        let (source, target) = try_join!(self.open_source(), self.open_target())?;
+        let (wanted, present) = try_join!(objects::list(&source), objects::list(&target))?;
+        source.end_check().await;
+
+        let mut comparison = objects::compare(&wanted, &present, &target).await?;
+        target.end_check().await;
+
+        comparison.notes.push("Roles, owners and grants are not compared.".to_owned());
+        Ok(comparison)
+    }
+
     fn heartbeat_statement(&self) -> Option<&str> {
         self.settings.heartbeat.as_ref()?.statement.as_deref()
     }
@@ -115,18 +130,32 @@ impl PostgresMover {
 
 #[async_trait]
 impl Mover for PostgresMover {
-    async fn prepare_schema(&self, is_dry_run: bool) -> Result<Vec<ConnectionCheck>> {
-        self.prepare(is_dry_run).await
+    async fn prepare_schema(&self, stage: SchemaStage, is_dry_run: bool) -> Result<Vec<ConnectionCheck>> {
+        self.prepare(stage, is_dry_run).await
+    }
+
+    fn can_build_schema(&self) -> bool {
+        self.sink.deviations.is_empty()
+    }
+
+    async fn schema_builder<'a>(&'a self, memos: BTreeMap<String, String>) -> Result<Box<dyn SchemaBuilder + 'a>> {
+        Ok(Box::new(Builder::open(self, memos).await?))
     }
 
     async fn compare(&self) -> Result<Comparison> {
+        let schemas = self.compare_schemas().await?;
+        let data = self.compare_data().await?;
+
+        let findings = [self.sink.deviations.clone(), schemas.findings, data.findings].concat();
+        let notes = [schemas.notes, data.notes].concat();
+        Ok(Comparison { findings, notes, ..data })
+    }
+
+    async fn compare_data(&self) -> Result<Comparison> {
         let (source, target) = try_join!(self.open_source(), self.open_target())?;
-        let (wanted, present) = try_join!(objects::list(&source), objects::list(&target))?;
         let (copied, copied_tables) = self.copied_tables(&source).await?;
 
-        let Comparison { mut findings, mut notes, .. } = objects::compare(&wanted, &present, &target).await?;
-        notes.push("Roles, owners and grants are not compared.".to_owned());
-
+        let mut findings = Vec::new();
         for database in strings(&source, STANDBY_DATABASE).await? {
             let problem = "it is a standby, so the writes to its primary are unknown; copy from the primary";
             findings.push(Finding::new("source", &database, problem));
@@ -137,9 +166,8 @@ impl Mover for PostgresMover {
         source.end_check().await;
         target.end_check().await;
 
-        let findings = [self.sink.deviations.clone(), findings, settings.findings, rows].concat();
-        notes.extend(settings.notes);
-        Ok(Comparison { findings, notes, copied_tables })
+        let findings = [findings, settings.findings, rows].concat();
+        Ok(Comparison { findings, notes: settings.notes, copied_tables })
     }
 
     async fn activity(&self) -> Result<Activity> {
@@ -190,7 +218,11 @@ impl Mover for PostgresMover {
     }
 
     async fn release_target(&self, sink: &str) -> Result<()> {
-        self.sink.release(sink).await
+        self.sink.release(sink).await?;
+
+        let target = self.open_target().await?;
+        Record::drop_table(&target).await?;
+        Ok(target.execute("COMMIT").await?)
     }
 }
 

@@ -7,9 +7,12 @@
 //! 3. A request with the checkpoint checks that result, and copies the counters. Unless the source has changed since
 //!    step 1, it then copies the database's settings and stops the copy.
 //!
+//! With `complete_schema`, steps 1 and 3 also build the target's schema, and each runs as a `job`.
+//!
 //! The ends of the tables' topics show writes exactly, whereas the server's log also covers other databases.
 
 mod checkpoint;
+mod job;
 
 use std::time::Duration;
 
@@ -34,6 +37,7 @@ use crate::service::errors::{connector_not_found, redact_secrets};
 use crate::service::patch::Patch;
 use crate::service::{HerderError, HerderResult, Precondition, VerificationAction};
 use checkpoint::{Checkpoint, SourceState};
+pub(in crate::service) use job::PromotionQuery;
 
 /// These leave a part of the request's time for stopping the connectors.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(65);
@@ -48,10 +52,19 @@ const LISTED_MAX: usize = 1000;
 /// A stopped source cannot tell whether its database has changed.
 const PROMOTED_EARLIER: &str = "it was promoted earlier, and the target lacks any write that the source has had since";
 
+/// What a promoter compares.
+#[derive(Clone, Copy)]
+enum Scope {
+    SchemaAndData,
+    /// A job compares the schemas while it builds the target's.
+    Data,
+}
+
 struct Promoter<'a> {
-    context: &'a CopyContext,
+    context: CopyContext,
     copy: &'a StoredCopy,
-    mover: Box<dyn Mover>,
+    mover: &'a dyn Mover,
+    scope: Scope,
 }
 
 impl CopyContext {
@@ -63,51 +76,65 @@ impl CopyContext {
         slots: &Semaphore,
     ) -> HerderResult<Promotion> {
         let copy = self.stored_copy(name, Role::Edit)?;
-        let plugin = self.copy_source(&copy.source).ok_or_else(|| connector_not_found(&copy.source))?;
+        let mover = self.mover_of(&copy).await?;
 
-        let sides = copy.connectors().map(|name| (name, self.stored_settings(name).unwrap_or_default()));
-        let was_promoted = is_enabled(&sides[1].1, PROMOTED_SETTING);
-        let mover = self.open_mover(plugin, sides, &format!("{name} cannot be promoted")).await?;
-        let promoter = Promoter { context: self, copy: &copy, mover };
+        let has_private_topics = self.stored_configs(&copy).is_some_and(|(mapper, it)| mapper.has_private_topics(&it));
+        let builds_schema = request.complete_schema && has_private_topics && mover.can_build_schema();
+        let scope = if builds_schema { Scope::Data } else { Scope::SchemaAndData };
+        let promoter = Promoter { context: self.clone(), copy: &copy, mover: &*mover, scope };
 
-        let mut promotion = match was_promoted {
-            true => Promotion { promoted: true, ..Promotion::default() },
-            false => within(CHECK_TIMEOUT, promoter.check(request, is_dry_run, slots).boxed()).await?,
-        };
+        let is_first_step = request.checkpoint.is_none() && (is_dry_run || request.complete_schema);
+        let only_checks = is_dry_run || is_first_step;
 
-        if !is_dry_run && !promotion.has_obstacles() {
-            if !was_promoted {
-                promoter.retire_sink().boxed().await?;
+        if self.is_promoted(&copy) {
+            let findings = vec![Finding::new("copy", name, PROMOTED_EARLIER)];
+            let mut promotion = Promotion { promoted: true, findings, ..Promotion::default() };
+
+            if !only_checks {
+                promoter.conclude(&mut promotion).boxed().await;
             }
-
-            // The promotion is final now. After an error, the user would resume the application on the source.
-            if let Err(error) = promoter.stop_copy().boxed().await {
-                promotion
-                    .notes
-                    .push(format!("The cleanup has failed, so run `promote` again before `delete`: {error}"));
-            }
-
-            promotion.promoted = true;
-            promotion.checkpoint = None;
+            return Ok(presentable(promotion));
         }
 
-        promotion.findings.extend(was_promoted.then(|| Finding::new("copy", name, PROMOTED_EARLIER)));
-        Ok(presentable(promotion))
-    }
-}
-
-impl Promoter<'_> {
-    async fn check(&self, request: &PromotionRequest, is_dry_run: bool, slots: &Semaphore) -> HerderResult<Promotion> {
         let checkpoint = request.checkpoint.as_deref().and_then(Checkpoint::parse);
-        if checkpoint.is_none() && (request.checkpoint.is_some() || !is_dry_run) {
+        if checkpoint.is_none() && !is_first_step {
             return Err(HerderError::BadRequest(
                 "a promotion needs the checkpoint that its dry run has returned".into(),
             ));
         }
 
-        self.context.check_history_for_dry_run()?;
-        let _slot = slots.acquire().await;
+        self.check_history_for_dry_run()?;
+        if builds_schema && !is_dry_run {
+            return self.start_promotion_job(&copy, request, checkpoint);
+        }
 
+        let checking = async {
+            let _slot = slots.acquire().await;
+            promoter.check(checkpoint, only_checks).await
+        };
+        let mut promotion = within(CHECK_TIMEOUT, checking.boxed()).await?;
+
+        if !only_checks && !promotion.has_obstacles() {
+            promoter.retire_sink().boxed().await?;
+            promoter.conclude(&mut promotion).boxed().await;
+        }
+        Ok(presentable(promotion))
+    }
+
+    async fn mover_of(&self, copy: &StoredCopy) -> HerderResult<Box<dyn Mover>> {
+        let plugin = self.copy_source(&copy.source).ok_or_else(|| connector_not_found(&copy.source))?;
+        let sides = copy.connectors().map(|name| (name, self.stored_settings(name).unwrap_or_default()));
+
+        self.open_mover(plugin, sides, &format!("{} cannot be promoted", copy.name)).await
+    }
+
+    pub(super) fn is_promoted(&self, copy: &StoredCopy) -> bool {
+        self.stored_settings(&copy.sink).is_some_and(|config| is_enabled(&config, PROMOTED_SETTING))
+    }
+}
+
+impl Promoter<'_> {
+    async fn check(&self, checkpoint: Option<Checkpoint>, is_dry_run: bool) -> HerderResult<Promotion> {
         if let Some(finding) = self.obstacle().await? {
             let Comparison { mut findings, notes, .. } = self.compare().await?;
             findings.insert(0, finding);
@@ -179,7 +206,11 @@ impl Promoter<'_> {
     }
 
     async fn compare(&self) -> HerderResult<Comparison> {
-        let mut comparison = self.mover.compare().await.map_err(failed("compare the databases"))?;
+        let comparison = match self.scope {
+            Scope::SchemaAndData => self.mover.compare().await,
+            Scope::Data => self.mover.compare_data().await,
+        };
+        let mut comparison = comparison.map_err(failed("compare the databases"))?;
 
         let memos = table_notes::cached_memos(&*self.context.stores.offsets, &self.copy.sink);
         let notes = memos.into_iter().filter(|(key, _)| key.table.starts_with(PROMOTION_NOTE_PREFIX));
@@ -230,7 +261,7 @@ impl Promoter<'_> {
             self.context.await_tasks_stopped(sink).await?;
 
             let changes = [(PROMOTED_SETTING.to_owned(), Some("true".to_owned()))].into_iter().collect();
-            Patch::new(sink.clone(), changes, Precondition::default()).apply(self.context, || true).await
+            Patch::new(sink.clone(), changes, Precondition::default()).apply(&self.context, || true).await
         };
 
         let recorded = recording.boxed().await;
@@ -238,6 +269,16 @@ impl Promoter<'_> {
             self.context.set_target_state(sink.clone(), TargetState::Started).await?;
         }
         recorded.map(drop)
+    }
+
+    /// The promotion is final now. After an error, the user would resume the application on the source.
+    async fn conclude(&self, promotion: &mut Promotion) {
+        if let Err(error) = self.stop_copy().boxed().await {
+            promotion.notes.push(format!("The cleanup has failed, so run `promote` again before `delete`: {error}"));
+        }
+
+        promotion.promoted = true;
+        promotion.checkpoint = None;
     }
 
     /// A repeated request does this again, in case the first one was interrupted.

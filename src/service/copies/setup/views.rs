@@ -4,8 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use connect_access::Role;
 use connect_copy::CopyConnector;
-use connect_copy::moving::PROMOTED_SETTING;
-use connect_copy::settings::is_enabled;
 use connect_rest_model::{CopyDetails, CopySummary, DismissMarksRequest, DismissMarksResponse, TableList};
 use futures_util::FutureExt;
 
@@ -30,7 +28,7 @@ impl CopyContext {
             source_database: self.copy_source(&copy.source).map(|it| location(it, &copy.source)).unwrap_or_default(),
             target_database: self.copy_target(&copy.sink).map(|it| location(it, &copy.sink)).unwrap_or_default(),
             options: self.copy_options(&copy),
-            is_promoted: self.stored_settings(&copy.sink).is_some_and(|config| is_enabled(&config, PROMOTED_SETTING)),
+            is_promoted: self.is_promoted(&copy),
             summary: self.copy_summary(copy),
         })
     }

@@ -138,6 +138,19 @@ pub(super) async fn remember(
     reporter.flush().await
 }
 
+/// Returns a table's OID, an identity that the connector has given it, and its original one.
+pub(in crate::connector) async fn replaced_identities(
+    session: &SqlSession,
+    memos: &BTreeMap<String, String>,
+) -> Result<Vec<(u32, Identity, Identity)>> {
+    let mut replaced = Vec::new();
+
+    for (oid, memo) in Originals::load(session, memos).await?.memos {
+        replaced.extend(memo.assigned.into_iter().map(|assigned| (oid, assigned, memo.original.clone())));
+    }
+    Ok(replaced)
+}
+
 /// Restores the original identities, except where a user has chosen another since, or a publication needs the present
 /// one. It can be repeated after a failure.
 pub(in crate::connector) async fn restore(

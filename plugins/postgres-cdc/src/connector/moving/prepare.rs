@@ -1,11 +1,14 @@
 //! Checks whether an empty target can get the source's schema and then its rows, and creates the schema.
 
+use std::collections::BTreeMap;
+
 use connect_api::Result;
-use connect_copy::moving::SCHEMA_CHECK;
+use connect_copy::moving::{SCHEMA_CHECK, SchemaBuilder, SchemaStage};
 use connect_copy::{CheckOutcome, ConnectionCheck, check};
 use connect_sql::administrator_remedy;
 use tokio::try_join;
 
+use super::completion::{Builder, Record};
 use super::objects::{self, SchemaObject, VIEW_ROWS};
 use super::programs::{Programs, is_suitable};
 use super::{PostgresMover, relations, strings, unquoted};
@@ -31,7 +34,8 @@ const PERMITTED_EXTENSIONS: &str = "\
     WHERE NOT superuser OR (to_jsonb(v) ->> 'trusted')::bool OR current_setting('is_superuser')::bool";
 
 impl PostgresMover {
-    pub(super) async fn prepare(&self, is_dry_run: bool) -> Result<Vec<ConnectionCheck>> {
+    /// Creates what the target should have at this stage.
+    pub(super) async fn prepare(&self, stage: SchemaStage, is_dry_run: bool) -> Result<Vec<ConnectionCheck>> {
         if let Some(setting) = self.table_rule.or(self.sink.deviations.first().map(|finding| &*finding.name)) {
             let message = format!("only a whole and unchanged database can be prepared, but the copy has {setting}");
             let remedy = format!("Omit table lists, column rules and the target schema. Or {BY_HAND}.");
@@ -40,12 +44,18 @@ impl PostgresMover {
 
         let (source, target) = try_join!(self.open_source(), self.open_target())?;
         let (wanted, present) = try_join!(objects::list(&source), objects::list(&target))?;
-        if let Some(example) = present.iter().find(|object| !object.is_environment()) {
+        let is_whole = stage == SchemaStage::Move;
+
+        // An earlier request may have been interrupted.
+        let record = if is_whole { Record::default() } else { Record::read(&target).await? };
+        if let Some(example) = present.iter().find(|it| !it.is_environment() && !record.has_name(&it.name)) {
             return Ok(vec![check_existing(example, &wanted, &present, &target).await?]);
         }
 
         let mut checks = self.check_extensions(&wanted, &present, &target).await?;
-        checks.extend(check_sink_privileges(&source, &target).await?);
+        if is_whole {
+            checks.extend(check_sink_privileges(&source, &target).await?);
+        }
 
         let programs = choose_programs(source.version(), target.version()).await;
         let existing = shared_schemas(&source, &present).await?;
@@ -56,6 +66,19 @@ impl PostgresMover {
             Ok(programs) if checks.iter().all(|check| check.outcome != CheckOutcome::Failure) => programs,
             programs => return Ok(checks.into_iter().chain(programs.err()).collect()),
         };
+
+        if !is_whole {
+            if !is_dry_run {
+                checks.extend(self.create_for_rows().await?);
+            }
+
+            let message = format!(
+                "pg_dump {} copies the types and functions first, the sink creates the tables, and `promote` the rest",
+                programs.version
+            );
+            checks.push(check(CheckOutcome::Ok, SCHEMA_CHECK, &message, ""));
+            return Ok(checks);
+        }
 
         if !is_dry_run && let Err(error) = programs.copy_schema(&self.settings.server, &self.target, &existing).await {
             checks.push(failure(&error.to_string(), &format!("Remove the cause, or {BY_HAND}.")));
@@ -69,6 +92,22 @@ impl PostgresMover {
         );
         checks.push(check(CheckOutcome::Ok, SCHEMA_CHECK, &message, ""));
         Ok(checks)
+    }
+
+    /// Tables need their extensions. Whatever else cannot be created may wait for the promotion.
+    async fn create_for_rows(&self) -> Result<Vec<ConnectionCheck>> {
+        let builder = Builder::open(self, BTreeMap::new()).await?;
+        let findings = builder.build(SchemaStage::Copy, &|_| {}).await?.findings;
+
+        let checks = findings.into_iter().map(|finding| {
+            let message = format!("{} {}: {}", finding.kind, finding.name, finding.problem);
+            let database = self.target.database.as_deref();
+            let remedy = finding.statement.map(|statement| administrator_remedy(database, &statement));
+
+            let outcome = if finding.kind == "extension" { CheckOutcome::Failure } else { CheckOutcome::Warning };
+            check(outcome, SCHEMA_CHECK, &message, &remedy.unwrap_or_default())
+        });
+        Ok(checks.collect())
     }
 
     async fn check_extensions(
@@ -161,7 +200,7 @@ async fn check_sink_privileges(source: &SqlSession, target: &SqlSession) -> Resu
     Ok(checks)
 }
 
-async fn choose_programs(source: u32, target: u32) -> std::result::Result<Programs, ConnectionCheck> {
+pub(super) async fn choose_programs(source: u32, target: u32) -> std::result::Result<Programs, ConnectionCheck> {
     if !is_suitable(source, source, target) {
         let message = format!("pg_restore cannot load a schema of PostgreSQL {source} into version {target}");
         return Err(failure(&message, &format!("Use a newer target, or {BY_HAND}.")));

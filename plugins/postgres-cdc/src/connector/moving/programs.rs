@@ -47,6 +47,9 @@ const DUMP_OPTIONS: [&str; 8] = [
 
 const RESTORE_OPTIONS: [&str; 4] = ["--single-transaction", "--no-owner", "--no-privileges", "--no-tablespaces"];
 
+/// Only a verbose script has the OIDs of its entries.
+const SCRIPT_OPTIONS: [&str; 2] = ["--verbose", "--no-tablespaces"];
+
 /// A directory that has both programs.
 pub(super) struct Programs {
     directory: PathBuf,
@@ -84,10 +87,7 @@ impl Programs {
         let directory = private_directory()?;
         let [archive, list] = ["archive", "list"].map(|name| directory.path().join(name));
 
-        let source = Login::new(source)?;
-        let mut dump = self.command("pg_dump");
-        run(dump.envs(source.variables.clone()).args(CONNECTION).args(DUMP_OPTIONS).arg("--file").arg(&archive))
-            .await?;
+        self.dump(source, &[], &archive).await?;
 
         run(self.command("pg_restore").args(["--list", "--file"]).args([&list, &archive])).await?;
         let entries = tokio::fs::read(&list).await?;
@@ -97,6 +97,28 @@ impl Programs {
         let mut restore = self.command("pg_restore");
         restore.envs(target.variables.clone()).args(CONNECTION).args(RESTORE_OPTIONS);
         run(restore.arg("--use-list").args([&list, &archive])).await
+    }
+
+    /// Returns the statements that `pg_restore` would run, with a comment before each entry of the archive.
+    pub async fn script(&self, source: &ServerConfig) -> io::Result<String> {
+        let directory = private_directory()?;
+        let [archive, script] = ["archive", "script"].map(|name| directory.path().join(name));
+
+        // This setting decides how `pg_dump` writes a backslash.
+        let options = source.session_options.as_deref().unwrap_or_default();
+        let session_options = Some(format!("{options} -c standard_conforming_strings=on"));
+        self.dump(&ServerConfig { session_options, ..source.clone() }, &["--encoding=UTF8"], &archive).await?;
+
+        run(self.command("pg_restore").args(SCRIPT_OPTIONS).arg("--file").args([&script, &archive])).await?;
+        tokio::fs::read_to_string(&script).await
+    }
+
+    async fn dump(&self, source: &ServerConfig, options: &[&str], archive: &Path) -> io::Result<()> {
+        let login = Login::new(source)?;
+
+        let mut dump = self.command("pg_dump");
+        dump.envs(login.variables.clone()).args(CONNECTION).args(DUMP_OPTIONS).args(options);
+        run(dump.arg("--file").arg(archive)).await
     }
 
     fn command(&self, program: &str) -> Command {

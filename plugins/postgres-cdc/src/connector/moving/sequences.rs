@@ -50,7 +50,12 @@ pub(super) async fn read(session: &SqlSession, relations: &Relations) -> Result<
     let mut states = BTreeMap::new();
 
     for queries in queries.chunks(SEQUENCES_PER_QUERY) {
-        for row in &session.query(&queries.join(" UNION ALL "), &[]).await? {
+        // The rollback releases the locks, of which a server has only a few thousand.
+        session.execute("SAVEPOINT sequences").await?;
+        let rows = session.query(&queries.join(" UNION ALL "), &[]).await?;
+        session.execute("ROLLBACK TO sequences; RELEASE sequences").await?;
+
+        for row in &rows {
             let state = SequenceState {
                 value: get(row, 1)?,
                 is_called: get(row, 2)?,

@@ -1,0 +1,142 @@
+//! Tests how `promote` completes the schema of a copy from `connect-node copy`.
+
+use super::{Move, ORDERS, SCHEMA};
+use crate::commands::{Finished, run};
+use crate::support::node::until;
+use crate::support::postgres::{Postgres, debian_postgres, postgres};
+
+const MIGRATION: &str = concat!(r"\i '", env!("CARGO_MANIFEST_DIR"), "/tests/it/commands/promote/migration.sql'");
+
+/// Counts what could reject a row or prevent a change of a table.
+const OBSTACLES: &str = "SELECT (SELECT count(*) FROM pg_constraint WHERE contype IN ('c', 'f', 'x') AND oid > 16384) \
+    + (SELECT count(*) FROM pg_rewrite WHERE oid > 16384) + (SELECT count(*) FROM pg_trigger) \
+    + (SELECT count(*) FROM pg_policy)";
+
+impl Move<'_> {
+    async fn copy(&self, options: &[&str]) -> Finished {
+        let [source, target] = self.urls();
+
+        run(&self.url, &[&["copy", &source, &target, "--name=shop", "--yes"], options].concat()).await
+    }
+
+    fn migrate(&self, statements: &str) {
+        self.source.run(&format!("SET ROLE {};{statements}", self.user));
+    }
+
+    async fn await_in_target(&self, query: &str, expected: &str) {
+        let has_result = async || self.target.server.psql(&self.target.name, query).is_ok_and(|it| it == expected);
+
+        until(query, has_result).await;
+    }
+
+    /// Ends the copy first, because that restores the source's replica identities.
+    async fn assert_equal_schemas(&self) {
+        self.end().await;
+
+        let [wanted, present] = [&self.source, &self.target].map(|it| self.target.server.dump_schema(&it.url()));
+        let only_in = |first: &str, second: &str| -> Vec<String> {
+            first.lines().filter(|line| !second.lines().any(|other| other == *line)).map(str::to_owned).collect()
+        };
+        assert!(wanted == present, "{:#?} became {:#?}", only_in(&wanted, &present), only_in(&present, &wanted));
+    }
+}
+
+async fn move_after_migration(source: &Postgres) {
+    let shop = Move::between([source, postgres()], SCHEMA, &[]).await;
+
+    shop.copy(&["--prepare-schema"]).await.expect(0, &[]);
+    shop.promote("--rehearse").await.expect(0, &["Created in the target"]);
+    assert_eq!(shop.target.run("SELECT to_regclass('open_orders')"), "open_orders");
+    assert_eq!(shop.target.run(OBSTACLES), "0");
+
+    shop.migrate(MIGRATION);
+    shop.await_in_target("SELECT count(*) FROM items, log LEFT JOIN tags ON true", "1").await;
+    shop.promote("--rehearse").await.expect(0, &[]);
+    assert_eq!(shop.target.run(OBSTACLES), "0");
+
+    shop.promote("--yes").await.expect(0, &[]);
+    assert_eq!(shop.target.run("TABLE totals"), "3");
+    shop.assert_equal_schemas().await;
+
+    assert_eq!(shop.target.run("INSERT INTO items VALUES (DEFAULT, 10, 'l', 1); SELECT max(id) FROM items"), "15");
+    assert_eq!(shop.target.run("SELECT to_regclass('__connect.__connect_copy_objects')"), "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn schemas_are_equal_after_a_migration_during_the_copy() {
+    move_after_migration(postgres()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn schemas_are_equal_after_a_move_from_an_older_version() {
+    move_after_migration(&debian_postgres()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn failed_promotion_leaves_no_obstacle_and_can_be_repeated() {
+    let shop = Move::new(ORDERS, &[]).await;
+    shop.migrate(
+        "CREATE MATERIALIZED VIEW ratio AS SELECT 1 / (2 - count(*)) FROM orders; INSERT INTO orders VALUES (2); \
+         ALTER TABLE orders ADD CONSTRAINT small CHECK (id < 5); CREATE TABLE offers (due timestamptz); \
+         CREATE FUNCTION is_open() RETURNS bool RETURN true; ALTER TABLE offers ADD CONSTRAINT open CHECK (is_open()); \
+         INSERT INTO offers VALUES (now()); CREATE OR REPLACE FUNCTION is_open() RETURNS bool RETURN false",
+    );
+    shop.copy(&[]).await.expect(0, &[]);
+
+    shop.promote("--yes").await.expect(3, &["division by zero"]);
+    assert_eq!(shop.target.run(OBSTACLES), "0");
+
+    shop.migrate("ALTER TABLE orders DROP CONSTRAINT small; INSERT INTO orders VALUES (9)");
+    shop.await_in_target("SELECT max(id) FROM orders", "9").await;
+
+    shop.promote("--yes").await.expect(0, &["The constraint open on public.offers is NOT VALID"]);
+    assert_eq!(shop.target.run("TABLE ratio"), "-1");
+    shop.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn rehearsal_names_what_needs_a_superuser() {
+    let shop = Move::new(ORDERS, &[]).await;
+    let function = "CREATE FUNCTION audit() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN END'";
+    shop.migrate(function);
+    shop.source.run("CREATE EVENT TRIGGER audit ON sql_drop EXECUTE FUNCTION audit()");
+    shop.copy(&[]).await.expect(0, &[]);
+
+    let result = shop.promote("--rehearse").await.expect(3, &[]).json();
+    let [finding] = &result["findings"].as_array().unwrap()[..] else { panic!("{result:#}") };
+    shop.target.run(finding["statement"].as_str().unwrap());
+
+    shop.promote("--yes").await.expect(0, &[]);
+    shop.assert_equal_schemas().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn objects_of_the_user_stay_or_their_change_is_reported() {
+    let shop = Move::new(&format!("{ORDERS}; CREATE VIEW items AS SELECT item, id FROM orders"), &[]).await;
+    shop.target.run(&format!(
+        "SET ROLE {}; CREATE TABLE orders (item text, id serial PRIMARY KEY); CREATE VIEW own AS SELECT 1; \
+         CREATE VIEW items AS SELECT 7 AS old",
+        shop.user
+    ));
+    shop.copy(&[]).await.expect(0, &[]);
+
+    let announced = "changes or drops these objects of the target, to match the source: view public.items";
+    shop.promote("--rehearse").await.expect(0, &[announced, "Changed the column order public.orders"]);
+    assert_eq!(shop.target.run("TABLE items"), "7");
+
+    shop.migrate("INSERT INTO orders (item) VALUES ('pen')");
+    shop.target.run("ALTER TABLE orders ADD CONSTRAINT own CHECK (id > 0)");
+    shop.promote("--yes").await.expect(3, &["only in the target", "DROP CONSTRAINT"]);
+    shop.target.run("ALTER TABLE orders DROP CONSTRAINT own");
+
+    shop.promote("--yes").await.expect(0, &["Changed the view public.items", "7 AS", "which stay: view public.own"]);
+    assert_eq!(shop.target.run("SELECT * FROM orders ORDER BY id"), "1|\n2|pen");
+
+    shop.target.run("DROP VIEW own");
+    shop.assert_equal_schemas().await;
+}
