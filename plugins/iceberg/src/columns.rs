@@ -31,6 +31,8 @@ use crate::spelling::Spelling;
 pub(crate) struct SourceColumns {
     columns: Arc<[Column]>,
     spelling: Spelling,
+    /// The table may still have columns in this spelling.
+    former_spelling: Spelling,
     /// Whether the source itself marks a table whose values have changed without events.
     is_built_in: bool,
 }
@@ -54,7 +56,11 @@ impl SourceColumns {
         let columns: Arc<[Column]> = row_schema.fields().iter().map(|field| Column::new(field, spelling)).collect();
         check_collisions(columns.iter().map(|column| &*column.source_name), spelling)?;
 
-        Ok(SourceColumns { columns, spelling, is_built_in: true })
+        Ok(SourceColumns { columns, spelling, former_spelling: Spelling::Source, is_built_in: true })
+    }
+
+    pub fn with_former_spelling(self, former_spelling: Spelling) -> SourceColumns {
+        SourceColumns { former_spelling, ..self }
     }
 
     /// Sets whether the events have stamps. Without them, [`evolve`] does not rely on the source to notice anything.

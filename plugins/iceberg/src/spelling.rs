@@ -1,5 +1,10 @@
 //! Maps the source's names to those that all catalogs and engines accept. Stored tables depend on this mapping.
 
+use std::collections::HashMap;
+
+/// Is set in a table that has been written with lower-case names, and never removed.
+pub(crate) const LOWERCASE_PROPERTY: &str = "connect.lowercase-names";
+
 /// How the names of namespaces, tables and columns are written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Spelling {
@@ -9,10 +14,11 @@ pub(crate) enum Spelling {
 }
 
 impl Spelling {
-    pub fn other(self) -> Spelling {
+    /// Returns the spelling that a table with these properties may have had before the user chose this one.
+    pub fn former(self, properties: &HashMap<String, String>) -> Spelling {
         match self {
-            Spelling::Source => Spelling::Lowercase,
-            Spelling::Lowercase => Spelling::Source,
+            Spelling::Source if properties.contains_key(LOWERCASE_PROPERTY) => Spelling::Lowercase,
+            _ => Spelling::Source,
         }
     }
 

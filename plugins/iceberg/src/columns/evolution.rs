@@ -249,7 +249,7 @@ impl<'a> Plan<'a> {
             loss = Some(format!("the new column {} cannot store its default", column.name));
         }
 
-        if self.has_other_spelling(column) {
+        if self.has_former_name(column) {
             loss = Some(format!("its rows have the column {} under another name", column.name));
         }
 
@@ -263,12 +263,12 @@ impl<'a> Plan<'a> {
     }
 
     /// Returns whether the table may have got a column before the user changed the spelling. No source notices that.
-    fn has_other_spelling(&self, column: &Column) -> bool {
-        let other_name = column_name(&column.source_name, self.source.spelling.other());
+    fn has_former_name(&self, column: &Column) -> bool {
+        let former_name = column_name(&column.source_name, self.source.former_spelling);
         let is_left_over =
-            position_of(self.current, &other_name).is_some() && self.source_column(&other_name).is_none();
+            position_of(self.current, &former_name).is_some() && self.source_column(&former_name).is_none();
 
-        other_name != column.name && is_left_over
+        former_name != column.name && is_left_over
     }
 
     /// The field keeps its ID only if readers can still use the existing files.

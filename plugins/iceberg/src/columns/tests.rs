@@ -68,6 +68,10 @@ impl Source {
         Source { columns: SourceColumns::new(&self.row_schema, Spelling::Lowercase).unwrap(), ..self }
     }
 
+    fn after_lower_case(self) -> Source {
+        Source { columns: self.columns.with_former_spelling(Spelling::Lowercase), ..self }
+    }
+
     fn schema(&self) -> Schema {
         self.columns.initial_schema().unwrap()
     }
@@ -245,7 +249,7 @@ fn shapes_find_columns_under_their_lowercase_names() {
 #[test]
 fn changed_spelling_is_a_doubt_only_if_it_changes_a_name() {
     for (description, has_doubt) in [("id:int Name:text", true), ("id:int name:text", false)] {
-        let original = source(description);
+        let original = source(description).after_lower_case();
         let lowercase = source(description).in_lower_case();
 
         for (old, new) in [(&original, &lowercase), (&lowercase, &original)] {
@@ -253,7 +257,15 @@ fn changed_spelling_is_a_doubt_only_if_it_changes_a_name() {
         }
     }
 
-    assert_eq!(describe(source("a:int A:int").evolve(&source("a:int").schema(), Fit::Widen)), "a:int:1 A:int:11");
+    let both = source("a:int A:int").after_lower_case();
+    assert_eq!(describe(both.evolve(&source("a:int").schema(), Fit::Widen)), "a:int:1 A:int:11");
+}
+
+#[test]
+fn new_column_is_no_doubt_in_a_table_that_never_had_lowercase_names() {
+    let evolution = source("id:int Note:text").evolve(&source("id:int note:text").schema(), Fit::Widen);
+
+    assert_eq!(describe(evolution), "id:int:1 note:string:2 Note:string:11");
 }
 
 #[test]

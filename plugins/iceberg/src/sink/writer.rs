@@ -32,6 +32,7 @@ use crate::ownership::has_rows;
 use crate::position::{self, Memo};
 use crate::settings::Settings;
 use crate::snapshot::PendingCommit;
+use crate::spelling::Spelling;
 use crate::upkeep::Upkeep;
 
 const NO_KEY: &str = "the source table has no key, so changes that are delivered again after a restart leave duplicate \
@@ -87,6 +88,7 @@ struct Target {
     /// The last version that is known to have that base.
     version: TableVersion,
     has_rows: bool,
+    former_spelling: Spelling,
     /// Has the draft's schema.
     files: Files,
     encoding: Option<Encoding>,
@@ -233,7 +235,10 @@ impl Writer {
     }
 
     fn columns(&self, row_schema: &SchemaRef) -> Result<SourceColumns, Failure> {
-        Ok(SourceColumns::new(row_schema, self.shared.settings.names.spelling)?)
+        let columns = SourceColumns::new(row_schema, self.shared.settings.names.spelling)?;
+        let former_spelling = self.target.as_ref().map_or(Spelling::Source, |target| target.former_spelling);
+
+        Ok(columns.with_former_spelling(former_spelling))
     }
 
     /// The draft of a repeated copy is both the table and its work table.

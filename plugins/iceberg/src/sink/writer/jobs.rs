@@ -18,7 +18,7 @@ use crate::sink::changes::Changes;
 use crate::sink::draft::Draft;
 use crate::sink::omitted;
 use crate::snapshot::{Edit, PendingCommit, TRUSTED_AGE};
-use crate::spelling::Spelling;
+use crate::spelling::{LOWERCASE_PROPERTY, Spelling};
 use crate::upkeep::{self, default_properties};
 
 const INCOMPLETE: &str = "a row lacks a large value that an update did not change";
@@ -113,6 +113,7 @@ impl Writer {
             base: self.base_of(table),
             version: TableVersion::of(table),
             has_rows: has_rows(&table.metadata),
+            former_spelling: self.shared.settings.names.spelling.former(table.metadata.properties()),
             files: Files::new(table, table.metadata.current_schema().clone())?,
             encoding: None,
         })
@@ -332,6 +333,10 @@ impl Writer {
     /// Writes the files of a commit that stores `next`, or else the writer's position.
     pub(super) async fn prepare(&mut self, mut edit: Edit, table: &Table, next: Option<&Row>) -> Result<()> {
         position::store(&mut edit, table, self.next_position(next));
+
+        if self.shared.settings.names.spelling == Spelling::Lowercase {
+            edit.properties.insert(LOWERCASE_PROPERTY.to_owned(), "true".to_owned());
+        }
 
         // The table changes its owner. Without its position, a former one waits instead of writing here too.
         if table.name.is_parked() || self.ownership(table) == Ownership::HandedOver {
