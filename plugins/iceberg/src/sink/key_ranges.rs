@@ -12,6 +12,8 @@ use iceberg::spec::{DataFile, Datum, PrimitiveLiteral};
 
 use crate::columns::is_former_infinity;
 
+/// Further columns rule out no file. In a wide table without a key, their ranges would use up a draft's memory.
+const COLUMNS_MAX: usize = 8;
 /// The number of ranges for each column. Beyond it, the closest ones are merged.
 const RANGES_MAX: usize = 1024;
 /// Longer values are compared by their start.
@@ -36,7 +38,7 @@ struct ColumnRanges {
 impl KeyRanges {
     /// Takes the columns of some keys, and the field ID of each.
     pub fn of(columns: &[ArrayRef], field_ids: &[i32]) -> KeyRanges {
-        let filled = columns.iter().zip(field_ids).filter(|(column, _)| !column.is_empty());
+        let filled = columns.iter().zip(field_ids).take(COLUMNS_MAX).filter(|(column, _)| !column.is_empty());
 
         KeyRanges { columns: filled.map(|(column, field_id)| ColumnRanges::of(column, *field_id)).collect() }
     }

@@ -81,6 +81,14 @@ fn each_column_of_a_key_can_rule_a_file_out() {
 }
 
 #[test]
+fn wide_rows_need_bounded_memory() {
+    let column = longs(&Vec::from_iter((0..5000).map(|step| step * 2)));
+    let keys = KeyRanges::of(&vec![column; 200], &Vec::from_iter(1..=200));
+
+    assert!(keys.bytes() < 2 << 20, "{}", keys.bytes());
+}
+
+#[test]
 fn bounds_that_prove_nothing_rule_no_file_out() {
     let long_text = "x".repeat(VALUE_BYTES_MAX + 1);
     let last_day = 2_932_896;

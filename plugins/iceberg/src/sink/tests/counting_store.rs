@@ -1,4 +1,4 @@
-//! A local store that counts the requests which read Parquet files.
+//! A local store that counts the requests which read a file, including manifests.
 
 use std::ops::Range;
 use std::path::Path;
@@ -36,7 +36,7 @@ impl Store for CountingStore {
     }
 
     async fn get(&self, path: &str, range: Option<Range<u64>>) -> StoreResult<Bytes> {
-        self.reads.fetch_add(path.ends_with(".parquet").into(), Ordering::Relaxed);
+        self.reads.fetch_add(1, Ordering::Relaxed);
 
         self.inner.get(path, range).await
     }
