@@ -69,6 +69,7 @@ mod offset_changes;
 mod old_message_format;
 #[cfg(feature = "slow-tests")]
 mod own_worker;
+mod plugin_settings;
 mod plugins;
 mod postgres_cdc;
 mod programs;

@@ -32,7 +32,8 @@ pub(super) struct ConnectorSeries {
 pub(super) const CONNECTOR_SERIES: &[ConnectorSeries] = &[
     ConnectorSeries {
         name: "kafka_connect_connector_status",
-        help: "Always 1; the label holds the current status of the connector.",
+        help: "Always 1; the label holds the status: running, paused, stopped, failed, restarting, or unassigned \
+               while the connector is starting.",
         label: "status",
         value: |connector| &connector.status,
     },

@@ -254,7 +254,8 @@ impl CpuLedger {
             sample(MetricType::COUNTER, vec![label("connector", connector), label("task", &task)], total.as_secs_f64())
         });
 
-        let help = "CPU time in seconds of the task or connector instance, including its part of its JVM.";
+        let help = "CPU time in seconds since the start, including plugin programs and a part of the JVM. For the \
+                    connector instance, the task label is connector.";
         family("kafka_connect_connector_cpu_seconds_total", help, MetricType::COUNTER, samples.collect())
     }
 }

@@ -89,7 +89,7 @@ pub(super) fn families(tasks: &Tasks) -> Vec<MetricFamily> {
         ),
         histogram(
             "kafka_connect_connector_offset_commit_duration_seconds",
-            "Duration of the successful offset commits.",
+            "Duration of the successful offset commits. For a sink, this includes the flush.",
             None,
             |latencies| &latencies.commits,
         ),

@@ -733,4 +733,6 @@ fn millis(duration: Duration) -> u64 {
 }
 
 #[cfg(test)]
+mod reference;
+#[cfg(test)]
 mod tests;

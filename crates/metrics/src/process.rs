@@ -24,7 +24,12 @@ pub(super) fn families(started_at: SystemTime) -> Vec<MetricFamily> {
     let started_at = started_at.duration_since(UNIX_EPOCH).ok().map(|time| time.as_secs() as f64);
     let memory = worker_memory_bytes().map(|bytes| bytes as f64);
     [
-        ("kafka_connect_worker_memory_bytes", "Resident memory in bytes, including child processes.", GAUGE, memory),
+        (
+            "kafka_connect_worker_memory_bytes",
+            "Resident memory in bytes, including JVMs and plugin programs. Shared pages count once per process.",
+            GAUGE,
+            memory,
+        ),
         ("process_cpu_seconds_total", "User and system CPU time in seconds.", COUNTER, cpu),
         ("process_resident_memory_bytes", "Resident memory in bytes.", GAUGE, bytes("VmRSS")),
         ("process_virtual_memory_bytes", "Virtual memory in bytes.", GAUGE, bytes("VmSize")),

@@ -47,7 +47,7 @@ pub struct ClientCounts {
 }
 
 impl Scrape {
-    fn families(&self) -> Vec<MetricFamily> {
+    pub(super) fn families(&self) -> Vec<MetricFamily> {
         let build = integer_sample(GAUGE, vec![label("version", self.version), label("commit", self.commit)], 1);
         let health = self.connectors.iter().map(|connector| {
             integer_sample(GAUGE, vec![label("connector", &connector.name), label("health", connector.health)], 1)
@@ -68,19 +68,21 @@ impl Scrape {
             ),
             family(
                 "kafka_connect_connector_unreplayed_dead_letters",
-                "Records in the dead letter queue that have not been replayed. One worker reports each connector.",
+                "Records in the dead letter queue that have not been replayed, according to Kafka. Absent without a \
+                 queue. One worker reports each connector.",
                 GAUGE,
                 samples(|connector| connector.unreplayed_dead_letters),
             ),
             family(
                 "kafka_connect_copy_age_seconds",
-                "How far the target of a database copy is behind its source. One worker reports each sink.",
+                "How far the target of a database copy is behind its source. Absent until the first copy is complete. \
+                 One worker reports each sink.",
                 GAUGE,
                 samples(|connector| connector.copy_age_seconds),
             ),
             family(
                 "kafka_connect_copy_caught_up",
-                "1 if a database copy has caught up with its source. One worker reports each sink.",
+                "1 if a database copy has caught up with its source, and otherwise 0. One worker reports each sink.",
                 GAUGE,
                 samples(|connector| connector.has_copy_caught_up.map(u64::from)),
             ),
@@ -90,8 +92,18 @@ impl Scrape {
         {
             let series = [
                 ("connection_count", "Open connections to brokers.", GAUGE, counts.connections),
-                ("outgoing_byte_total", "Bytes sent to brokers.", COUNTER, counts.sent_bytes),
-                ("incoming_byte_total", "Bytes received from brokers.", COUNTER, counts.received_bytes),
+                (
+                    "outgoing_byte_total",
+                    "Bytes sent to brokers, after compression and with protocol overhead.",
+                    COUNTER,
+                    counts.sent_bytes,
+                ),
+                (
+                    "incoming_byte_total",
+                    "Bytes received from brokers, compressed and with protocol overhead.",
+                    COUNTER,
+                    counts.received_bytes,
+                ),
             ];
             families.extend(series.map(|(name, help, metric_type, value)| {
                 let samples = vec![integer_sample(metric_type, Vec::new(), value)];

@@ -41,19 +41,20 @@ pub(super) const CONNECTOR_TASKS: (&str, &str) =
 /// The name and help text of a metric with the labels `connector` and `phase`.
 pub(super) const AUTOMATIC_RESTARTS: (&str, &str) = (
     "kafka_connect_worker_connector_automatic_restart_total",
-    "Automatic restarts (restart.policy) of the connector or its tasks on this worker, by the phase that failed.",
+    "Automatic restarts of the connector or its tasks on this worker, with or without restart.policy. The phase is \
+     the callback that failed, such as poll, put or start. They also count in the other restart totals.",
 );
 
 /// The name and help text of a metric with the label `connector`.
 pub(super) const RESTARTS_WAITING: (&str, &str) = (
     "kafka_connect_worker_connector_restart_waiting_count",
-    "Failed units of the connector that restart.policy will restart on this worker.",
+    "Failed units (the connector instance and its tasks) that wait for an automatic restart on this worker.",
 );
 
 /// The name and help text of a metric with the label `connector`.
 pub(super) const OPEN_BREAKERS: (&str, &str) = (
     "kafka_connect_worker_connector_restart_breaker_open_count",
-    "Units of the connector on this worker that have failed too often for restart.policy to restart them.",
+    "Units of the connector on this worker that have failed too often to be restarted automatically.",
 );
 
 /// The name and help text of a metric with the labels `connector`, `task` and `status`.
@@ -80,7 +81,7 @@ pub(super) const TASK_COUNTS: &[(&str, &str, &[TaskState])] = &[
     ("kafka_connect_worker_connector_total_task_count", "Tasks of the connector on this worker.", &TaskState::ALL),
     (
         "kafka_connect_worker_connector_running_task_count",
-        "Tasks of the connector on this worker that are running or suspended.",
+        "Tasks of the connector on this worker that are running, or suspended because the worker has no lease.",
         &[TaskState::Running, TaskState::Suspended],
     ),
     (
@@ -126,9 +127,11 @@ macro_rules! computed_series {
 
 pub(super) const COMPUTED_SERIES: &[ComputedSeries] = computed_series! {
     Some(Source), "source_task_source_record_active_count", |task, _| Some(task.active() as f64),
-        "Records polled and not yet acknowledged.";
+        "Records polled and not yet acknowledged. It stays high if Kafka or a transformation is slower than the \
+         source.";
     Some(Sink), "sink_task_sink_record_active_count", |task, _| Some(task.active() as f64),
-        "Records consumed and not yet covered by a commit.";
+        "Records consumed and not yet committed, which a crash would deliver again. It drops at each commit, every \
+         offset.flush.interval.ms.";
     Some(Sink), "sink_task_lag_seconds", |task, _| Some(task.lag()?.age?.as_millis() as f64 / 1000.0),
         "Age of the oldest record that the sink task has not written, or 0 if there is none.";
     Some(Source), "source_task_poll_batch_avg_time_ms", |task, now| task.batch_durations.average(now),
@@ -171,25 +174,26 @@ pub(super) const TASK_SERIES: &[TaskSeries] = task_series! {
     COUNTER Some(Source), "source_task_source_record_write_total", records_written,
         "Records that Kafka acknowledged.";
     COUNTER Some(Source), "source_task_source_record_write_bytes_total", bytes_written,
-        "Bytes of keys and values that Kafka acknowledged.";
+        "Bytes of keys and values that Kafka acknowledged. For a mirror that copies whole batches, the bytes of the \
+         batches.";
     COUNTER Some(Sink), "sink_task_sink_record_read_total", records_read,
         "Records consumed from Kafka.";
     COUNTER Some(Sink), "sink_task_sink_record_read_bytes_total", bytes_read,
         "Bytes of keys and values consumed from Kafka.";
     COUNTER Some(Sink), "sink_task_sink_record_send_total", records_written,
-        "Records delivered to the sink task.";
+        "Records that put accepted.";
     COUNTER None, "connector_task_offset_commit_success_total", offset_commits_succeeded,
-        "Offset commits that succeeded.";
+        "Offset commits that succeeded. An idle source counts at most one for each poll.";
     COUNTER None, "connector_task_offset_commit_failure_total", offset_commits_failed,
         "Offset commits that failed or timed out.";
     GAUGE None, "connector_task_offset_commit_last_time_ms", offset_commit_last_ms,
-        "Duration of the last offset commit in ms.";
+        "Duration of the last offset commit in ms. For a sink, this includes the flush.";
     COUNTER None, "task_error_record_errors_total", errors.errors,
-        "Records that failed permanently, and errors that failed the task.";
+        "Skipped records plus task failures. A record that fails the task counts once.";
     COUNTER None, "task_error_record_failures_total", errors.failures,
         "Failed attempts: record errors, attempts that were retried, and records that a sink task could not write.";
     COUNTER None, "task_error_records_skipped_total", errors.skipped,
-        "Records skipped because errors are tolerated.";
+        "Records skipped under errors.tolerance=all, including those that a sink task reported as bad.";
     COUNTER None, "task_error_retries_total", errors.retries,
         "Failed attempts that were retried.";
     COUNTER None, "task_error_errors_logged_total", errors.logged,
@@ -245,15 +249,16 @@ pub(super) const WORKER_SERIES: &[WorkerSeries] = worker_series! {
     COUNTER "worker_task_startup_failure_total", |w, _, _| Some(w.task_starts.failures.load(Relaxed)),
         "Failed attempts to start a task.";
     COUNTER "worker_connector_restart_total", |w, _, _| Some(w.connector_starts.restarts.load(Relaxed)),
-        "Connector restarts.";
+        "Connector restarts, that is, every start after the first.";
     COUNTER "worker_task_restart_total", |w, _, _| Some(w.task_starts.restarts.load(Relaxed)),
-        "Task restarts.";
+        "Task restarts, that is, every start after the first.";
     GAUGE "worker_suspended", |w, _, _| Some(u64::from(w.suspended.load(Relaxed))),
         "1 while the worker has no lease and its tasks are suspended.";
     GAUGE "worker_zombie_thread_count", |w, _, _| Some(w.zombie_threads.load(Relaxed)),
         "Threads blocked in a plugin callback that timed out. GET /cluster lists them.";
     GAUGE "worker_lease_age_ms", |w, _, now| w.lease_age_ms(now),
-        "Time in ms since the lease was last renewed. Absent until the first lease is acquired.";
+        "Time in ms since the lease was last renewed. It keeps growing during an extended lease. Absent until the \
+         first lease is acquired.";
     GAUGE "worker_herder_queue_length", |w, _, _| Some(w.herder_queue_length.load(Relaxed)),
         "REST requests that the worker has not started processing.";
 };

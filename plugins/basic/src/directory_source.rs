@@ -95,15 +95,22 @@ fn definition() -> ConfigDef {
     let key = ConfigKey::new;
     let definition = ConfigDef::new()
         .define(
-            key(DIRECTORY, Type::String, Importance::High, "The directory to read files from.")
-                .validator(Validator::non_empty()),
+            key(
+                DIRECTORY,
+                Type::String,
+                Importance::High,
+                "The directory to read files from. Subdirectories are not scanned.",
+            )
+            .validator(Validator::non_empty()),
         )
         .define(
             key(
                 FILE_PATTERN,
                 Type::String,
                 Importance::Medium,
-                "A shell-style pattern that selects the file names to read. It supports *, ?, [a-z] and [!a-z].",
+                "A shell-style pattern that selects the file names to read. It supports *, ?, [a-z] and [!a-z]. It \
+                 cannot be a list. A name that starts with a dot matches only a pattern that starts with a dot. The \
+                 connector logs a message if no file matches.",
             )
             .default_value("*")
             .validator(Validator::text("a file name pattern without /", |text| {
@@ -124,7 +131,8 @@ fn definition() -> ConfigDef {
                 SCAN_INTERVAL_MS,
                 Type::Long,
                 Importance::Low,
-                "How often to scan the directory for added and removed files, in milliseconds.",
+                "How often to scan the directory for added and removed files, in milliseconds. A file that exists for \
+                 a shorter time may never be read.",
             )
             .default_value(DEFAULT_SCAN_INTERVAL_MS)
             .validator(Validator::at_least(MIN_SCAN_INTERVAL_MS)),
@@ -134,7 +142,8 @@ fn definition() -> ConfigDef {
                 PATH_AS_KEY,
                 Type::Boolean,
                 Importance::Low,
-                "Whether each record has the path of its file as its key.",
+                "Whether each record has the path of its file as a string key, which keeps each file in one \
+                 partition. Rotated lines have the original path. Otherwise records have no key.",
             )
             .default_value(false),
         )
@@ -144,7 +153,8 @@ fn definition() -> ConfigDef {
                 Type::Long,
                 Importance::Low,
                 "A longer line stops the reading of its file, while the other files continue. The default is the \
-                 producer's max.request.size if a longer line would certainly fail the task. Use -1 for no limit.",
+                 producer's max.request.size if a longer line would certainly fail the task. Use -1 for no limit. \
+                 Lines up to 256 KiB are always read, and lines over 64 MiB never.",
             )
             .optional(),
         )
@@ -154,7 +164,8 @@ fn definition() -> ConfigDef {
                 Type::Boolean,
                 Importance::Low,
                 "Whether the connector is at_risk after a file was rotated to a name that file.pattern also matches, \
-                 which sends its lines twice. With false, this is only shown. Lost lines are always a warning.",
+                 which sends its lines twice. With false, this is only shown. Lost lines and unreadable files are \
+                 always warnings.",
             )
             .default_value(true),
         );

@@ -102,7 +102,8 @@ fn definition() -> ConfigDef {
                 FILE,
                 Type::String,
                 Importance::High,
-                "The file to read. If not set, standard input is read.",
+                "The file to read. A relative path starts at the worker's working directory. If not set, standard \
+                 input is read.",
             )
             .optional(),
         )
@@ -138,7 +139,7 @@ pub(super) fn with_text_settings(definition: ConfigDef) -> ConfigDef {
                 Type::Long,
                 Importance::Low,
                 "How long, in milliseconds, the file must stay unchanged before a last line without a terminator is \
-                 sent. Use -1 to wait indefinitely.",
+                 sent. A terminator that arrives later produces no further record. Use -1 to wait indefinitely.",
             )
             .default_value(-1)
             .validator(Validator::at_least(-1)),

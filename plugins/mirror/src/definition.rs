@@ -110,7 +110,8 @@ fn common() -> Vec<ConfigKey> {
         class(
             "replication.policy.class",
             &[DEFAULT_POLICY, IDENTITY_POLICY],
-            "Names the remote topics. The default policy prefixes the source alias; the identity policy keeps names.",
+            "Names the remote topics. The default policy prefixes the source alias; the identity policy keeps names. \
+             Use the full name, in the package org.apache.kafka.connect.mirror.",
         ),
         key("replication.policy.separator", Type::String, ".", "What follows the alias in a remote topic's name.")
             .validator(name_part()),
@@ -142,8 +143,13 @@ fn reading() -> Vec<ConfigKey> {
     vec![
         class("topic.filter.class", &["org.apache.kafka.connect.mirror.DefaultTopicFilter"], "Selects the topics."),
         key("consumer.poll.timeout.ms", Type::Long, 1000, "How long one poll waits for records, up to a second."),
-        key("offset-syncs.topic.location", Type::String, "source", "The cluster that has the offset syncs topic.")
-            .validator(Validator::one_of(&["source", "target"])),
+        key(
+            "offset-syncs.topic.location",
+            Type::String,
+            "source",
+            "The cluster that has the topic mm2-offset-syncs.ALIAS.internal. Use target if the source is read-only.",
+        )
+        .validator(Validator::one_of(&["source", "target"])),
         key("metric.names.formats", Type::List, "legacy", "Has no effect. Each metric has only one name.")
             .validator(Validator::list_of(&["legacy", "new"])),
     ]
@@ -157,14 +163,17 @@ fn topics() -> Vec<ConfigKey> {
 }
 
 fn source() -> Vec<ConfigKey> {
-    let mut keys = vec![
+    let mut keys =
+        vec![
         patterns("config.properties.exclude", EXCLUDED_TOPIC_SETTINGS, "The topic settings not to copy."),
         class(
             "config.property.filter.class",
             &["org.apache.kafka.connect.mirror.DefaultConfigPropertyFilter"],
             "Selects the topic settings.",
         ),
-        key("use.defaults.from", Type::String, "target", "The cluster whose defaults apply to the remote topics.")
+        key("use.defaults.from", Type::String, "target", "The cluster whose defaults apply to the remote topics. With \
+                                                          source, they also get the values that their source topics \
+                                                          inherit from the brokers.")
             .validator(Validator::one_of(&["source", "target"])),
         replication_factor("replication.factor", Type::Int, 2, "new remote topics"),
         replication_factor("offset-syncs.topic.replication.factor", Type::Short, 3, "the offset syncs topic"),

@@ -4,32 +4,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-/// The environment variable that makes the tests rewrite generated sections instead of comparing them. These tests,
-/// whose names start with `documentation_`, must then run one at a time, because several write to the same page.
-const WRITE_VARIABLE: &str = "CONNECT_NODE_WRITE_DOCS";
-
-/// Reads a page by its path in the repository. With `include_str!`, each edit of the page would recompile the tests.
-pub fn read_page(file: &str) -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);
-
-    fs::read_to_string(path).unwrap_or_else(|error| panic!("cannot read {file}: {error}"))
-}
-
-/// Asserts that the section of `file` between `<!-- generated: PART -->` and `<!-- end -->` equals `text`.
-pub fn assert_generated(file: &str, part: &str, text: &str) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);
-    let document = fs::read_to_string(&path).unwrap();
-    let begin_marker = format!("<!-- generated: {part} -->\n");
-    let start = document.find(&begin_marker).unwrap_or_else(|| panic!("{file} has no generated section named {part}"))
-        + begin_marker.len();
-    let end = start + document[start..].find("<!-- end -->").expect("the generated section should have an end marker");
-    if std::env::var_os(WRITE_VARIABLE).is_some() {
-        fs::write(&path, [&document[..start], "\n", text, "\n", &document[end..]].concat()).unwrap();
-    } else {
-        let hint = format!("{file} is out of date; run `bin/regenerate sections`");
-        assert_eq!(document[start..end].trim(), text.trim(), "{hint}");
-    }
-}
+pub use connect_test_docs::{assert_generated, read_page};
 
 /// Preamble for scripts that run commands from the documentation. The script exits on the first failure. Once the
 /// shell has exited, even by a kill, a background loop kills its whole process group.

@@ -62,7 +62,8 @@ pub fn definition() -> ConfigDef {
                 TEMPLATE,
                 Type::String,
                 Importance::High,
-                "A predefined set of fields. Explicit settings override the template's values.",
+                "A predefined set of fields. Explicit settings override the template's values. Every template draws \
+                 user_id from the same 100 users, so their records can be joined.",
             )
             .optional()
             .validator(Validator::one_of_or_absent(&templates)),
@@ -72,8 +73,8 @@ pub fn definition() -> ConfigDef {
                 FIELDS,
                 Type::List,
                 Importance::High,
-                "The fields of each record, in order. Each field needs a field.NAME.type setting. Defaults to the \
-                 fields of the template.",
+                "The fields of each record, in order: up to 100 names without dots or whitespace. Each field needs a \
+                 field.NAME.type setting. Defaults to the fields of the template.",
             )
             .optional()
             .validator(Validator::non_empty_list().and(field_names())),
@@ -93,8 +94,8 @@ pub fn definition() -> ConfigDef {
                 RATE,
                 Type::Double,
                 Importance::High,
-                "The number of records that each task generates per second, averaged since the task started. Use 0 \
-                 for no limit.",
+                "The number of records that each task generates per second, averaged since the task started. Values \
+                 below 1 are allowed. Use 0 for no limit.",
             )
             .default_value(DEFAULT_RATE)
             .validator(Validator::between(0, MAX_RATE)),
@@ -104,7 +105,8 @@ pub fn definition() -> ConfigDef {
                 COUNT,
                 Type::Long,
                 Importance::Medium,
-                "The number of records that each task generates. By default there is no limit.",
+                "The number of records that each task generates before it becomes idle. It then stays healthy. By \
+                 default there is no limit.",
             )
             .optional()
             .validator(or_absent(Validator::at_least(1))),
@@ -119,9 +121,14 @@ pub fn definition() -> ConfigDef {
             .default_value(0),
         )
         .define(
-            key(BATCH_SIZE, Type::Int, Importance::Low, "The maximum number of records in a batch.")
-                .default_value(DEFAULT_BATCH_SIZE)
-                .validator(Validator::between(1, MAX_BATCH_SIZE)),
+            key(
+                BATCH_SIZE,
+                Type::Int,
+                Importance::Low,
+                "The maximum number of records in a batch. Batches of large records are smaller.",
+            )
+            .default_value(DEFAULT_BATCH_SIZE)
+            .validator(Validator::between(1, MAX_BATCH_SIZE)),
         )
 }
 

@@ -115,16 +115,17 @@ fn login_keys() -> Vec<ConfigKey> {
 }
 
 fn table_keys() -> Vec<ConfigKey> {
-    let interval = "How long a table collects changes for a commit, in milliseconds.";
+    let interval = "How long a table collects changes for a commit, in milliseconds. An idle table is checked no more \
+                    often than this, with one conditional request to a REST catalog.";
     let format = "TABLE or NAMESPACE.TABLE, with the placeholders ${source.db}, ${source.schema}, ${source.table} and \
-                  ${topic}.";
+                  ${topic}. The option --target-schema sets the namespace.";
     let lowercase = "Whether the names of namespaces, tables and columns are mapped to a-z, 0-9 and _, which some \
-                     catalogs and engines require.";
+                     catalogs and engines require. connect-node copy turns this on for a new copy.";
     let follow = "Whether the sink alters, renames and drops its tables as a source with provide.table.shapes states.";
     let stale_rows = "Whether a repeated copy of a table deletes the rows that it did not send. Turn this off if the \
                       tables also get rows from elsewhere.";
     let upkeep = "Whether the sink compacts files, expires snapshots and deletes its unused files. Turn this off if \
-                  the catalog does so.";
+                  the catalog does so, as S3 Tables does.";
     let take_over = "The existing tables, as NAMESPACE.TABLE or * for all, whose rows and columns the sink may replace. \
                      Any other table waits if it has rows from elsewhere, or belongs to another copy.";
     let placeholder = "What the source sends instead of a large value that an update did not change.";

@@ -102,7 +102,8 @@ fn database_keys() -> Vec<ConfigKey> {
             CONNECTION_ATTEMPTS,
             Type::Int,
             Low,
-            "The maximum number of attempts to connect to the database when the connector starts.",
+            "The maximum number of attempts to connect to the database when the connector starts. Tasks retry \
+             indefinitely, with a delay of at most connection.backoff.ms.",
         )
         .default_value(3)
         .validator(Validator::at_least(1)),
@@ -159,9 +160,17 @@ fn table_keys() -> Vec<ConfigKey> {
     use Importance::{High, Low, Medium};
     let list = |name, documentation| key(name, Type::List, Medium, documentation).default_value("");
     vec![
-        list(TABLE_WHITELIST, "The names of the tables to read, with or without their schema."),
+        list(
+            TABLE_WHITELIST,
+            "The names of the tables to read, with or without their schema. By default, all tables are read. It \
+             cannot be combined with table.blacklist.",
+        ),
         list(TABLE_BLACKLIST, "The names of the tables to exclude."),
-        list(TABLE_INCLUDE_LIST, "Regular expressions that match the schema-qualified names of the tables to read."),
+        list(
+            TABLE_INCLUDE_LIST,
+            "Regular expressions that match the schema-qualified names of the tables to read. Each must match an \
+             entire name, which on PostgreSQL can also start with the database.",
+        ),
         list(TABLE_EXCLUDE_LIST, "Regular expressions that match the schema-qualified names of the tables to exclude."),
         key(
             SCHEMA_PATTERN,
@@ -177,8 +186,13 @@ fn table_keys() -> Vec<ConfigKey> {
             "A LIKE pattern for the databases to search for tables. Applies only to MySQL.",
         )
         .optional(),
-        key(TABLE_TYPES, Type::List, Low, "The table types to read, such as TABLE, PARTITIONED TABLE or VIEW.")
-            .default_value("TABLE"),
+        key(
+            TABLE_TYPES,
+            Type::List,
+            Low,
+            "The table types to read, such as TABLE, PARTITIONED TABLE, VIEW, MATERIALIZED VIEW or FOREIGN TABLE.",
+        )
+        .default_value("TABLE"),
         key(
             TABLE_NAMES_QUALIFY,
             Type::Boolean,
@@ -192,8 +206,14 @@ fn table_keys() -> Vec<ConfigKey> {
         key(QUERY, Type::String, Medium, "A query to run instead of reading tables.").default_value(""),
         key(QUERY_MASKED, Type::Password, Medium, "The same as query, but the value is masked like a password.")
             .optional(),
-        key(QUERY_SUFFIX, Type::String, Low, "A string to append to every statement that reads rows.")
-            .default_value(""),
+        key(
+            QUERY_SUFFIX,
+            Type::String,
+            Low,
+            "A string to append to every statement that reads rows. In timestamp mode, a LIMIT can lose rows that \
+             have equal timestamps.",
+        )
+        .default_value(""),
     ]
 }
 
@@ -204,7 +224,8 @@ fn mode_keys() -> Vec<ConfigKey> {
             MODE,
             Type::String,
             High,
-            "How new rows are detected: bulk, incrementing, timestamp or timestamp+incrementing.",
+            "How new rows are detected: incrementing uses an increasing number, timestamp a modification time, and \
+             timestamp+incrementing both. bulk reads all rows on every poll.",
         )
         .recommender(Choices(&["bulk", "incrementing", "timestamp", "timestamp+incrementing"])),
         key(
@@ -262,7 +283,8 @@ fn mode_keys() -> Vec<ConfigKey> {
             TIMESTAMP_DELAY_INTERVAL_MS,
             Type::Long,
             High,
-            "How long to wait after a row's timestamp before reading the row, in milliseconds.",
+            "How long to wait after a row's timestamp before reading the row, in milliseconds. A negative value also \
+             reads rows whose timestamps are up to that far in the future.",
         )
         .default_value(0),
         key(
@@ -270,7 +292,8 @@ fn mode_keys() -> Vec<ConfigKey> {
             Type::Long,
             Low,
             "Before the connector reads new rows, it waits for open transactions to finish. This is the longest wait, \
-             in milliseconds, for a transaction that has not written to the table. Applies only to PostgreSQL.",
+             in milliseconds, for a transaction that has not written to the table. For one that has, the wait is \
+             unlimited. Applies only to PostgreSQL.",
         )
         .default_value(DEFAULT_TRANSACTION_WAIT_MAX_MS)
         .validator(Validator::at_least(0)),
@@ -278,7 +301,8 @@ fn mode_keys() -> Vec<ConfigKey> {
             VALIDATE_NON_NULL,
             Type::Boolean,
             Low,
-            "Whether to require the incrementing and timestamp columns to be NOT NULL.",
+            "Whether the task fails if the incrementing or timestamp column is nullable, because rows with a null \
+             there would never be read. An auto-increment column that the connector has detected is exempt.",
         )
         .default_value(true),
     ]
@@ -291,8 +315,8 @@ fn output_keys() -> Vec<ConfigKey> {
             TOPIC_PREFIX,
             Type::String,
             High,
-            "The prefix that is prepended to a table name to form the topic name. For a query, this is the full \
-             topic name.",
+            "The prefix that is prepended to a table name to form the topic name. For a query, this is the full topic \
+             name, and is required unless a transformation sets the topic.",
         )
         .default_value(""),
         key(
@@ -303,9 +327,15 @@ fn output_keys() -> Vec<ConfigKey> {
         )
         .default_value(5000)
         .validator(Validator::at_least(0)),
-        key(BATCH_MAX_ROWS, Type::Int, Low, "The maximum number of rows in a batch.")
-            .default_value(1000)
-            .validator(Validator::at_least(1)),
+        key(
+            BATCH_MAX_ROWS,
+            Type::Int,
+            Low,
+            "The maximum number of rows in a batch. A batch never exceeds 100,000 rows, and ends when it reaches 4 \
+             MiB.",
+        )
+        .default_value(1000)
+        .validator(Validator::at_least(1)),
         key(
             HEALTH_CHECKS_ENABLED,
             Type::Boolean,

@@ -7,11 +7,13 @@ use parking_lot::{Mutex, MutexGuard};
 
 const LAG_MS_METRIC: (&str, &str) = (
     "kafka_connect_jdbc_source_behind_ms",
-    "Time in milliseconds since the start of the table's last completed query. Absent until a query has completed.",
+    "Time in milliseconds since the start of the last query that read the table to the end. All earlier rows have \
+     been read. Between queries, it rises to poll.interval.ms. Absent until a query has completed.",
 );
 const INCREMENTING_LAG_METRIC: (&str, &str) = (
     "kafka_connect_jdbc_source_numbers_left",
-    "The maximum incrementing value in the table at the last check, minus the value of the last row read.",
+    "The maximum incrementing value in the table at the last check, minus the value of the last row read. This is an \
+     upper bound on the unread rows. Only with mode=incrementing, and on MySQL and SQLite not for a query or a view.",
 );
 
 /// The read progress for one table.
@@ -76,5 +78,13 @@ mod tests {
         assert!(values(TableLag::default()).is_empty());
         let lag = TableLag { caught_up_at: Some(started_at), incrementing_lag: Some(7) };
         assert_eq!(values(lag), [(LAG_MS_METRIC.0, 1500.0), (INCREMENTING_LAG_METRIC.0, 7.0)]);
+    }
+
+    #[test]
+    fn documentation_lists_every_metric() {
+        let now = Instant::now();
+        let lag = TableLag { caught_up_at: Some(now), incrementing_lag: Some(0) };
+
+        connect_test_docs::metrics::assert_plugin_documented("jdbc-source", &lag.metrics("orders", now));
     }
 }

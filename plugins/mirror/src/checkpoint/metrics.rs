@@ -9,19 +9,27 @@ use crate::now_ms;
 use crate::policy::ReplicationPolicy;
 
 // Each metric is a name and a help text.
-const SOURCE_OFFSET: (&str, &str) =
-    ("kafka_connect_mirror_group_source_offset", "The group's committed offset in the source partition.");
-const TARGET_OFFSET: (&str, &str) =
-    ("kafka_connect_mirror_group_target_offset", "The offset at which the group continues in the remote partition.");
-const REPEATS: (&str, &str) =
-    ("kafka_connect_mirror_group_repeated_records", "The most records that the group repeats from its target offset.");
+const SOURCE_OFFSET: (&str, &str) = (
+    "kafka_connect_mirror_group_source_offset",
+    "The group's committed offset in the source partition, as of its last translation.",
+);
+const TARGET_OFFSET: (&str, &str) = (
+    "kafka_connect_mirror_group_target_offset",
+    "The offset at which the group continues in the remote partition. Absent if the offset has no translation.",
+);
+const REPEATS: (&str, &str) = (
+    "kafka_connect_mirror_group_repeated_records",
+    "The most records that the group repeats from its target offset, besides those that were copied twice. It is 0 \
+     for an exact offset, and absent while the group has read records that are not copied yet.",
+);
 const TRANSLATED_AT: (&str, &str) = (
     "kafka_connect_mirror_group_last_translation_timestamp_seconds",
     "When the group's offsets were last translated, in seconds since the epoch.",
 );
 const SYNCED_AT: (&str, &str) = (
     "kafka_connect_mirror_group_last_sync_timestamp_seconds",
-    "When the group's offsets in the target cluster were last brought up to date, in seconds since the epoch.",
+    "When the group's offsets in the target cluster were last brought up to date, in seconds since the epoch. It \
+     needs sync.group.offsets.enabled, and stands still while the group has members there.",
 );
 
 /// Where a group stands in one partition.
@@ -103,5 +111,19 @@ impl PluginMetrics for GroupMetrics {
         }
 
         metrics
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn documentation_lists_every_metric() {
+        let partition = TopicPartition::new("orders", 0);
+        let standing = Standing { partition, source_offset: 1, target_offset: Some(1), repeats: Some(0) };
+        let state = GroupState { partitions: vec![standing], translated_ms: Some(0), synced_ms: Some(0) };
+
+        connect_test_docs::metrics::assert_plugin_documented("mirror-checkpoints", &state.metrics());
     }
 }

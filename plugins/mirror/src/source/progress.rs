@@ -27,14 +27,17 @@ const TASK_LAG_RECORDS: (&str, &str) =
     ("kafka_connect_source_task_lag_records", "Offsets in the source partitions that the task has not copied yet.");
 const TASK_LAG_SECONDS: (&str, &str) = (
     "kafka_connect_source_task_lag_seconds",
-    "Age of the oldest record that the task has not copied, or 0 if there is none.",
+    "Approximate age of the oldest record that the task has not copied, or 0 if there is none.",
 );
 const DATA_LOSSES: (&str, &str) = (
     "kafka_connect_mirror_data_losses_total",
     "Times that a source partition was found truncated, deleted or recreated.",
 );
-const LAG_RECORDS: (&str, &str) =
-    ("kafka_connect_mirror_lag_records", "Offsets in the source partition that have not been copied yet.");
+const LAG_RECORDS: (&str, &str) = (
+    "kafka_connect_mirror_lag_records",
+    "Offsets in the source partition that the target has not stored. The end offsets are refreshed every 5 s. With \
+     transformations or errors.tolerance=all, a record counts as stored once it has been read.",
+);
 const RECORDS: (&str, &str) = ("kafka_connect_mirror_records_total", "Records that the target cluster has stored.");
 const LATENCY: (&str, &str) = (
     "kafka_connect_mirror_replication_latency_ms",

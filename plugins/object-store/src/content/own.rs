@@ -31,22 +31,38 @@ pub fn keys() -> Vec<ConfigKey> {
             .optional()
             .validator(Validator::one_of_or_absent(&COMPRESSIONS)),
         level_key(),
-        text(CONTENT, High, "Whether to store only values, or whole records with keys, headers and timestamps.")
-            .default_value("values")
-            .validator(Validator::one_of(&["values", "records"])),
-        text(NULL_VALUES, Medium, "Whether a tombstone is an error or is ignored, if only values are stored.")
-            .default_value("fail")
-            .validator(Validator::one_of(&["fail", "ignore"])),
+        text(
+            CONTENT,
+            High,
+            "Whether to store only values, or whole records with keys, headers and timestamps. The bytes format \
+             cannot store whole records.",
+        )
+        .default_value("values")
+        .validator(Validator::one_of(&["values", "records"])),
+        text(
+            NULL_VALUES,
+            Medium,
+            "With fail, a tombstone is an error if only values are stored. With ignore, tombstones are dropped, also \
+             from whole records.",
+        )
+        .default_value("fail")
+        .validator(Validator::one_of(&["fail", "ignore"])),
         text(CSV_DELIMITER, Low, "The character between the cells of a CSV file, or the word tab.").default_value(","),
         ConfigKey::new(
             CSV_ESCAPE_FORMULAS,
             Type::Boolean,
             Low,
-            "Whether to put an apostrophe before text that a spreadsheet would run as a formula.",
+            "Whether to put an apostrophe before text that a spreadsheet would run as a formula. It does not apply to \
+             whole records.",
         )
         .default_value(true),
-        text(BYTES_SEPARATOR, Low, "The text after each value in the bytes format. The default is a line break.")
-            .optional(),
+        text(
+            BYTES_SEPARATOR,
+            Low,
+            "The text after each value in the bytes format. The default is a line break. A value that contains it is \
+             an error.",
+        )
+        .optional(),
         scrub_key(),
     ]
 }

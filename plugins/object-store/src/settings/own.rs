@@ -40,7 +40,8 @@ pub fn define(definition: ConfigDef) -> ConfigDef {
     let time = "Adds directories for the record's time down to this unit, as in year=2026/month=12/day=28.";
     let timestamp_field = "The field of the value that holds the record's time. Defaults to the Kafka timestamp.";
     let template = "A template for the path of each file, without the extension, such as \
-                    {{topic}}/{{timestamp:unit=yyyy}}/{{partition}}-{{start_offset}}.";
+                    {{topic}}/{{timestamp:unit=yyyy}}/{{partition}}-{{start_offset}}. It excludes partition.fields \
+                    and partition.time.";
     let prefix = "The text before the names of the time directories, such as event_ for event_year=2026.";
     let is_prefix = |text: &str| text.len() <= 100 && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
     let in_files = "Whether files may have columns with the names of their directories. The default is false, except \

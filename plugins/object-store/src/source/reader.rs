@@ -44,7 +44,7 @@ impl PluginMetrics for Status {
             Metric::counter("kafka_connect_object_store_skipped_rows_total", "Invalid rows that were skipped.", rows),
             Metric::counter(
                 "kafka_connect_object_store_skipped_files_total",
-                "Invalid, changed or deleted files.",
+                "Files that were skipped because they were invalid, changed or deleted.",
                 files,
             ),
             Metric::counter(
@@ -245,5 +245,15 @@ impl Reader {
         }
         *progress = Progress::default();
         Ok(Some(progress.position))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn documentation_lists_every_metric() {
+        connect_test_docs::metrics::assert_plugin_documented("object-store-source", &Status::default().read());
     }
 }

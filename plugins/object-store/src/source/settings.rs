@@ -106,30 +106,68 @@ pub fn definition() -> ConfigDef {
     let files = vec![
         ConfigKey::new(TOPIC, Type::String, High, topic)
             .validator(Validator::text("a topic name, which may contain ${topic}", is_topic)),
-        text(CONTENT, "What a row is: a value (the default), a record of ObjectStoreSink, or a row of Aiven's sink.")
-            .validator(Validator::one_of_or_absent(&["values", "records", "aiven"])),
-        text(FORMAT, "The format of all files. By default, the extension of each file decides.")
-            .validator(Validator::one_of_or_absent(&Format::NAMES)),
-        text(PATH_REGEX, "A regular expression that the whole path of a file, below store.url, must match."),
+        text(
+            CONTENT,
+            "What a row is: a value (the default), a record of ObjectStoreSink, or a row of Aiven's sink. If this is \
+             not set, a file of whole records is an error.",
+        )
+        .validator(Validator::one_of_or_absent(&["values", "records", "aiven"])),
+        text(
+            FORMAT,
+            "The format of all files, except .keys and .headers files. By default, the extension of each file \
+             decides.",
+        )
+        .validator(Validator::one_of_or_absent(&Format::NAMES)),
+        text(
+            PATH_REGEX,
+            "A regular expression that the whole path of a file, below store.url, must match. An example is \
+             orders/.*[.]csv.",
+        ),
         text(NAME_REGEX, "A regular expression that finds the groups topic, partition and offset in a path."),
-        flag(KEEP_PARTITIONS, "Whether an archived record goes to its original partition.").default_value(true),
+        flag(
+            KEEP_PARTITIONS,
+            "Whether an archived record goes to its original partition. Otherwise the producer chooses one.",
+        )
+        .default_value(true),
         flag(PATH_COLUMNS, "Whether directories such as country=FR become fields, unless the file is an archived one.")
             .default_value(true),
         text(CHANGED_FILES, "What to do with a file that has changed since it was partly or wholly read.")
             .default_value("fail")
             .validator(Validator::one_of(&["fail", "skip", "reread"])),
-        number(SCAN_INTERVAL, 10_000, 10, "How long to wait before looking for new files again, in milliseconds."),
-        number(MAX_FILES, 100_000, 1, "The maximum number of files. Each has an offset, which workers keep in memory."),
-        number(BATCH_SIZE, 2000, 1, "The maximum number of records in a batch."),
-        number(RETRY_BACKOFF, 200, 0, "The delay in milliseconds before the first retry of a request."),
+        number(
+            SCAN_INTERVAL,
+            10_000,
+            10,
+            "How long to wait before looking for new files again, in milliseconds. In each scan, every task lists all \
+             of store.url.",
+        ),
+        number(
+            MAX_FILES,
+            100_000,
+            1,
+            "The tasks fail if a scan selects more files than this. Each has an offset, which workers keep in memory.",
+        ),
+        number(BATCH_SIZE, 2000, 1, "The maximum number of records in a batch. A batch also ends at about 4 MiB."),
+        number(
+            RETRY_BACKOFF,
+            200,
+            0,
+            "The delay in milliseconds before the first retry of a request. It grows to 30 seconds.",
+        ),
     ];
     let formats = vec![
         text("csv.delimiter", "The character between cells, or the word tab. By default, it is detected."),
         text(CSV_CHARSET, "The character set of a CSV file without a byte order mark.")
             .default_value("UTF-8")
             .validator(Validator::text("a name such as windows-1252", |name| Charset::from_name(name).is_some())),
-        ConfigKey::new(CSV_HEADER_ROW, Type::Int, Low, "The row of column names, or 0. By default, it is detected.")
-            .optional(),
+        ConfigKey::new(
+            CSV_HEADER_ROW,
+            Type::Int,
+            Low,
+            "The row of column names, from 1. With 0, columns are named column_1 and so on. By default, it is \
+             detected.",
+        )
+        .optional(),
         flag(CSV_PAD, "Whether missing cells at the end of a row are null instead of an error."),
         flag(CSV_KEEP_EMPTY, "Whether a row of empty cells becomes a record."),
         flag(CSV_FORMULAS, "Whether to remove the apostrophe that the sink puts before formulas."),
@@ -140,12 +178,22 @@ pub fn definition() -> ConfigDef {
             "Whether to drop spaces after a delimiter. By default, the header decides.",
         )
         .optional(),
-        flag(LONG_NUMBERS, "Whether a JSON number that does not fit in 64 bits becomes a string instead of a decimal."),
+        flag(
+            LONG_NUMBERS,
+            "Whether a JSON number that does not fit in 64 bits becomes a string. Otherwise it is a decimal without a \
+             schema, which JsonConverter rejects.",
+        ),
         text(BYTES_SEPARATOR, "The text between values in the bytes format. The default is a line break."),
     ];
     let confluent = vec![
-        flag(STORE_KEYS, "Whether an archived file is read only once its .keys file exists."),
-        flag(STORE_HEADERS, "Whether an archived file is read only once its .headers file exists."),
+        flag(
+            STORE_KEYS,
+            "Whether an archived file is read only once its .keys file exists. One that exists is always read.",
+        ),
+        flag(
+            STORE_HEADERS,
+            "Whether an archived file is read only once its .headers file exists. One that exists is always read.",
+        ),
         text(TOMBSTONE_DIRECTORY, "The directory with the keys of tombstones.").default_value("tombstone"),
     ];
     let groups = [

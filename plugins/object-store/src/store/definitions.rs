@@ -24,7 +24,8 @@ const REQUIRED: [(StoreFamily, &str); 3] =
     [(Native, "store.url"), (ConfluentS3, "s3.bucket.name"), (ConfluentGcs, "gcs.bucket.name")];
 
 const IGNORED: &str = "Accepted for compatibility. It has no effect.";
-const PROXY_URL: &str = "The URL of an HTTP proxy for requests to the store.";
+const PROXY_URL: &str = "The URL of an HTTP proxy for requests to the store. The default comes from HTTPS_PROXY and \
+                         NO_PROXY.";
 const PROXY_USER: &str = "The user name for the proxy.";
 const PROXY_PASSWORD: &str = "The password for the proxy.";
 
@@ -67,15 +68,18 @@ const SETTINGS: &[(&[StoreFamily], &[Setting])] = &[
         ("aws.sts.role.session.duration", Type::Int, "The lifetime of the role's keys in seconds, from 900 to 43200."),
         ("aws.sts.config.endpoint", Type::String, "The URL of STS. The default is the endpoint of the region."),
     ]),
-    (&[Native], &[("s3.region", Type::String, "The region of the bucket. The default is the worker's AWS region.")]),
+    (&[Native], &[("s3.region", Type::String, "The region of the bucket. The default is the worker's AWS region, or \
+                                               else us-east-1.")]),
     (&[ConfluentS3], &[("s3.region", Type::String, "The region of the bucket. The default is us-west-2.")]),
     (&[Native, ConfluentS3], &[
-        ("s3.path.style.access.enabled", Type::Boolean, "Whether the bucket is part of the path, not of the host."),
+        ("s3.path.style.access.enabled", Type::Boolean, "Whether the bucket is part of the path, not of the host. The \
+                                                         default is true with an endpoint, and for Confluent's class."),
         ("s3.ssea.name", Type::String, "The server-side encryption: AES256, aws:kms or aws:kms:dsse."),
         ("s3.sse.kms.key.id", Type::String, "The KMS key for server-side encryption."),
         ("s3.sse.customer.key", Type::Password, "A 256-bit key in Base64, for server-side encryption with SSE-C."),
         ("s3.acl.canned", Type::String, "The canned ACL of new objects, such as bucket-owner-full-control."),
-        ("s3.storage.class", Type::String, "The storage class of data files, such as STANDARD_IA."),
+        ("s3.storage.class", Type::String, "The storage class of data files, such as STANDARD_IA. The commit log \
+                                            keeps the bucket's default."),
     ]),
     (&[ConfluentS3], &[
         ("s3.credentials.provider.class", Type::String, "A credentials provider class of the AWS SDK, or Confluent's \
@@ -127,9 +131,11 @@ const SETTINGS: &[(&[StoreFamily], &[Setting])] = &[
         ("kerberos.ticket.renew.period.ms", Type::Long, IGNORED),
     ]),
     (&[Native, ConfluentHdfs], &[
-        ("hadoop.conf.dir", Type::String, "The directory with core-site.xml and hdfs-site.xml. The default is \
-            HADOOP_CONF_DIR."),
-        ("hdfs.authentication.kerberos", Type::Boolean, "Whether to log in to HDFS with Kerberos."),
+        ("hadoop.conf.dir", Type::String, "The directory with core-site.xml and hdfs-site.xml, which a name service \
+                                           needs. A missing directory causes only a warning. The default is \
+                                           HADOOP_CONF_DIR."),
+        ("hdfs.authentication.kerberos", Type::Boolean, "Whether to log in to HDFS with Kerberos. The worker needs \
+                                                         libgssapi_krb5.so.2."),
         ("connect.hdfs.principal", Type::String, "The Kerberos principal. _HOST stands for the worker's host name."),
         ("connect.hdfs.keytab", Type::String, "The path of the principal's keytab on the worker."),
     ]),

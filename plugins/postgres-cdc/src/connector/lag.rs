@@ -17,8 +17,11 @@ const MICROS_PER_MILLI: f64 = 1000.0;
 const UNSENT_BYTES_MAX: u64 = 64 << 10;
 
 // Each metric is a name and a help text.
-const CONNECTED: (&str, &str) =
-    ("debezium_postgres_connector_metrics_Connected", "1 while the connector is streaming from the replication slot.");
+const CONNECTED: (&str, &str) = (
+    "debezium_postgres_connector_metrics_Connected",
+    "1 while the connector is streaming from the replication slot. 0 during a snapshot, or while the server is \
+     unreachable.",
+);
 const MILLIS_BEHIND_SOURCE: (&str, &str) = (
     "debezium_postgres_connector_metrics_MilliSecondsBehindSource",
     "Time between the commit of the last change and when it was read, in milliseconds; 0 when the connector has \
@@ -26,7 +29,8 @@ const MILLIS_BEHIND_SOURCE: (&str, &str) = (
 );
 const SLOT_BYTES: (&str, &str) = (
     "kafka_connect_postgres_slot_bytes",
-    "Bytes of WAL after the last durable offset, which the replication slot retains.",
+    "Bytes of WAL after the last stored offset, which the replication slot retains on the server's disk. Updated \
+     every 10 s.",
 );
 
 /// The replication lag of a stream.
@@ -223,5 +227,14 @@ mod tests {
         gauges.set(Some(lag.with_confirmed_lsn(Lsn(100))));
         expected.push("kafka_connect_postgres_slot_bytes{slot=debezium} 200".to_owned());
         assert_eq!(render(), expected);
+    }
+
+    #[test]
+    fn documentation_lists_every_metric() {
+        let lag = Lag { delay_micros: Some(0), wal_end: Some(Lsn(300)), ..Lag::default() };
+        let metrics = LagMetrics::new("shop", "debezium");
+        metrics.set(Some(lag.with_confirmed_lsn(Lsn(100))));
+
+        connect_test_docs::metrics::assert_plugin_documented("postgres-cdc", &metrics.read());
     }
 }

@@ -117,4 +117,9 @@ mod tests {
         assert_eq!(warning_count, MAX_WARNINGS - 2);
         assert!(limiter.should_warn("a-value", "x", start + WARNING_INTERVAL));
     }
+
+    #[test]
+    fn documentation_lists_every_metric() {
+        connect_test_docs::metrics::assert_plugin_documented("converters", &DropReporter::default().read());
+    }
 }

@@ -106,9 +106,14 @@ pub fn definition() -> ConfigDef {
         "Whether this converter handles keys, values or headers. The worker sets this.",
     )
     .validator(Validator::one_of(&["key", "value", "header"]));
-    let url =
-        ConfigKey::new(URL, Type::List, High, "One or more URLs of the schema registry, such as http://host:8081.")
-            .validator(urls_validator());
+    let url = ConfigKey::new(
+        URL,
+        Type::List,
+        High,
+        "One or more URLs of the schema registry, such as http://host:8081. If one does not respond, the converter \
+         tries the next.",
+    )
+    .validator(urls_validator());
     let strategies = [VALUE_STRATEGY, KEY_STRATEGY].into_iter().map(|name| {
         let description = "The strategy that names the subject of a schema: TopicNameStrategy, RecordNameStrategy or \
              TopicRecordNameStrategy.";
@@ -120,11 +125,17 @@ pub fn definition() -> ConfigDef {
         ConfigKey::new(name, Type::Boolean, Medium, description).default_value(default)
     };
     let flags = [
-        bool_key(AUTO_REGISTER, true, "Whether new schemas are registered."),
+        bool_key(
+            AUTO_REGISTER,
+            true,
+            "Whether to register the record's schema. If false, the converter uses the schema that use.schema.id or \
+             use.latest.version selects, or else the record's schema must already be registered.",
+        ),
         bool_key(
             USE_LATEST,
             false,
-            "Whether to use the latest version of the subject instead of the record's own schema.",
+            "Whether to use the latest version of the subject instead of the record's own schema, for both writing \
+             and reading.",
         ),
         bool_key(
             LATEST_STRICT,
@@ -147,7 +158,8 @@ pub fn definition() -> ConfigDef {
             MAX_SCHEMAS,
             1000,
             1,
-            "The maximum number of schemas to cache for serialization, and separately for deserialization.",
+            "The maximum number of schemas to cache for serialization, and separately for deserialization. Raise it \
+             if a task has more topics than this, to avoid repeated lookups.",
         ),
         int_key(USE_ID, -1, -1, "The id of the schema to write records with, or -1 for none."),
         int_key(
@@ -192,7 +204,8 @@ fn client_keys() -> impl Iterator<Item = ConfigKey> {
         CREDENTIALS_SOURCE,
         Type::String,
         Medium,
-        "The source of the user name and password for basic authentication.",
+        "The source of the user name and password for basic authentication. SASL_INHERIT takes them from \
+         sasl.jaas.config.",
     )
     .default_value("URL")
     .validator(Validator::new("[URL, USER_INFO, SASL_INHERIT]", |_, value| match value {
@@ -201,14 +214,20 @@ fn client_keys() -> impl Iterator<Item = ConfigKey> {
         }
         _ => Ok(()),
     }));
-    let token_source = ConfigKey::new(TOKEN_SOURCE, Type::String, Medium, "The source of the bearer token.")
-        .default_value("STATIC_TOKEN")
-        .validator(Validator::new("[STATIC_TOKEN, OAUTHBEARER, SASL_OAUTHBEARER_INHERIT]", |_, value| match value {
-            Some(ParsedValue::String(source)) if !source.is_empty() && !TOKEN_SOURCES.contains(&&**source) => {
-                Err(format!("{source} is not supported; use one of {}", TOKEN_SOURCES.join(", ")))
-            }
-            _ => Ok(()),
-        }));
+    let token_source = ConfigKey::new(
+        TOKEN_SOURCE,
+        Type::String,
+        Medium,
+        "The source of the bearer token. OAUTHBEARER gets tokens from an identity provider. SASL_OAUTHBEARER_INHERIT \
+         also reads the converter's sasl.jaas.config and sasl.oauthbearer.* settings.",
+    )
+    .default_value("STATIC_TOKEN")
+    .validator(Validator::new("[STATIC_TOKEN, OAUTHBEARER, SASL_OAUTHBEARER_INHERIT]", |_, value| match value {
+        Some(ParsedValue::String(source)) if !source.is_empty() && !TOKEN_SOURCES.contains(&&**source) => {
+            Err(format!("{source} is not supported; use one of {}", TOKEN_SOURCES.join(", ")))
+        }
+        _ => Ok(()),
+    }));
     let text = |name: &str, description: &str| ConfigKey::new(name, Type::String, Medium, description).optional();
     let secret = |name: &str, description: &str| ConfigKey::new(name, Type::Password, Medium, description).optional();
     let randomize = ConfigKey::new(RANDOMIZE, Type::Boolean, Low, "Whether to start with a randomly chosen URL.");
@@ -217,14 +236,31 @@ fn client_keys() -> impl Iterator<Item = ConfigKey> {
         token_source,
         secret(USER_INFO, "The user name and password for basic authentication, separated by a colon."),
         secret(TOKEN, "The bearer token that is sent with each request."),
-        ConfigKey::new(LOGICAL_CLUSTER, Type::String, Low, "The registry's cluster id, sent with the token.")
-            .optional(),
-        ConfigKey::new(IDENTITY_POOL, Type::String, Low, "The identity pool id, sent with the token.").optional(),
+        ConfigKey::new(
+            LOGICAL_CLUSTER,
+            Type::String,
+            Low,
+            "The registry's cluster id, sent with the token in the header target-sr-cluster.",
+        )
+        .optional(),
+        ConfigKey::new(
+            IDENTITY_POOL,
+            Type::String,
+            Low,
+            "The identity pool id, sent with the token in the header Confluent-Identity-Pool-Id.",
+        )
+        .optional(),
         text("bearer.auth.issuer.endpoint.url", "The token endpoint of the identity provider."),
         text("bearer.auth.client.id", "The client id for the identity provider."),
         secret("bearer.auth.client.secret", "The client secret for the identity provider."),
         text("bearer.auth.scope", "The scope to request from the identity provider."),
-        int_key("bearer.auth.cache.expiry.buffer.seconds", 300, 0, "How long before it expires a token is renewed."),
+        int_key(
+            "bearer.auth.cache.expiry.buffer.seconds",
+            300,
+            0,
+            "A token is renewed after 80% of its lifetime, or this many seconds before it expires if that is earlier \
+             and the lifetime allows it.",
+        ),
         secret("sasl.oauthbearer.client.credentials.client.secret", "The client secret to inherit."),
         secret("sasl.oauthbearer.assertion.private.key.passphrase", "The passphrase of the key to inherit."),
         secret(SASL_JAAS, "The JAAS configuration of Kafka clients, which supplies the credentials for SASL_INHERIT."),
@@ -233,7 +269,13 @@ fn client_keys() -> impl Iterator<Item = ConfigKey> {
         randomize.default_value(false),
         int_key(CONNECT_TIMEOUT, 60_000, 1, "The timeout in milliseconds for connecting to the registry."),
         int_key(READ_TIMEOUT, 60_000, 1, "The timeout in milliseconds for a response from the registry."),
-        int_key(MAX_RETRIES, 3, 0, "The maximum number of retries after a transient failure."),
+        int_key(
+            MAX_RETRIES,
+            3,
+            0,
+            "The maximum number of retries of a request that gets no response, or the status 408, 429 or 5xx. After \
+             the last one, errors.retry.timeout applies.",
+        ),
         int_key(
             RETRY_WAIT,
             1000,

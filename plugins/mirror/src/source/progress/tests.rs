@@ -90,3 +90,13 @@ fn dropped_records_cause_neither_lag_nor_unbounded_memory() {
     acknowledge(&progress, 9..11, 0, 0);
     assert_eq!(take_syncs(&progress), [(0, 20, 1)]);
 }
+
+#[test]
+fn documentation_lists_every_metric() {
+    let progress = progress(true);
+    add(&progress, 0, 1..4);
+    progress.lock().set_end(0, Some(10), 20_000);
+    acknowledge(&progress, 0..2, 0, 0);
+
+    connect_test_docs::metrics::assert_plugin_documented("mirror-source", &progress.read());
+}
