@@ -30,6 +30,12 @@
 //! stored them already, so resending them can duplicate the records of any handle. A revoked handle's requests
 //! therefore get [`REVOKED_RESPONSE_WAIT`] to complete first. The permits of a worker's tasks expire together, and only
 //! after seconds, so an expiry cuts the connections at once.
+//!
+//! # The first batch of a topic
+//!
+//! A broker lists a new topic before it can write to it, and accepts any sequence number from a producer that it does
+//! not know (KAFKA-15591). It can thus reject the first batch and store the second, despite idempotence. Until the
+//! producer has stored a record in a topic, a handle therefore sends it one batch at a time.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -102,6 +108,8 @@ struct ProducerState {
     purge_gate: RwLock<()>,
     /// The partitions seen in delivery reports, by topic. librdkafka also keeps an entry for each of them.
     partitions: Mutex<HashMap<String, HashSet<i32>>>,
+    /// The topics in which this producer has stored a record.
+    written_topics: Mutex<HashSet<String>>,
     /// The number of purge requests that the running purge has to cover, or 0 if no purge is running.
     purge_requests: AtomicUsize,
     /// Whether a metadata refresh for an apparently missing topic is running.
@@ -167,6 +175,7 @@ impl Producer {
             has_blocked_handles: AtomicBool::new(false),
             purge_gate: RwLock::new(()),
             partitions: Mutex::default(),
+            written_topics: Mutex::default(),
             purge_requests: AtomicUsize::new(0),
             refreshing_topic: AtomicBool::new(false),
             is_shutting_down: AtomicBool::new(false),
@@ -348,6 +357,21 @@ impl ProducerState {
         }
     }
 
+    /// Records the topic of a report that was successful.
+    fn record_written_topic(&self, delivery: &Delivery<'_>) {
+        let topic = delivery.topic();
+        let mut written_topics = self.written_topics.lock();
+
+        if !written_topics.contains(&*topic) {
+            written_topics.insert(topic.into_owned());
+        }
+    }
+
+    /// Returns whether several batches for this topic may be in flight. A transaction is aborted if they are reordered.
+    fn may_pipeline(&self, topic: &str) -> bool {
+        matches!(self.operation, Operation::Transact) || self.written_topics.lock().contains(topic)
+    }
+
     /// Returns whether any record is still awaiting its report.
     fn has_records_in_flight(&self) -> bool {
         self.handles.read().any(|inbox| inbox.in_flight() > 0)
@@ -376,6 +400,7 @@ impl ProducerState {
                 if run[0].error(self.operation).is_none() {
                     self.client.record_response();
                     self.client.clear_connection_error();
+                    self.record_written_topic(&run[0]);
                 }
                 let mut bytes = 0;
                 inbox.update(|state| {
@@ -497,8 +522,22 @@ pub(super) struct KafkaWriter {
 /// Reusable state of `send`, used by one call at a time.
 #[derive(Default)]
 struct SendState {
-    topics: HashMap<ByteString, Arc<Topic>>,
+    topics: HashMap<ByteString, OpenTopic>,
     scratch: Scratch,
+}
+
+/// A topic that a handle sends to.
+struct OpenTopic {
+    topic: Arc<Topic>,
+    progress: Progress,
+}
+
+/// How far the first batch of a topic has come.
+#[derive(Clone, Copy, PartialEq)]
+enum Progress {
+    NothingSent,
+    FirstBatchSent,
+    Written,
 }
 
 impl KafkaWriter {
@@ -557,27 +596,46 @@ impl KafkaWriter {
 
     /// Sends records that all have the same topic. Returns how many were accepted and why sending stopped.
     fn send_to_topic(&self, sending: &mut SendState, records: &[ProducerRecord]) -> (usize, StopReason) {
-        let topic = match sending.topic(self.producer.client(), &records[0].topic) {
-            Ok(topic) => topic,
+        let SendState { topics, scratch } = sending;
+        let OpenTopic { topic, progress } = match open_topic(topics, self.producer.client(), &records[0].topic) {
+            Ok(open) => open,
             Err(error) => return (0, StopReason::Rejected(error)),
         };
         let Some(_send_guard) = self.producer.shared.try_begin_send() else { return (0, StopReason::ProducerFull) };
-        let (first_sequence, count, reserve_stop) = match self.reserve(records) {
+
+        if *progress != Progress::Written && self.producer.shared.may_pipeline(&records[0].topic) {
+            *progress = Progress::Written;
+        }
+        let allowed = match progress {
+            Progress::Written => records.len(),
+            Progress::FirstBatchSent if self.inbox.in_flight() > 0 => 0,
+            Progress::NothingSent | Progress::FirstBatchSent => {
+                count_in_batch(records, self.producer.shared.batch_bytes)
+            }
+        };
+
+        let (first_sequence, count, reserve_stop) = match self.reserve(&records[..allowed]) {
+            Ok((first, count, StopReason::Completed)) if count < records.len() => {
+                (first, count, StopReason::HandleFull)
+            }
             Ok(reserved) => reserved,
             Err(error) => return (0, StopReason::Rejected(error)),
         };
         let tag =
             |index: usize| (self.slot << SEQUENCE_BITS) | ((first_sequence + index as u64) & SEQUENCE_MASK) as usize;
-        let (taken, stop) = match topic.produce(&records[..count], &mut sending.scratch, tag) {
+        let (taken, stop) = match topic.produce(&records[..count], scratch, tag) {
             ProduceOutcome::Queued => (count, reserve_stop),
             ProduceOutcome::Full(taken) => (taken, StopReason::ProducerFull),
             ProduceOutcome::Rejected(taken, error) => {
                 if let BackendError::UnknownPartition(_) = error {
-                    self.producer.shared.refresh_topic(&topic);
+                    self.producer.shared.refresh_topic(topic);
                 }
                 (taken, StopReason::Rejected(error))
             }
         };
+        if taken > 0 && *progress == Progress::NothingSent {
+            *progress = Progress::FirstBatchSent;
+        }
         if taken < count {
             let bytes = records[taken..count].iter().map(ProducerRecord::size).sum();
             self.producer.shared.budget.release(bytes);
@@ -645,26 +703,39 @@ impl KafkaWriter {
 /// The reason why sending records to a topic stopped.
 enum StopReason {
     Completed,
-    /// The handle's byte limit was reached, or it has failed records that must be resent first.
+    /// The handle must wait for an acknowledgement: it has reached its byte limit, has failed records to resend, or has
+    /// sent the first batch of a topic.
     HandleFull,
     /// The producer's byte limit was reached, or a purge is running.
     ProducerFull,
     Rejected(BackendError),
 }
 
-impl SendState {
-    fn topic(&mut self, client: &Client, name: &ByteString) -> Result<Arc<Topic>> {
-        if let Some(topic) = self.topics.get(name) {
-            return Ok(Arc::clone(topic));
+fn open_topic<'a>(
+    topics: &'a mut HashMap<ByteString, OpenTopic>,
+    client: &Client,
+    name: &ByteString,
+) -> Result<&'a mut OpenTopic> {
+    if !topics.contains_key(name) {
+        if topics.len() >= MAX_CACHED_TOPICS {
+            topics.clear();
         }
-        if self.topics.len() >= MAX_CACHED_TOPICS {
-            self.topics.clear();
-        }
-        let topic = Arc::new(Topic::new(client, name)?);
+        let open = OpenTopic { topic: Arc::new(Topic::new(client, name)?), progress: Progress::NothingSent };
         // Copy the name, because it may be a slice of a large block.
-        self.topics.insert(ByteString::from(name.to_string()), Arc::clone(&topic));
-        Ok(topic)
+        topics.insert(ByteString::from(name.to_string()), open);
     }
+    Ok(topics.get_mut(name).expect("the topic is open"))
+}
+
+/// Returns how many of the first records fit in one batch, which is at least one.
+fn count_in_batch(records: &[ProducerRecord], batch_bytes: usize) -> usize {
+    let mut bytes = 0;
+    let fits = |record: &&ProducerRecord| {
+        bytes += record.size() + RECORD_OVERHEAD_BYTES;
+        bytes <= batch_bytes
+    };
+
+    records.iter().take_while(fits).count().max(1)
 }
 
 #[async_trait]

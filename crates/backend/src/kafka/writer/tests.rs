@@ -62,6 +62,27 @@ async fn new_record_does_not_overtake_a_purged_one() {
     assert_eq!(writer.send(&records).unwrap(), 1);
 }
 
+/// A broker that is still creating the topic could reject the first batch, and store the second.
+#[tokio::test]
+async fn second_batch_waits_until_the_topic_has_stored_the_first() {
+    let cluster = mock_cluster(1);
+    cluster.create_topic("new", 1, 1).unwrap();
+    cluster.partition_leader("new", 0, None).unwrap();
+
+    let settings = [("bootstrap.servers", cluster.bootstrap_servers()), ("batch.size", "2500".to_owned())];
+    let settings = client_config::producer(&settings.map(|(name, value)| (name.to_owned(), value)).into());
+    let writer = KafkaWriter::new(Producer::start(&settings).unwrap(), 1 << 20).unwrap();
+    let records = vec![ProducerRecord::keyed("new", "key", Some(vec![0; 1000].into())); 10];
+
+    assert_eq!(writer.send(&records).unwrap(), 2);
+    assert_eq!(writer.send(&records).unwrap(), 0);
+
+    cluster.partition_leader("new", 0, Some(1)).unwrap();
+    writer.flush(Duration::from_secs(60)).await.unwrap();
+    assert_eq!(writer.send(&records).unwrap(), 10);
+    assert_eq!(writer.send(&records).unwrap(), 10);
+}
+
 /// A failed task keeps its revoked handle until the task is restarted. The handle must not hold a share of the
 /// producer's byte budget during that time.
 #[tokio::test]
@@ -306,12 +327,15 @@ async fn retry_without_idempotence_reports_the_overtaken_record() {
     let producer = Producer::start(&client_config::without_idempotence(&settings)).unwrap();
     let writer = KafkaWriter::new(producer, 1000).unwrap();
 
+    let record = ProducerRecord::keyed("topic", "key", None);
+    assert_eq!(writer.send(std::slice::from_ref(&record)).unwrap(), 1);
+    assert!(matches!(outcome(&writer).await, Ack::Delivered { .. }));
+
     // The delay gives the client time to build the second request while the first is in flight.
     cluster.broker_round_trip_time(1, Duration::from_millis(100)).unwrap();
     let error = rdkafka::types::RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_ENOUGH_REPLICAS;
     cluster.request_errors(RDKafkaApiKey::Produce, &[error]);
 
-    let record = ProducerRecord::keyed("topic", "key", None);
     assert_eq!(writer.send(&[record.clone(), record]).unwrap(), 2);
     writer.flush(Duration::from_secs(30)).await.unwrap();
 
@@ -320,8 +344,8 @@ async fn retry_without_idempotence_reports_the_overtaken_record() {
 
     match acks[..] {
         // On a busy machine, the response may arrive first.
-        [Ack::Delivered { first: 0, count: 2, .. }] => {}
-        [Ack::Delivered { first: 1, .. }, Ack::Failed { sequence: 0, ref error, partition: Some(0) }] => {
+        [Ack::Delivered { first: 1, count: 2, .. }] => {}
+        [Ack::Delivered { first: 2, .. }, Ack::Failed { sequence: 1, ref error, partition: Some(0) }] => {
             assert!(error.is_retriable(), "{error}");
         }
         _ => panic!("the reordering was not reported: {acks:?}"),
