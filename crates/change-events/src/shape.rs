@@ -94,6 +94,9 @@ pub struct TableShape {
     pub partition_key: Option<String>,
     /// Each follows its parent.
     pub partitions: Vec<Partition>,
+    /// The IDs of the partitions that a sink has to empty at this event. Their current rows follow.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub truncated_partitions: Vec<u64>,
     /// By column name, the collations that differ from the column type's default. Most shapes omit the field, and so
     /// have the fingerprint that version 0.5.0 has stored.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]

@@ -253,7 +253,10 @@ impl Run {
             println!("DIAG {e}\nDIAG then {at}");
             for _ in 0..4 {
                 println!("DIAG source {}", self.pipeline.copy.get(&format!("{SOURCE}/tables")).await);
-                println!("DIAG sink {}", self.pipeline.copy.get(&format!("{}/tables", crate::support::copy_worker::SINK)).await);
+                println!(
+                    "DIAG sink {}",
+                    self.pipeline.copy.get(&format!("{}/tables", crate::support::copy_worker::SINK)).await
+                );
                 tokio::time::sleep(std::time::Duration::from_secs(3)).await;
                 println!("DIAG again {:?}", compare_traffic(&self.pipeline).await);
             }

@@ -26,7 +26,9 @@ pub(super) fn is_repeated(progress: &Progress, index: usize, event: &ShapeEvent)
 
     match (event, &table.shape) {
         (ShapeEvent::Stated { shape, precedes_copy: false, .. }, Some(known)) => {
-            table.shaped_run.is_some() && known.fingerprint == AppliedShape::new(shape, None).fingerprint
+            let is_same = known.fingerprint == AppliedShape::new(shape, None).fingerprint;
+
+            table.shaped_run.is_some() && is_same && shape.truncated_partitions.is_empty()
         }
         _ => false,
     }
@@ -71,7 +73,13 @@ impl Planner<'_> {
         let previous = take_previous(progress, event.table, &shape);
         let mut applied = AppliedShape::new(&shape, previous.as_deref());
 
-        if !self.owns(&progress.state.tables[event.table]) {
+        let is_owner = self.owns(&progress.state.tables[event.table]);
+        let is_altered = is_owner && !progress.state.tables[event.table].is_superseded;
+        if !is_altered && !shape.truncated_partitions.is_empty() {
+            progress.doubt(event.table, "the source has truncated a partition");
+        }
+
+        if !is_owner {
             let previous = previous.unwrap_or_default();
             if previous.has_renamed_or_removed_data(&applied) {
                 progress.doubt(event.table, "the source has renamed or replaced a column, or removed a partition");

@@ -163,6 +163,9 @@ impl<'a> Plan<'a> {
         if known.partitions.iter().any(|id| shape.partitions.iter().all(|partition| partition.id != *id)) {
             self.doubt("the source has removed a partition, and its rows got no delete events".to_owned());
         }
+        if !shape.truncated_partitions.is_empty() {
+            self.doubt("the source has truncated a partition, and its rows got no delete events".to_owned());
+        }
 
         let spelling = self.source.spelling;
 

@@ -92,10 +92,13 @@ impl ShapeChange<'_> {
         previous.filter(|id| self.shape.partitions.iter().all(|partition| partition.id != **id)).count()
     }
 
-    /// A table without partitions cannot tell which rows a removed partition had.
+    /// A table without partitions cannot tell which rows a removed or truncated partition had.
     fn check_unpartitioned(&self, script: &mut Script) {
         if self.removed_partitions() > 0 {
             script.doubt("the source has removed a partition, and the target's table is not partitioned");
+        }
+        if !self.shape.truncated_partitions.is_empty() {
+            script.doubt("the source has truncated a partition, and the target's table is not partitioned");
         }
     }
 }

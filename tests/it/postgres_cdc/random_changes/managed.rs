@@ -27,13 +27,15 @@ async fn copy_with_blocks_ends_equal_and_healthy() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: runs in .ci/full"]
 async fn tmp_0() {
-    let mut stages = vec![Stage::SchemaChanges]; stages.extend((0..12).map(|_| Stage::RepeatedCopy));
+    let mut stages = vec![Stage::SchemaChanges];
+    stages.extend((0..12).map(|_| Stage::RepeatedCopy));
     Run::with_blocks(0..8).await.check(&[], &stages).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: runs in .ci/full"]
 async fn tmp_1() {
-    let mut stages = vec![Stage::SchemaChanges]; stages.extend((0..12).map(|_| Stage::RepeatedCopy));
+    let mut stages = vec![Stage::SchemaChanges];
+    stages.extend((0..12).map(|_| Stage::RepeatedCopy));
     Run::with_blocks(0..8).await.check(&[], &stages).await.unwrap();
 }

@@ -9,13 +9,15 @@
 //!
 //! With a key, a partition can be read at any later time, and as often as needed. Its writers are then not blocked. The
 //! read waits for those that were open at the publication instead, because their earlier changes are not streamed.
+//!
+//! A truncated partition is read in the same way, after a shape that has sinks empty it. Each attempt repeats that shape.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use connect_api::tables::{TableState, TableStatus};
 use connect_api::{Result, SourceRecord};
-use connect_capture::Failures;
+use connect_capture::{Failures, now_nanos};
 use connect_sql::{ErrorReason, SqlError};
 use tokio::time::Instant;
 use tokio_postgres::types::Type;
@@ -227,8 +229,19 @@ impl Backfill {
             }
         };
 
-        let mut copy = TableCopy::open(plan, Purpose::Partitions(work.parts), settings, processor, out)?;
+        let truncated = &processor.ledger().truncated_parts(&work.name) & &work.parts;
+        let mut copy = TableCopy::open(plan, Purpose::Partitions(work.parts.clone()), settings, processor, out)?;
+        if !truncated.is_empty() {
+            processor.emit_truncated_partitions(&copy.plan.scan.records, &truncated, now_nanos(), out)?;
+        }
+
         match snapshot {
+            // They are empty. A read could repeat the rows that are inserted from now on.
+            None if copy.plan.key.is_empty() => {
+                processor.update_copies(|state| state.read_parts.extend(&work.parts));
+                self.partitions.on_success(work.oid);
+                return Ok(());
+            }
             Some((reader, view)) => {
                 self.readers.add(CurrentCatalog::new(settings), Some(reader.into()));
                 copy.start_in_snapshot(&mut self.readers, view);
@@ -259,10 +272,12 @@ impl Backfill {
         let is_keyless = plan.key.is_empty();
 
         if work.is_published {
-            if !is_keyless {
+            if !is_keyless || plan.scan.filled_parts().is_empty() {
                 return Ok(Some((plan, None)));
             }
-            processor.ledger().abandon_parts(&work.name, &work.parts, !plan.scan.filled_parts().is_empty());
+
+            let may_have_rows = true;
+            processor.ledger().abandon_parts(&work.name, &work.parts, may_have_rows);
             return Ok(None);
         }
 

@@ -28,6 +28,8 @@ pub(super) struct Finding {
     pub cause: String,
     /// A SQL condition that is true if the copy differs. `None` if that is certain.
     pub condition: Option<String>,
+    /// The partition whose truncation is the cause.
+    pub truncated_part: Option<u32>,
 }
 
 /// The circumstances of a comparison.
@@ -60,6 +62,7 @@ pub(super) fn compare(memo: &mut Memo, samples: &Samples, new: &Shape, scope: &S
     (memo.first_row, memo.covered_commits) = (None, None);
     memo.filled_parts.retain(|oid| new.parts.contains_key(oid));
     memo.unread_parts.retain(|oid| new.parts.get(oid).is_some_and(|part| !part.is_unpublished));
+    memo.truncated_parts.retain(|oid| memo.unread_parts.contains(oid));
     if old.as_ref() != Some(new) {
         (memo.was_truncated, memo.snapshot_lsn) = (false, None);
         memo.former_columns.extend(memo.sent_columns.iter().filter(|name| !new.has_column(name)).cloned());
@@ -71,7 +74,7 @@ pub(super) fn compare(memo: &mut Memo, samples: &Samples, new: &Shape, scope: &S
 
 impl Comparison<'_> {
     fn add(&mut self, difference: Difference, cause: impl Into<String>, condition: Option<String>) {
-        self.findings.push(Finding { difference, cause: cause.into(), condition });
+        self.findings.push(Finding { difference, cause: cause.into(), condition, truncated_part: None });
     }
 
     fn check_new_table(&mut self, is_recreated: bool, scope: &Scope<'_>) {
@@ -179,8 +182,12 @@ impl Comparison<'_> {
                     part.name,
                     is_untouched(new)
                 );
-                let cause = format!("{} was truncated, and its rows got no delete events", part.name);
-                self.add(ExtraRows, cause, Some(format!("NOT {has_survivor}")));
+                self.findings.push(Finding {
+                    difference: ExtraRows,
+                    cause: format!("{} was truncated, and its rows got no delete events", part.name),
+                    condition: Some(format!("NOT {has_survivor}")),
+                    truncated_part: new.is_partitioned().then_some(*oid),
+                });
             }
         }
     }

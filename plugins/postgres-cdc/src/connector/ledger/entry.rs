@@ -35,6 +35,8 @@ pub(super) struct RepairOptions {
     /// Enables the marks that came with positions, so that connectors without them keep their health.
     pub has_positions: bool,
     pub states_shapes: bool,
+    /// Whether the source writes blocks, so that no sink is from version 0.5.0.
+    pub writes_blocks: bool,
 }
 
 pub(super) struct TableEntry {
@@ -155,9 +157,14 @@ impl TableEntry {
         let json = encode(&self.memo).or_else(|| {
             let lost_shape = self.memo.shape.as_ref().map(Shape::fingerprint).or(self.memo.lost_shape);
             let Memo { lifecycle, rules, layout, departures, .. } = self.memo.clone();
-            let unread_parts = self.memo.unread_parts.clone();
-            let partial_parts = self.memo.partial_parts.clone();
-            let rest = Memo { is_lost: true, has_rows: true, unread_parts, partial_parts, ..Memo::default() };
+            let rest = Memo {
+                is_lost: true,
+                has_rows: true,
+                unread_parts: self.memo.unread_parts.clone(),
+                truncated_parts: self.memo.truncated_parts.clone(),
+                partial_parts: self.memo.partial_parts.clone(),
+                ..Memo::default()
+            };
             let summary = Memo { lost_shape, lifecycle, rules, layout, departures, ..rest };
 
             encode(&summary).or_else(|| {

@@ -32,6 +32,9 @@ pub(super) struct Memo {
     /// The published partitions whose earlier rows have not been sent, or are not durable yet.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub unread_parts: BTreeSet<u32>,
+    /// The unread partitions that were truncated, and that sinks have to empty before they are read.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub truncated_parts: BTreeSet<u32>,
     /// The partitions that may have sent a change without its old row, until their replica identities are fixed.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub partial_parts: BTreeSet<u32>,

@@ -34,6 +34,17 @@ impl TableLedger {
         self.with_table(name, |table| table.memo.unread_parts.clone())
     }
 
+    pub fn truncated_parts(&self, name: &str) -> BTreeSet<u32> {
+        self.with_table(name, |table| table.memo.truncated_parts.clone())
+    }
+
+    /// Returns whether sinks know this partition, and empty it when a shape says so.
+    pub(super) fn can_empty_partition(&self, table: u32, part: u32) -> bool {
+        let is_stated = self.state.lock().partitions.of(table).iter().any(|it| it.id == u64::from(part));
+
+        is_stated && self.options.writes_blocks && self.options.is_automatic
+    }
+
     pub fn unpublished_parts(&self, name: &str) -> BTreeSet<u32> {
         self.with_table(name, |table| {
             let parts = table.memo.shape.iter().flat_map(|shape| &shape.parts);
@@ -68,16 +79,18 @@ impl TableLedger {
                 table.mark(MissingRows, "the earlier rows of a new partition may not have been sent");
             }
 
-            table.memo.unread_parts.retain(|oid| !parts.contains(oid));
-            table.save();
+            if !table.memo.truncated_parts.is_disjoint(parts) {
+                table.mark(ExtraRows, "a partition was truncated, and its rows got no delete events");
+            }
+
+            table.forget_unread_parts(parts);
         });
     }
 
     /// Forgets the partitions whose rows are durable.
     pub fn on_parts_read(&self, parts: &BTreeSet<u32>) {
         for table in self.state.lock().tables.values_mut().filter(|it| !it.memo.unread_parts.is_disjoint(parts)) {
-            table.memo.unread_parts.retain(|oid| !parts.contains(oid));
-            table.save();
+            table.forget_unread_parts(parts);
         }
     }
 
@@ -106,6 +119,20 @@ impl TableLedger {
 }
 
 impl TableEntry {
+    /// Has the partition emptied in sinks, and then read like a new one. The caller saves the memo.
+    pub fn on_truncated_part(&mut self, oid: u32) {
+        tracing::info!(table = self.name, partition = oid, "a partition was truncated; reading it again");
+
+        self.memo.unread_parts.insert(oid);
+        self.memo.truncated_parts.insert(oid);
+    }
+
+    fn forget_unread_parts(&mut self, parts: &BTreeSet<u32>) {
+        self.memo.unread_parts.retain(|oid| !parts.contains(oid));
+        self.memo.truncated_parts.retain(|oid| !parts.contains(oid));
+        self.save();
+    }
+
     /// Marks the table if a partition may have logged too little of the old row for a copy to find it.
     ///
     /// Only the first such change leads to an automatic copy. More copies would not help until the partitions are fixed.

@@ -110,6 +110,7 @@ impl StatedPartitions {
             difference: ExtraRows,
             cause: "a partition was detached or dropped, and other rows may be within its bounds".to_owned(),
             condition: conditions.filter(|all| !all.is_empty()).map(has_rows),
+            truncated_part: None,
         }
     }
 }

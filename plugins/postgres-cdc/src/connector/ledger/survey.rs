@@ -3,7 +3,7 @@
 //! A survey is applied only when the stream has reached the position at which it was taken. The ledger then knows
 //! exactly which rows were sent before a table was altered.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use connect_api::tables::Difference;
 use connect_sql::{ErrorReason, Result};
@@ -142,6 +142,15 @@ impl Survey {
                 continue;
             };
 
+            // A read that is not committed yet would count for the truncation too.
+            let can_read_again = |part: &u32| {
+                let is_being_read = memo.unread_parts.contains(part) || offset.copies.read_parts.contains(part);
+
+                !is_being_read && ledger.can_empty_partition(shape.oid, *part)
+            };
+            let truncated: BTreeSet<u32> =
+                findings.iter().filter_map(|it| it.truncated_part).filter(can_read_again).collect();
+
             ledger.with_table(name, |table| {
                 let is_same =
                     |old: &Shape| old.columns == shape.columns && old.generated_columns == shape.generated_columns;
@@ -154,7 +163,10 @@ impl Survey {
                     table.report_awaited_columns();
                 }
                 for finding in findings {
-                    table.mark(finding.difference, &finding.cause);
+                    match finding.truncated_part.filter(|part| truncated.contains(part)) {
+                        Some(part) => table.on_truncated_part(part),
+                        None => table.mark(finding.difference, &finding.cause),
+                    }
                 }
                 table.save();
             });
@@ -294,7 +306,7 @@ async fn confirm(session: &SqlSession, findings: Vec<Finding>) -> Result<Option<
                     if error.reason() == ErrorReason::Missing { "was altered again" } else { "was unreadable" };
                 let cause =
                     format!("{} (unconfirmed: the table {reason}, SQLSTATE {})", finding.cause, error.sqlstate());
-                confirmed.push(Finding { cause, ..finding });
+                confirmed.push(Finding { cause, truncated_part: None, ..finding });
             }
         }
     }

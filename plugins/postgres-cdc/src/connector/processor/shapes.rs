@@ -1,5 +1,7 @@
 //! Sends the shapes, renames and drops of tables between their rows. The ledger decides what they say.
 
+use std::collections::BTreeSet;
+
 use connect_api::{Result, SourceRecord};
 use connect_capture::FastMap;
 use connect_change_events::ShapeEvent;
@@ -84,6 +86,26 @@ impl ChangeProcessor {
         self.shapes.last.insert(records.relation().id, statement);
 
         self.ledger.on_definition(records);
+        self.emit_pending(out);
+        Ok(())
+    }
+
+    /// Emits the table's last shape again, with the partitions that sinks have to empty.
+    pub fn emit_truncated_partitions(
+        &mut self,
+        records: &TableRecordBuilder,
+        parts: &BTreeSet<u32>,
+        now: i64,
+        out: &mut Vec<SourceRecord>,
+    ) -> Result<()> {
+        let Some(mut statement) = self.shapes.last.get(&records.relation().id).cloned() else {
+            // The connector has stopped stating shapes since the truncation.
+            self.ledger.abandon_parts(records.name(), parts, false);
+            return Ok(());
+        };
+        statement.shape.truncated_partitions = parts.iter().copied().map(u64::from).collect();
+
+        self.append_shape_event(records, &statement.to_event(false), now)?;
         self.emit_pending(out);
         Ok(())
     }

@@ -14,6 +14,7 @@ const OTHER_PARTITIONS: &str = "the target had other partitions than the source"
 pub(super) type Kept<'t> = HashMap<u64, &'t ExistingPartition>;
 
 impl Planner<'_> {
+    /// Drops the partitions that the shape omits, and empties the truncated ones.
     pub(super) fn drop_partitions<'t>(&self, table: &'t ExistingTable, script: &mut Script) -> Kept<'t> {
         let removed = self.change.removed_partitions();
 
@@ -38,6 +39,14 @@ impl Planner<'_> {
 
         if unmatched.len() != removed {
             script.doubt(OTHER_PARTITIONS);
+        }
+
+        // Unlike `TRUNCATE`, this blocks no reader, and works if a foreign key refers to the table.
+        for id in &self.change.shape.truncated_partitions {
+            match kept.get(id) {
+                Some(partition) => script.push(format!("DELETE FROM ONLY {}", quote(&partition.name))),
+                None => script.doubt(OTHER_PARTITIONS),
+            }
         }
 
         let mut remaining: HashMap<u64, &QualifiedName> = kept.values().map(|it| (it.oid, &it.name)).collect();
