@@ -81,6 +81,7 @@ macro_rules! with_reader_cases {
 
 mod admin;
 mod shared;
+mod turns;
 
 use admin::*;
 

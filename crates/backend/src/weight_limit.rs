@@ -67,8 +67,8 @@ mod tests {
         for partition in 0..2 {
             let record = ProducerRecord { partition: Some(partition), ..ProducerRecord::keyed("t", "k", None) };
             assert_eq!(writer.send(&vec![record; RECORDS]).unwrap(), RECORDS);
+            writer.flush(TIMEOUT).await.unwrap();
         }
-        writer.flush(TIMEOUT).await.unwrap();
 
         let start = |partition| (TopicPartition::new("t", partition), StartOffset::At(0));
         let mut reader = backend.shared_reader(&ClientSettings::new(), Isolation::ReadUncommitted).unwrap();

@@ -8,6 +8,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use tokio::time::sleep;
 
 use super::failure::Failure;
@@ -19,6 +20,8 @@ use connect_backend::{BackendError, NewTopic, TopicAdmin};
 
 /// The delay before retrying a failed topic lookup or creation.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// Each creation mostly waits for the brokers to learn of its topic.
+const CONCURRENT_CREATIONS_MAX: usize = 32;
 
 /// Creates missing topics for a source task.
 pub struct TopicCreation(Option<Box<TopicCreator>>);
@@ -28,6 +31,17 @@ struct TopicCreator {
     settings_for: Box<dyn Fn(&str) -> NewTopic + Send + Sync>,
     /// Topics that are known to exist.
     known: HashSet<String>,
+}
+
+impl TopicCreator {
+    async fn create(&self, name: &str) -> Result<(), BackendError> {
+        let topic = (self.settings_for)(name);
+        self.admin.create_topic(&topic).await?;
+
+        let NewTopic { partitions, replication_factor, config, .. } = &topic;
+        tracing::info!(topic = name, partitions, replication_factor, ?config, "created a missing topic");
+        Ok(())
+    }
 }
 
 impl TopicCreation {
@@ -72,14 +86,11 @@ impl TopicCreation {
     async fn try_to_create(&mut self, topics: &[String]) -> Result<(), BackendError> {
         let Some(creator) = self.0.as_deref_mut() else { return Ok(()) };
         let found = creator.admin.find_topics(topics).await?;
-        for name in topics {
-            if found.contains_key(name) {
-                continue;
-            }
-            let topic = (creator.settings_for)(name);
-            creator.admin.create_topic(&topic).await?;
-            let NewTopic { partitions, replication_factor, config, .. } = &topic;
-            tracing::info!(topic = name, partitions, replication_factor, ?config, "created a missing topic");
+        let missing: Vec<&String> = topics.iter().filter(|name| !found.contains_key(*name)).collect();
+
+        for names in missing.chunks(CONCURRENT_CREATIONS_MAX) {
+            let results = join_all(names.iter().map(|name| creator.create(name))).await;
+            results.into_iter().collect::<Result<(), _>>()?;
         }
         creator.known.extend(topics.iter().cloned());
         Ok(())

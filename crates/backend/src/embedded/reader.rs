@@ -82,9 +82,9 @@ pub(super) struct EmbeddedReader {
     /// Index of the partition that the next read serves first.
     next_partition: usize,
     wake: Arc<Notify>,
-    /// A store read that was deferred because the last `read` had other records to deliver. It runs first in the next
-    /// `read`, so that partitions with new records cannot starve a partition with old ones.
-    deferred_read: Option<(usize, FillOutcome)>,
+    /// The store reads that were deferred because the last `read` had other records to deliver. They run first in the
+    /// next `read`, so that no partition's backlog can starve another partition.
+    deferred_reads: Vec<(usize, FillOutcome)>,
 }
 
 impl EmbeddedReader {
@@ -96,12 +96,12 @@ impl EmbeddedReader {
             index_by_partition: HashMap::new(),
             next_partition: 0,
             wake: Arc::new(Notify::new()),
-            deferred_read: None,
+            deferred_reads: Vec::new(),
         }
     }
 
     fn reindex(&mut self) {
-        self.deferred_read = None;
+        self.deferred_reads.clear();
         self.index_by_partition =
             self.assigned.iter().enumerate().map(|(index, entry)| (entry.partition.clone(), index)).collect();
     }
@@ -501,7 +501,7 @@ impl RecordReader for EmbeddedReader {
     }
 
     async fn seek(&mut self, offsets: &[(TopicPartition, i64)]) -> Result<()> {
-        self.deferred_read = None;
+        self.deferred_reads.clear();
         let view = self.engine.view();
         for (partition, offset) in offsets {
             let index = *self.index_by_partition.get(partition).ok_or_else(|| not_assigned_error(partition))?;
@@ -516,23 +516,24 @@ impl RecordReader for EmbeddedReader {
     async fn read(&mut self, batch: &mut ReadBatch, max_records: usize, max_wait: Duration) -> Result<()> {
         batch.clear();
         let deadline = Instant::now() + max_wait;
-        // Run the deferred store read before delivering anything, so that a cancelled read loses no records.
-        let mut store_reads: Vec<_> = self.deferred_read.take().into_iter().collect();
+        // Run the deferred store reads before delivering anything, so that a cancelled read loses no records.
+        let mut store_reads = std::mem::take(&mut self.deferred_reads);
         loop {
-            let (mut deferred, wanted_bytes) = (Vec::new(), read_ahead_bytes(batch, store_reads.len()));
+            let wanted_bytes = read_ahead_bytes(batch, store_reads.len());
+            let mut places = HashMap::new();
             for (index, outcome) in store_reads {
                 match self.may_read_from_store() {
                     true => self.read_from_store(index, outcome, wanted_bytes).await?,
-                    false => deferred.push((index, outcome)),
+                    false => _ = places.insert(index, places.len()),
                 }
             }
-            let mut new_store_reads = self.fill(batch, max_records)?;
-            // Deferred partitions go first.
-            new_store_reads.retain(|(index, _)| deferred.iter().all(|(other, _)| other != index));
-            store_reads = deferred;
-            store_reads.append(&mut new_store_reads);
+
+            // The partitions that did not fit in the read buffer go first.
+            store_reads = self.fill(batch, max_records)?;
+            store_reads.sort_by_key(|(index, _)| places.get(index).copied().unwrap_or(usize::MAX));
+
             if !batch.records.is_empty() || !batch.ends.is_empty() {
-                self.deferred_read = store_reads.into_iter().next();
+                self.deferred_reads = store_reads;
                 return Ok(());
             }
             if store_reads.is_empty() || !self.may_read_from_store() {

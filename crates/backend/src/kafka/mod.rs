@@ -58,6 +58,7 @@ mod shared;
 mod shared_fetch;
 mod topic_lookups;
 mod transactional;
+mod turns;
 mod writer;
 
 use std::any::Any;

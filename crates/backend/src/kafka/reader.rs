@@ -2,7 +2,7 @@
 //! reading task. A reader uses either a consumer of its own ("dedicated") or consumers from a shared pool. "Packed"
 //! records are copied into one contiguous block, for a caller that only forwards them to another process.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +18,7 @@ use super::message_source::MessageSource;
 use super::native::{Message, MessageKind, OffsetSpec};
 use super::offset_fetcher::OffsetFetcher;
 use super::pool::ConsumerPool;
+use super::turns::Turns;
 use crate::{
     BackendError, BlockAllocator, ClientSettings, PackedRecords, PartitionLeader, ReadBatch, RecordReader, Result,
     StartOffset,
@@ -28,6 +29,8 @@ const MAX_MESSAGES: usize = 10_000;
 /// librdkafka's special offsets for the start and end of a log.
 const BEGINNING: i64 = -2;
 const END: i64 = -1;
+/// How long a read waits for the other partitions before it resumes the deferred ones.
+const DEFERRAL_IDLE_MAX: Duration = Duration::from_millis(100);
 
 /// The state of one partition of a reader.
 #[derive(Debug, Clone, Copy)]
@@ -99,6 +102,8 @@ pub(super) struct KafkaReader {
     pending_errors: PendingErrors,
     /// Decides whether a pooled reader should move to a dedicated consumer.
     catch_up: CatchUpDetector,
+    /// Used only for batches with a limit on their weight, which a database copy has.
+    turns: Turns,
     /// The allocator for packed records, or `None` if packing is disabled.
     blocks: Option<Arc<dyn BlockAllocator>>,
     /// Whether the errors of single partitions stay in [`ReadBatch::errors`].
@@ -128,6 +133,7 @@ impl KafkaReader {
             assigned: HashMap::new(),
             pending_errors: PendingErrors::default(),
             catch_up: CatchUpDetector::new(Instant::now()),
+            turns: Turns::new(Instant::now()),
             blocks: None,
             has_partition_errors: false,
         }
@@ -145,7 +151,47 @@ impl KafkaReader {
             if let Some(assigned) = self.assigned.get_mut(partition) {
                 assigned.paused = paused;
             }
+            self.turns.deferred.remove(partition);
         }
+    }
+
+    /// Starts the next turn if one is due.
+    fn take_turns(&mut self) -> Result<()> {
+        let now = Instant::now();
+        if !self.turns.is_over(now) {
+            return Ok(());
+        }
+
+        let backlogs = if self.turns.is_contended() { self.backlogs() } else { Vec::new() };
+        let deferred = self.turns.next(&backlogs, now);
+        self.defer(deferred)
+    }
+
+    /// Returns the numbers of unread records, except for the partitions that the caller has paused.
+    fn backlogs(&self) -> Vec<(TopicPartition, i64)> {
+        let backlog = |(partition, assigned): (&TopicPartition, &AssignedPartition)| {
+            let is_wanted = !assigned.failed && (!assigned.paused || self.turns.deferred.contains(partition));
+            let position = assigned.position.filter(|_| is_wanted)?;
+            let count = self.known_end(partition)? - position;
+
+            (count > 0).then(|| (partition.clone(), count))
+        };
+        self.assigned.iter().filter_map(backlog).collect()
+    }
+
+    /// Pauses these partitions, and resumes those that were deferred before.
+    fn defer(&mut self, deferred: HashSet<TopicPartition>) -> Result<()> {
+        let to_resume: Vec<_> = self.turns.deferred.difference(&deferred).cloned().collect();
+        let to_pause: Vec<_> = deferred.difference(&self.turns.deferred).cloned().collect();
+
+        if !to_resume.is_empty() {
+            self.resume(&to_resume)?;
+        }
+        if !to_pause.is_empty() {
+            self.pause(&to_pause)?;
+        }
+        self.turns.deferred = deferred;
+        Ok(())
     }
 
     /// Resumes the paused partitions that match `filter` and returns them. librdkafka keeps a pause after the
@@ -416,6 +462,7 @@ impl RecordReader for KafkaReader {
         self.resume_matching(|_| true)?;
         self.message_source.assign(&to_native_offsets(partitions))?;
         self.pending_errors = PendingErrors::default();
+        self.turns = Turns::new(Instant::now());
         self.assigned = partitions
             .iter()
             .map(|(partition, start)| (partition.clone(), AssignedPartition::starting_at(*start)))
@@ -440,6 +487,7 @@ impl RecordReader for KafkaReader {
         self.message_source.remove(partitions)?;
         for partition in partitions {
             self.assigned.remove(partition);
+            self.turns.deferred.remove(partition);
         }
         Ok(())
     }
@@ -494,15 +542,29 @@ impl RecordReader for KafkaReader {
                 }
             }
         }
-        if paused.is_empty() { Ok(()) } else { self.pause(&paused) }
+        if paused.is_empty() { Ok(()) } else { self.message_source.pause(&paused) }
     }
 
     async fn read(&mut self, batch: &mut ReadBatch, max_records: usize, max_wait: Duration) -> Result<()> {
         let deadline = Instant::now() + max_wait;
+        let takes_turns = batch.limit.is_some();
+        if takes_turns {
+            self.take_turns()?;
+        }
+
         while !self.try_read(batch, max_records)? {
-            if tokio::time::timeout_at(deadline, self.wake.notified()).await.is_err() {
-                return Ok(());
+            let resumes_at = (!self.turns.deferred.is_empty()).then(|| Instant::now() + DEFERRAL_IDLE_MAX);
+            let resumes_at = resumes_at.filter(|at| *at < deadline);
+
+            match tokio::time::timeout_at(resumes_at.unwrap_or(deadline), self.wake.notified()).await {
+                Ok(()) => {}
+                Err(_) if resumes_at.is_some() => self.defer(HashSet::new())?,
+                Err(_) => return Ok(()),
             }
+        }
+
+        if takes_turns {
+            self.turns.record_read(batch);
         }
         Ok(())
     }
