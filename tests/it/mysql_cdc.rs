@@ -4,6 +4,8 @@
 #[cfg(feature = "slow-tests")]
 mod alterations;
 #[cfg(feature = "slow-tests")]
+mod cascades;
+#[cfg(feature = "slow-tests")]
 mod dates;
 #[cfg(feature = "slow-tests")]
 mod debezium;

@@ -1,11 +1,16 @@
 //! Writes and reads the headers of definition events.
 
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use connect_api::{ByteString, Header, Record, SchemaAndValue, Value, schema};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 const COPY_BEGIN: &str = "__copy_begin";
 const COPY_END: &str = "__copy_end";
 const KEY_COLUMNS: &str = "__key_columns";
 const GENERATED_COLUMNS: &str = "__generated_columns";
+const VERSION_PREFIX: &str = "v1_";
 
 /// A definition event before or after a repeated copy of its table. Every row that exists at the end has an event
 /// between the two. Both have the ID of the attempt.
@@ -73,4 +78,19 @@ pub(crate) fn list_header(key: &'static str, names: &[impl AsRef<str>]) -> Heade
 
 pub(crate) fn text_header(key: &'static str, text: &str) -> Header {
     Header { key: ByteString::from_static(key), value: SchemaAndValue::new(schema::STRING.clone(), text) }
+}
+
+/// Encodes JSON as Base64, because the default header converter would parse plain JSON, and damage its strings.
+pub(crate) fn encoded_header(key: &'static str, value: &impl Serialize) -> Header {
+    let json = serde_json::to_vec(value).expect("all map keys are strings");
+
+    text_header(key, &format!("{VERSION_PREFIX}{}", URL_SAFE_NO_PAD.encode(json)))
+}
+
+/// Reverses [`encoded_header`]. Returns `None` if the header is damaged, or has a later version.
+pub(crate) fn read_encoded_header<T: DeserializeOwned>(header: &Header) -> Option<T> {
+    let encoded = header.value.value.as_str()?.strip_prefix(VERSION_PREFIX)?;
+    let json = URL_SAFE_NO_PAD.decode(encoded).ok()?;
+
+    serde_json::from_slice(&json).ok()
 }

@@ -3,12 +3,13 @@
 //! * [`ChangeEvent`] reads the envelope: the operation, the table, and the row before and after the change.
 //! * [`FieldType`] says what a field holds, and converts its values to plain ones without losing precision.
 //! * [`Placeholder`] recognizes an omitted value: a large one that an update did not change, and does not repeat.
-//! * [`CopyMarker`], [`InvalidDate`], [`ShapeEvent`] and [`Stamp`] are our additions. Sources write them with this crate
-//!   too.
+//! * [`CascadeEvent`], [`CopyMarker`], [`InvalidDate`], [`ShapeEvent`] and [`Stamp`] are our additions. Sources write
+//!   them with this crate too.
 //! * [`block`] has many rows in one record, for the topics of `connect-node copy`.
 //! * [`Entry`] is an ordinary record or a row of a block, so that a sink has one write path for both.
 
 pub mod block;
+mod cascade;
 mod definition;
 mod entry;
 mod event;
@@ -26,6 +27,7 @@ mod temporal;
 #[cfg(test)]
 mod tests;
 
+pub use cascade::{CascadeCause, CascadeEvent};
 pub use definition::{CopyMarker, generated_columns, generated_columns_header, key_columns, key_columns_header};
 pub use entry::{DecodedRecord, Entry, expand_blocks};
 pub use event::{ChangeEvent, Fields, KeyChange, Operation, SourceTable, is_change_record, is_own_table};

@@ -2,16 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use connect_api::Record;
 use serde::{Deserialize, Serialize};
 
-use crate::definition::text_header;
+use crate::definition::{encoded_header, read_encoded_header, text_header};
 
 const HEADER: &str = "__shape";
 const LARGE_SNAPSHOT_HEADER: &str = "__large_snapshot";
-const VERSION_PREFIX: &str = "v1_";
 
 /// The subject of a definition event that is not a marker.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,17 +35,11 @@ impl ShapeEvent {
     pub fn of(record: &Record) -> Result<Option<ShapeEvent>, &'static str> {
         let Some(header) = record.headers.iter().find(|header| &*header.key == HEADER) else { return Ok(None) };
 
-        let encoded = header.value.value.as_str().and_then(|text| text.strip_prefix(VERSION_PREFIX));
-        let json = encoded.and_then(|text| URL_SAFE_NO_PAD.decode(text).ok());
-
-        json.and_then(|json| serde_json::from_slice(&json).ok()).ok_or("the header __shape is unreadable")
+        read_encoded_header(header).ok_or("the header __shape is unreadable")
     }
 
     pub fn attach(&self, definition: &mut Record) {
-        let json = serde_json::to_vec(self).expect("all map keys are strings");
-
-        // The default header converter would parse plain JSON, and damage its strings.
-        definition.headers.push(text_header(HEADER, &format!("{VERSION_PREFIX}{}", URL_SAFE_NO_PAD.encode(json))));
+        definition.headers.push(encoded_header(HEADER, self));
     }
 }
 

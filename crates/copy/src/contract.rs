@@ -98,6 +98,11 @@ pub trait CopySource: CopyConnector {
         None
     }
 
+    /// Returns its [preset](CopyConnector::preset) in a copy to this target.
+    fn preset_for(&self, _target: &dyn CopyTarget) -> Option<Preset> {
+        self.preset()
+    }
+
     /// Adds the settings that differ between copies of one database, and lists what the connector will create.
     fn plan(&self, _copy: &NewCopy<'_>, _source: &mut PlannedConnector) {}
 
@@ -197,6 +202,11 @@ pub trait CopyTarget: CopyConnector {
 
     /// Returns whether the sink cannot run without positions, as a replay of its dead letters would have to.
     fn requires_positions(&self) -> bool {
+        false
+    }
+
+    /// Returns whether the sink can find the rows of a [cascade event](connect_change_events::CascadeEvent).
+    fn finds_children(&self) -> bool {
         false
     }
 

@@ -16,6 +16,7 @@
 //! what they lose shows as a difference.
 
 pub mod backfill;
+pub mod cascades;
 mod chain;
 mod column_rule;
 mod contract;

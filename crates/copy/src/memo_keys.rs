@@ -49,6 +49,9 @@ pub const UNCHECKED_SUFFIX: &str = ":unchecked";
 /// Follows the key of a position, and precedes `HASH:PAGE`. The memos have the columns of the partition's tables.
 pub const SHAPES_INFIX: &str = ":shapes:";
 
+/// Precedes a random ID. The memo has the keys of rows that a cascade may have changed, until they have been sent again.
+pub const REPAIR_PREFIX: &str = "__repair:";
+
 /// Precedes a table's name. The memo has its latest backfill, in a JDBC sink without positions.
 pub const BACKFILL_PREFIX: &str = "__copy:";
 /// Precedes a table's name. The memo has the generated columns that it lacks in a SQL database.
@@ -64,8 +67,9 @@ pub const ICEBERG_POSITION_PREFIX: &str = "__iceberg:position:";
 pub const ICEBERG_GENERATED_PREFIX: &str = "__iceberg:generated:";
 
 /// Memos outlive their connector, so a sink may find those of another kind of sink that had the same name.
-const SINK_PREFIXES: [&str; 6] = [
+const SINK_PREFIXES: [&str; 7] = [
     WANTED_COPY_PREFIX,
+    REPAIR_PREFIX,
     POSITION_PREFIX,
     BACKFILL_PREFIX,
     GENERATED_COLUMNS_PREFIX,
@@ -121,6 +125,7 @@ mod tests {
             ("__position:crm.crm.log:0:earlier", format!("{position}{EARLIER_ROWS_SUFFIX}")),
             ("__position:crm.crm.log:0:unchecked", format!("{position}{UNCHECKED_SUFFIX}")),
             ("__position:crm.crm.log:0:shapes:00000000000000ff:0", format!("{position}{SHAPES_INFIX}{:016x}:0", 255)),
+            ("__repair:00000000000000ff", format!("{REPAIR_PREFIX}{:016x}", 255)),
             ("__copy:log", format!("{BACKFILL_PREFIX}log")),
             ("__generated_columns:log", format!("{GENERATED_COLUMNS_PREFIX}log")),
             ("__promotion_note:log:id:int", format!("{PROMOTION_NOTE_PREFIX}log:id:int")),

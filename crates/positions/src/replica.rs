@@ -3,6 +3,7 @@
 //! After any failure, the task forgets the partition's progress and pauses it, so its records wait in the topic and the
 //! other tables continue. It later reads the stored position, and seeks to it.
 
+mod cascades;
 mod check;
 mod earlier_rows;
 mod handover;

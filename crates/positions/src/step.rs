@@ -9,7 +9,9 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use connect_api::tables::Difference;
-use connect_change_events::{ChangeEvent, CopyMarker, Entry, Operation, ShapeEvent, is_own_table, key_columns};
+use connect_change_events::{
+    CascadeEvent, ChangeEvent, CopyMarker, Entry, Operation, ShapeEvent, is_own_table, key_columns,
+};
 use twox_hash::XxHash3_64;
 
 pub(crate) use self::shapes::Handover;
@@ -154,6 +156,13 @@ impl Planner<'_> {
             return false;
         }
 
+        // The rows of a cascade are looked up before its step, so all earlier changes must be committed.
+        let is_cascade =
+            event.is_some_and(|it| it.change.operation == Operation::Define) && CascadeEvent::is_in(record);
+        if is_cascade && index > 0 && !CascadeEvent::is_in(&step.work.records[index - 1]) {
+            return false;
+        }
+
         step.is_alone = is_alone;
         let follows_gap = span.start > step.progress.next();
         advance(&mut step.progress, record, &span);
@@ -225,6 +234,7 @@ impl Planner<'_> {
         let progress = &mut step.progress;
         match event.change.operation {
             Operation::Define if event.record.stamp().is_some_and(|stamp| stamp.is_announcement()) => {}
+            Operation::Define if CascadeEvent::is_in(event.record) => {}
             Operation::Define => match ShapeEvent::of(event.record) {
                 Ok(Some(subject)) => {
                     progress.state.tables[event.table].forget_later_shape(stamp);

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use connect_api::tables::{Difference, TableState, TableStatus};
 use connect_api::{ConnectError, TopicPartition, async_trait};
-use connect_change_events::{Entry, SourceTable};
+use connect_change_events::{CascadeEvent, Entry, SourceTable};
+use connect_copy::Key;
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
 
@@ -97,7 +98,7 @@ pub enum FailureKind {
     BadRecord,
     /// The repeated copy cannot continue. If its work table was lost, another one would succeed.
     Recopy { is_lost: bool },
-    /// The table cannot take its new shape and keep its rows equal.
+    /// The table cannot take its new shape and keep its rows equal, or the rows of a cascade cannot be found.
     NeedsCopy,
     /// An update or a delete has found no row in a [checked](Work::checked) table.
     MissingRow,
@@ -203,6 +204,19 @@ pub trait Store: Send {
         _indexes: &[usize],
     ) -> Result<bool, Failure> {
         Ok(false)
+    }
+
+    /// Returns the keys of at most `limit` rows that refer to the parents of a cascade. The record names the key columns.
+    /// The store may first become [busy](Store::is_busy) for the stored row with this ID.
+    async fn find_children(
+        &mut self,
+        _row_id: &str,
+        _table: &TargetName,
+        _record: &Entry<'_>,
+        _cascade: &CascadeEvent,
+        _limit: usize,
+    ) -> Result<Vec<Key>, Failure> {
+        Err(Failure::new(FailureKind::NeedsCopy, ConnectError::data("this kind of target cannot search for them")))
     }
 
     /// Returns whether one transaction can do the work of several partitions.

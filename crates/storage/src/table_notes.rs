@@ -138,10 +138,13 @@ pub struct NoteWriter {
     queued: Mutex<BTreeMap<NoteKey, Option<Note>>>,
     /// The keys that the task has written. An open transaction may hide their latest values from reads. The lock also
     /// keeps flushes in order.
-    written: tokio::sync::Mutex<BTreeSet<NoteKey>>,
+    written: tokio::sync::Mutex<WrittenKeys>,
     finished: Mutex<FinishedRequests>,
     has_read_requests: AtomicBool,
 }
+
+/// Each key says whether its last write has removed a note that reads had shown. It is forgotten once they no longer do.
+type WrittenKeys = BTreeMap<NoteKey, bool>;
 
 /// The IDs of the copy requests that a task has finished.
 #[derive(Default)]
@@ -219,11 +222,7 @@ impl NoteWriter {
         Ok(())
     }
 
-    async fn write_notes(
-        &self,
-        offsets: &ConnectorOffsets,
-        written: &mut BTreeSet<NoteKey>,
-    ) -> Result<(), OffsetError> {
+    async fn write_notes(&self, offsets: &ConnectorOffsets, written: &mut WrittenKeys) -> Result<(), OffsetError> {
         let changes = self.queued.lock().clone();
         if changes.is_empty() {
             return Ok(());
@@ -260,12 +259,14 @@ struct WritePlan {
 impl WritePlan {
     /// Omits the changes that have no effect, of which a task may make several for each table at every start. Adds the
     /// keys of the others to `written`.
-    fn new(changes: &BTreeMap<NoteKey, Option<Note>>, stored: &Notes, written: &mut BTreeSet<NoteKey>) -> Self {
+    fn new(changes: &BTreeMap<NoteKey, Option<Note>>, stored: &Notes, written: &mut WrittenKeys) -> Self {
         let mut plan = WritePlan::default();
+        written.retain(|key, is_removed| !*is_removed || stored.contains_key(key));
 
         for (key, note) in changes {
             let old = stored.get(key);
-            let is_stored = !written.contains(key) && old.map(|old| &old.text) == note.as_ref().map(|new| &new.text);
+            let is_stored =
+                !written.contains_key(key) && old.map(|old| &old.text) == note.as_ref().map(|new| &new.text);
 
             let entries = match (&key.difference, note) {
                 // A user may be dismissing the stored mark.
@@ -276,8 +277,8 @@ impl WritePlan {
             };
 
             let note = note.as_ref().map(|new| Note { time_ms: old.unwrap_or(new).time_ms, ..new.clone() });
+            written.insert(key.clone(), old.is_some() && note.is_none());
             entries.push(encode(key, note));
-            written.insert(key.clone());
         }
 
         plan
@@ -393,10 +394,25 @@ mod tests {
         let stored = Notes::from([(key(None), note("columns", 1))]);
         let changes = BTreeMap::from([(key(None), Some(note("columns", 2))), (key(Some("extra_rows")), None)]);
 
-        for (mut written, count) in [(BTreeSet::new(), 0), (changes.keys().cloned().collect(), 1)] {
+        for (mut written, count) in
+            [(WrittenKeys::new(), 0), (changes.keys().map(|key| (key.clone(), false)).collect(), 1)]
+        {
             let plan = WritePlan::new(&changes, &stored, &mut written);
 
             assert_eq!([plan.memos.len(), plan.removed_marks.len()], [count; 2]);
+        }
+    }
+
+    #[test]
+    fn removed_key_is_forgotten_once_reads_no_longer_show_it() {
+        let stored = Notes::from([(key(None), note("columns", 1))]);
+        let mut written = WrittenKeys::new();
+        WritePlan::new(&BTreeMap::from([(key(None), None)]), &stored, &mut written);
+
+        for (stored, count) in [(stored, 1), (Notes::new(), 0)] {
+            WritePlan::new(&BTreeMap::new(), &stored, &mut written);
+
+            assert_eq!(written.len(), count);
         }
     }
 

@@ -110,6 +110,10 @@ impl CopyTarget for JdbcTarget {
         server::endpoint(database, |url, endpoint| configure(url, source, endpoint))
     }
 
+    fn finds_children(&self) -> bool {
+        true
+    }
+
     fn own_tables(&self, config: &Props) -> Option<String> {
         let name = match config.get(URL).and_then(|url| Product::of_url(url)) {
             Some(Product::Postgres) => format!("{OWN_SCHEMA}.{TABLE_NAME} (or {TABLE_NAME} in the default schema)"),

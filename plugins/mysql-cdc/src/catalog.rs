@@ -17,7 +17,7 @@ use crate::session::{Flavor, Session};
 use crate::settings::TableFilter;
 use crate::table::{TableDefinition, TableName};
 
-pub(crate) use cascades::Ancestor;
+pub(crate) use cascades::{Ancestor, CascadingKey};
 pub(crate) use columns::parse_type;
 pub(crate) use computed::ComputedColumns;
 pub(crate) use description::Description;
@@ -36,6 +36,7 @@ pub(crate) struct CatalogTable {
     /// The name and the expression of each generated column.
     pub generated: Vec<(String, String)>,
     pub computed: ComputedColumns,
+    pub foreign_keys: Vec<CascadingKey>,
     pub ancestors: Vec<Ancestor>,
     /// Why `ancestors` may be incomplete.
     pub warning: Option<String>,
@@ -52,6 +53,7 @@ impl CatalogTable {
             estimated_rows: description.as_ref().map_or(0, |it| it.estimated_rows),
             generated: generated.map(|it| (it.name.clone(), it.expression.clone())).collect(),
             computed: description.as_ref().map(|it| ComputedColumns::of(&it.columns)).unwrap_or_default(),
+            foreign_keys: description.as_ref().map(cascades::cascading_keys).unwrap_or_default(),
             ancestors: Vec::new(),
             warning: None,
         }

@@ -8,14 +8,16 @@ use connect_copy::settings::{
 };
 use connect_copy::table_list::{literal, literal_name};
 use connect_copy::{
-    CheckOutcome, CopyConnector, CopySource, Endpoint, NewCopy, OpenSource, PlannedConnector, ReplicationDatabase,
-    UrlForm, check, server,
+    CheckOutcome, CopyConnector, CopySource, CopyTarget, Endpoint, NewCopy, OpenSource, PlannedConnector,
+    ReplicationDatabase, UrlForm, check, server,
 };
 use connect_database_url::{Client, DatabaseUrl, DriverOptions, Product};
 
 use crate::connector::PLUGIN;
 use crate::moving::open_mover;
-use crate::settings::{DATABASE_INCLUDE_LIST, LOGIN, MARK_INVALID_DATES, SNAPSHOT_MODE, unsupported_settings};
+use crate::settings::{
+    CASCADE_EVENTS, DATABASE_INCLUDE_LIST, LOGIN, MARK_INVALID_DATES, SNAPSHOT_MODE, unsupported_settings,
+};
 use crate::verification::verification_source;
 
 const PRODUCTS: [Product; 2] = [Product::MySql, Product::MariaDb];
@@ -84,6 +86,12 @@ impl CopyConnector for MySqlSource {
 impl CopySource for MySqlSource {
     fn endpoint(&self, database: &ReplicationDatabase) -> Result<Endpoint, String> {
         server::endpoint(database, configure)
+    }
+
+    fn preset_for(&self, target: &dyn CopyTarget) -> Option<Preset> {
+        let preset = self.preset()?;
+
+        Some(if target.finds_children() { preset.with_defaults(&[(CASCADE_EVENTS, "true")]) } else { preset })
     }
 
     fn plan(&self, copy: &NewCopy<'_>, source: &mut PlannedConnector) {

@@ -1,5 +1,6 @@
 //! Connects to the server, decides where reading continues, and retries after errors.
 
+mod cascades;
 mod changes;
 mod checkpoints;
 mod copies;

@@ -7,7 +7,7 @@ mod stored_lifecycle;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -18,7 +18,7 @@ use connect_copy::backfill::{Pacer, PausePolicy};
 use parking_lot::Mutex;
 
 pub(crate) use self::entry::{Attempt, Entry};
-use crate::catalog::Ancestor;
+use crate::catalog::{Ancestor, CascadingKey};
 use crate::settings::{Settings, SnapshotMode};
 use crate::table::TableName;
 
@@ -45,6 +45,8 @@ struct Policy {
     /// Whether all consumers give a new column the default that its definition event has.
     states_initial_values: bool,
     cascade_rows_max: u64,
+    /// Whether it sends cascade events, and repairs the rows that a sink then asks for.
+    sends_cascades: bool,
     /// Whether the log may omit cascades. Otherwise, a foreign key that was unknown for a while has done no harm.
     hides_cascades: AtomicBool,
     pacer: Mutex<Pacer>,
@@ -68,6 +70,20 @@ pub(crate) struct Ledger {
     entries: BTreeMap<TableName, Entry>,
     /// The captured tables that a change of each table may cascade to.
     descendants: HashMap<TableName, Vec<(TableName, Ancestor)>>,
+    /// The [foreign keys](Entry::foreign_keys) that refer to each table.
+    children: HashMap<TableName, Vec<Child>>,
+    /// The tables to which every cascade can be followed through `children`.
+    traced: HashSet<TableName>,
+}
+
+/// One foreign key of a captured table.
+#[derive(Clone)]
+pub(crate) struct Child {
+    pub table: TableName,
+    pub key: Arc<CascadingKey>,
+    /// Whether a foreign key on one of its columns deletes rows. A row that is found may then have been deleted even if
+    /// it exists, because it may have been inserted again.
+    pub may_be_deleted: bool,
 }
 
 impl Ledger {
@@ -78,15 +94,19 @@ impl Ledger {
         topic: impl Fn(&TableName) -> String,
     ) -> Ledger {
         let reads_existing_rows = !matches!(settings.snapshot_mode, SnapshotMode::NoData);
+        let copies_automatically = settings.copies_automatically && reads_existing_rows;
+        let sends_all_rows = settings.has_copy_markers && !settings.skipped.has_row_change();
+
         let policy = Arc::new(Policy {
             reporter,
             reads_existing_rows,
-            copies_automatically: settings.copies_automatically && reads_existing_rows,
+            copies_automatically,
             sends_markers: settings.has_copy_markers,
             sends_shapes: settings.provides_shapes,
             allows_new_formats: settings.provides_positions,
             states_initial_values: settings.writes_blocks && settings.provides_shapes,
             cascade_rows_max: settings.cascade_rows_max,
+            sends_cascades: settings.sends_cascades && copies_automatically && sends_all_rows,
             hides_cascades: AtomicBool::new(false),
             pacer: Mutex::new(Pacer::new(PAUSE_POLICY)),
             needs_flush: AtomicBool::new(true),
@@ -102,7 +122,8 @@ impl Ledger {
             entries.insert(memo.name.clone(), Entry::restore(memo, topic, policy.clone()));
         }
 
-        let mut ledger = Ledger { policy, entries, descendants: HashMap::new() };
+        let mut ledger =
+            Ledger { policy, entries, descendants: HashMap::new(), children: HashMap::new(), traced: HashSet::new() };
         ledger.index_descendants();
         ledger
     }
@@ -184,6 +205,38 @@ impl Ledger {
 
     /// Handles a change of a table for each descendant that it `reaches`. Returns whether there was one.
     pub fn cascade(&mut self, name: &TableName, reaches: impl Fn(&Ancestor) -> bool) -> bool {
+        self.visit_descendants(name, reaches, |entry, _| entry.on_cascade())
+    }
+
+    /// Like [`Ledger::cascade`], for changed rows that the caller passes on to the table's [children](Ledger::children).
+    pub fn cascade_rows(&mut self, name: &TableName, reaches: impl Fn(&Ancestor) -> bool) -> bool {
+        self.visit_descendants(name, reaches, |entry, is_traced| {
+            entry.expect_cascade_events();
+            if !is_traced {
+                entry.on_cascade();
+            }
+        })
+    }
+
+    /// Takes a table whose backfill is complete, as of the stream's position. A row that it has removed, or never sent,
+    /// is found by no cascade event, and so leads to no event for its own children.
+    pub fn on_backfill_sent(&mut self, name: &TableName) {
+        if self.entries.get(name).is_some_and(Entry::may_have_lost_rows) {
+            self.visit_descendants(name, |ancestor| ancestor.on_delete, |entry, _| entry.request_check());
+        }
+    }
+
+    pub fn children(&self, name: &TableName) -> Vec<Child> {
+        self.children.get(name).cloned().unwrap_or_default()
+    }
+
+    /// `visit` also learns whether the descendant is traced.
+    fn visit_descendants(
+        &mut self,
+        name: &TableName,
+        reaches: impl Fn(&Ancestor) -> bool,
+        visit: impl Fn(&mut Entry, bool),
+    ) -> bool {
         if !self.hides_cascades() {
             return false;
         }
@@ -192,20 +245,37 @@ impl Ledger {
 
         for (descendant, _) in self.descendants.get(name).into_iter().flatten().filter(|(_, it)| reaches(it)) {
             if let Some(entry) = self.entries.get_mut(descendant).filter(|entry| !entry.is_gone()) {
-                entry.on_cascade();
+                visit(entry, self.traced.contains(descendant));
                 has_cascade = true;
             }
         }
         has_cascade
     }
 
-    /// Must be called after the ancestors of an entry have changed.
+    /// Must be called after the ancestors or the foreign keys of an entry have changed.
     pub fn index_descendants(&mut self) {
         self.descendants.clear();
+        self.children.clear();
+        self.traced.clear();
+
+        let has_known_keys = |name: &TableName| self.entries.get(name).is_some_and(|it| it.foreign_keys().is_some());
 
         for (name, entry) in &self.entries {
             for ancestor in entry.ancestors() {
                 self.descendants.entry(ancestor.table.clone()).or_default().push((name.clone(), ancestor.clone()));
+            }
+
+            let Some(keys) = entry.foreign_keys() else { continue };
+            if entry.ancestors().iter().all(|ancestor| has_known_keys(&ancestor.table)) {
+                self.traced.insert(name.clone());
+            }
+
+            for key in keys {
+                let overlaps = |other: &CascadingKey| other.columns.iter().any(|column| key.columns.contains(column));
+                let may_be_deleted = keys.iter().any(|other| other.actions.deletes_on_delete && overlaps(other));
+
+                let child = Child { table: name.clone(), key: Arc::new(key.clone()), may_be_deleted };
+                self.children.entry(key.parent.clone()).or_default().push(child);
             }
         }
     }

@@ -33,6 +33,7 @@ pub(crate) const BIGINT_UNSIGNED_MODE: &str = "bigint.unsigned.handling.mode";
 pub(crate) const TINYINT_MODE: &str = "tinyint.handling.mode";
 pub(crate) const MARK_INVALID_DATES: &str = connect_copy::settings::MARK_INVALID_DATES;
 pub(crate) const CASCADE_COPY_MAX_ROWS: &str = "cascade.copy.max.rows";
+pub(crate) const CASCADE_EVENTS: &str = "cascade.events";
 
 /// The settings that fix a failed login.
 pub(crate) const LOGIN: LoginSettings = LoginSettings {
@@ -77,6 +78,8 @@ pub(crate) struct Settings {
     pub skipped: SkippedOperations,
     pub max_batch_size: usize,
     pub cascade_rows_max: u64,
+    /// Whether a cascade becomes an event for the sink to repair, if possible. Otherwise it marks whole tables.
+    pub sends_cascades: bool,
     pub checks_health: bool,
     pub records: Arc<RecordSettings>,
 }
@@ -130,6 +133,8 @@ impl Settings {
         let provides_definitions = config.bool(PROVIDE_TABLE_DEFINITIONS);
         let is_filtered = may_drop_records(props);
 
+        let writes_blocks = writes_blocks(config, props, &[])?;
+
         Ok(Settings {
             server,
             server_id: server_id.unwrap_or_else(|| fastrand::u32(RANDOM_SERVER_IDS)),
@@ -140,13 +145,14 @@ impl Settings {
             provides_definitions,
             provides_positions: provides_positions(config)?,
             provides_shapes: provides_shapes(config, &[])?,
-            writes_blocks: writes_blocks(config, props, &[])?,
+            writes_blocks,
             is_filtered,
             has_copy_markers: provides_definitions && !is_filtered && !skipped.has_delete(),
             skipped,
             max_batch_size: config.int(MAX_BATCH_SIZE).unsigned_abs() as usize,
             checks_health: config.bool(HEALTH_CHECKS_ENABLED),
             cascade_rows_max: config.long(CASCADE_COPY_MAX_ROWS).unsigned_abs(),
+            sends_cascades: config.bool(CASCADE_EVENTS) && writes_blocks,
             records: Arc::new(RecordSettings::read(config, props)?),
         })
     }

@@ -44,6 +44,13 @@ pub(crate) struct TableDefinition {
     pub key: Vec<usize>,
 }
 
+impl TableDefinition {
+    /// Finds a column as a foreign key names it.
+    pub fn position(&self, name: &str) -> Option<usize> {
+        self.columns.iter().position(|column| column.name.eq_ignore_ascii_case(name))
+    }
+}
+
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Column {
     pub name: String,

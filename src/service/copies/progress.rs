@@ -8,6 +8,7 @@ mod checker;
 mod checkpoints;
 mod forwarding;
 mod publishing;
+mod repairs;
 mod restored_store;
 mod sink;
 mod sink_requests;
@@ -33,6 +34,7 @@ use tracing::Instrument;
 
 use self::checker::{Checker, RoundPermits, WantingSources};
 pub(in crate::service) use self::publishing::{PublishBackoff, PublishQuery};
+pub(in crate::service::copies) use self::repairs::open_repairs;
 use self::sink::SinkFollower;
 use self::source::SourceFollower;
 use self::store::TaskKey;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use connect_api::TableState;
+use connect_copy::cascades::follows_cascade;
 use connect_health::checks::list;
 use connect_health::tables::{Marks, RequestTimes, to_copy};
 use connect_history::Action;
@@ -164,8 +165,16 @@ impl CopyContext {
         panics::catch(|| make().is_ok_and(|connector| connector.accepts_copy_requests())).unwrap_or(false)
     }
 
+    /// Returns the unfinished requests as far as this worker has read them, except for the repairs after cascades.
+    pub(super) fn cached_copy_requests(&self, name: &str) -> Vec<StoredRequest> {
+        let mut requests = copy_requests::cached(&*self.stores.offsets, name);
+
+        requests.retain(|stored| !follows_cascade(&stored.request));
+        requests
+    }
+
     pub(in crate::service) fn copy_request_times(&self, name: &str) -> RequestTimes {
-        let stored = copy_requests::cached(&*self.stores.offsets, name);
+        let stored = self.cached_copy_requests(name);
 
         stored.into_iter().map(|stored| (stored.request.table, stored.time_ms)).collect()
     }

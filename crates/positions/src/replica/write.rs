@@ -7,6 +7,7 @@ use connect_api::{ConnectError, TopicPartition};
 use connect_change_events::{CopyMarker, Entry, Operation};
 use tokio::time::Instant;
 
+use super::cascades::leading_cascades;
 use super::{Groups, OPEN, Replica, unordered_block};
 use crate::claim::{Claim, SourceDatabase};
 use crate::progress::Found;
@@ -82,6 +83,7 @@ impl<S: Store> Replica<S> {
     async fn write_together(&mut self, pending: &mut [Pending<'_>]) -> Result<(), Failure> {
         let may_join = |name: &TopicPartition| !self.partitions[name].is_waiting() && !self.has_unmatched_rows(name);
         let mut members: Vec<_> = pending.iter_mut().filter(|one| may_join(one.name)).collect();
+        members.retain(|one| leading_cascades(one.records) == 0);
 
         let mut attempts = 0..ATTEMPTS_MAX;
         while members.len() > 1 && attempts.next().is_some() {
@@ -135,6 +137,11 @@ impl<S: Store> Replica<S> {
 
             if let Some(CopyMarker::End(_)) = records.first().and_then(|record| CopyMarker::of(record)) {
                 self.check_one(name).await?;
+            }
+
+            let cascades = &records[..leading_cascades(records)];
+            if !cascades.is_empty() {
+                Box::pin(self.request_repairs(name, cascades)).await?;
             }
 
             let mut step = self.plan(name, records, treatment);

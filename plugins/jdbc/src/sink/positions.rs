@@ -1,7 +1,9 @@
 //! Implements the [`Store`] of a sink that keeps its positions in the target.
 
 mod alter;
+mod children;
 mod earlier_rows;
+mod indexes;
 mod late_key;
 mod recopy;
 mod warnings;
@@ -10,13 +12,17 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use connect_api::tables::{Difference, TableState, TableStatus};
 use connect_api::{Props, TopicPartition, async_trait};
-use connect_change_events::{Entry, Operation, SourceTable};
+use connect_change_events::{CascadeEvent, Entry, Operation, SourceTable};
+use connect_copy::Key;
 use connect_positions::{AlteredRows, Facts, Failure, FailureKind, Marker, Row, Store, TargetName, Work};
 use connect_sql::position_table::PositionTable;
 use connect_sql::write::{MISSING_ROW, Prelude, missing_row_error};
 use connect_sql::{Database, ErrorReason, SqlError, TableName};
 
+use self::children::search_failure;
 use self::earlier_rows::match_failure;
+use self::indexes::ForeignKeyIndexes;
+pub(super) use self::indexes::INDEX_PREFIX;
 use self::late_key::KeyBuilds;
 use self::recopy::{CopiedRows, recopy_failure};
 use self::warnings::TargetWarnings;
@@ -43,6 +49,7 @@ pub(super) struct SqlStore {
     /// The transactions that run in the background, by the ID of their row.
     sweeps: HashMap<String, Sweep>,
     key_builds: KeyBuilds,
+    indexes: ForeignKeyIndexes,
     with_row_security: BTreeSet<String>,
     warnings: TargetWarnings,
 }
@@ -80,6 +87,7 @@ impl SqlStore {
             tokens: HashMap::new(),
             sweeps: HashMap::new(),
             key_builds: KeyBuilds::default(),
+            indexes: ForeignKeyIndexes::default(),
             with_row_security: BTreeSet::new(),
             warnings: TargetWarnings::new(settings),
         }
@@ -367,12 +375,23 @@ impl Store for SqlStore {
         self.delete_keys(&table_name(work_table), records, indexes).await.map_err(match_failure)
     }
 
+    async fn find_children(
+        &mut self,
+        row_id: &str,
+        table: &TargetName,
+        record: &Entry<'_>,
+        cascade: &CascadeEvent,
+        limit: usize,
+    ) -> Result<Vec<Key>, Failure> {
+        self.select_children(row_id, &table_name(table), record, cascade, limit).await.map_err(search_failure)
+    }
+
     fn has_written(&self, topic: &str) -> bool {
         self.written_topics.contains(topic)
     }
 
     fn is_busy(&self, id: &str) -> bool {
-        self.sweeps.get(id).is_some_and(Sweep::is_running)
+        self.sweeps.get(id).is_some_and(Sweep::is_running) || self.indexes.is_building(id)
     }
 
     fn take_marks(&mut self) -> Vec<(String, Difference)> {

@@ -17,7 +17,7 @@ use connect_api::sink::Offsets;
 use connect_api::tables::{Difference, TableState};
 use connect_api::{ConnectError, SinkRecord, SinkTaskContext, TopicPartition};
 use connect_change_events::{
-    ChangeEvent, CopyMarker, Entry, Operation, ShapeEvent, Stamp, expand_blocks, is_own_table,
+    CascadeEvent, ChangeEvent, CopyMarker, Entry, Operation, ShapeEvent, Stamp, expand_blocks, is_own_table,
 };
 use connect_positions::{retry_delay, supersede, unordered_block};
 use connect_sql::failure::waiting_status;
@@ -437,6 +437,11 @@ impl Replication {
                 self.claim(record, &event).map_err(stop)?;
             }
 
+            if event.operation == Operation::Define && CascadeEvent::is_in(record) {
+                self.on_cascade(record);
+                continue;
+            }
+
             if event.operation == Operation::Define
                 && let Ok(Some(subject)) = ShapeEvent::of(record)
                 && let Some(table) = self.targets.table_of_event(record)
@@ -456,6 +461,14 @@ impl Replication {
             }
         }
         Ok(())
+    }
+
+    fn on_cascade(&mut self, record: &SinkRecord) {
+        let message = "a foreign key may have deleted or changed its rows, which only a sink with positions can repair. \
+                       Set positions.enable=true, or cascade.events=false for the source, and copy the table again";
+
+        let table = self.table_name(record);
+        self.writer.reports.mark(&table, Difference::ExtraRows, message.to_owned());
     }
 
     fn claim(&mut self, record: &SinkRecord, event: &ChangeEvent<'_>) -> Result<()> {

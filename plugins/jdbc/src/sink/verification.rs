@@ -23,7 +23,7 @@ use super::layout::ColumnField;
 use super::settings::{DELETE_STALE_ROWS, SinkSettings};
 use super::tables::find_column;
 use super::targets::{SinkTarget, TargetCache, read_event};
-use column::ComparedColumn;
+pub(super) use column::ComparedColumn;
 use scan::{Query, Scanner};
 
 /// The field with which `ExtractNewRecordState` marks a deleted row, instead of deleting it.

@@ -6,6 +6,7 @@ use connect_sql::Result;
 use connect_sql::binlog_check::constraint_actions;
 use serde::{Deserialize, Serialize};
 
+use super::description::Description;
 use crate::table::{TableName, quote};
 
 /// A table whose changes may change another table, or its own other rows, without events.
@@ -26,12 +27,44 @@ pub(super) struct ForeignKey {
     pub actions: Actions,
 }
 
+/// A foreign key that changes the rows of its table. This is a stored format, so a new field needs a default.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct CascadingKey {
+    pub parent: TableName,
+    /// The case of these names may differ from the definitions'.
+    pub columns: Vec<String>,
+    pub parent_columns: Vec<String>,
+    pub actions: Actions,
+    /// Whether each child has exactly the values of its parent, so that any target can find it.
+    pub is_exact: bool,
+}
+
+/// Returns the foreign keys of a table in an order that does not depend on their names.
+pub(super) fn cascading_keys(table: &Description) -> Vec<CascadingKey> {
+    let is_exact = |name: &String| {
+        table.columns.iter().any(|column| column.name.eq_ignore_ascii_case(name) && column.is_compared_exactly())
+    };
+    let cascading_key = |key: &ForeignKey| CascadingKey {
+        parent: key.parent.clone(),
+        columns: key.columns.clone(),
+        parent_columns: key.parent_columns.clone(),
+        actions: key.actions,
+        is_exact: key.columns.iter().all(is_exact),
+    };
+
+    let mut keys: Vec<CascadingKey> = table.foreign_keys.iter().map(cascading_key).collect();
+    keys.sort();
+    keys
+}
+
 /// What a change of a parent does to its children.
-#[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub(super) struct Actions {
-    deletes_on_delete: bool,
-    updates_on_delete: bool,
-    updates_on_update: bool,
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Actions {
+    pub deletes_on_delete: bool,
+    pub updates_on_delete: bool,
+    pub updates_on_update: bool,
 }
 
 impl Actions {

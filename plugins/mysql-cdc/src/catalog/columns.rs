@@ -36,6 +36,19 @@ impl CatalogColumn {
         Ok(Column { name: name.clone(), column_type, is_nullable: self.is_nullable })
     }
 
+    /// Returns whether the server considers two values equal only if their events are.
+    pub(super) fn is_compared_exactly(&self) -> bool {
+        use ColumnType::{Binary, Char, Integer, Uuid, VarBinary, VarChar};
+
+        match self.column_type() {
+            Some(Integer { .. } | Binary { .. } | VarBinary { .. } | Uuid) => true,
+            Some(Char { .. }) => self.collation.ends_with("_bin"),
+            // Other binary collations ignore the spaces at the end, which only this type keeps.
+            Some(VarChar { .. }) => self.collation.ends_with("_0900_bin") || self.collation.ends_with("_nopad_bin"),
+            _ => false,
+        }
+    }
+
     fn column_type(&self) -> Option<ColumnType> {
         parse_type(&self.sql_type, Charset::from_name(&self.charset))
     }

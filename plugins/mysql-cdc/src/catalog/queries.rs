@@ -196,8 +196,9 @@ impl<'a> Catalog<'a> {
             "REFERENCED_TABLE_NAME",
             "REFERENCED_COLUMN_NAME",
         ];
+        let clauses = "AND REFERENCED_TABLE_NAME IS NOT NULL ORDER BY ORDINAL_POSITION";
 
-        self.read_view("KEY_COLUMN_USAGE", columns, "AND REFERENCED_TABLE_NAME IS NOT NULL", tables, |table, row| {
+        self.read_view("KEY_COLUMN_USAGE", columns, clauses, tables, |table, row| {
             let [name, column, database, parent, parent_column] = row;
             let key = find_or_add(&mut table.foreign_keys, |key: &ForeignKey| key.name == name);
 

@@ -208,15 +208,19 @@ impl Run<'_> {
             self.emitter.ledger.expect_hidden_cascades();
         }
 
-        if mapping.has_descendants && may_hide_cascades {
-            transaction.has_cascade |=
-                self.emitter.ledger.cascade(&mapping.name, |ancestor| match (&event.kind, &decoded) {
-                    (RowsKind::Delete, _) => ancestor.on_delete,
-                    (_, Some(Ok(definition))) => {
-                        ancestor.on_update.iter().any(|it| may_change(it, definition, &changes))
-                    }
-                    _ => !ancestor.on_update.is_empty(),
-                });
+        if mapping.has_descendants {
+            let is_delete = event.kind == RowsKind::Delete;
+            let definition = decoded.as_ref().and_then(|decoded| decoded.as_ref().ok().copied());
+
+            if may_hide_cascades {
+                let has_cascade = self.on_parent_rows(&mapping.name, is_delete, definition.zip(Some(&changes[..])));
+                self.changes.transaction.has_cascade |= has_cascade;
+            }
+
+            // A new row may replace one that a cascade has deleted. The sink must find that first, for its children.
+            if !is_delete {
+                self.push_cascades(Some(&mapping.name));
+            }
         }
 
         match (&mapping.version, &decoded) {
@@ -251,20 +255,6 @@ impl Run<'_> {
             self.emitter.push_change(version, change, self.stream.origin(), Some(position));
         }
     }
-}
-
-/// Returns false if all updates are known to keep the value of this column.
-fn may_change(column: &str, definition: &TableDefinition, changes: &[Change]) -> bool {
-    let Some(index) = definition.columns.iter().position(|it| it.name.eq_ignore_ascii_case(column)) else {
-        return true;
-    };
-
-    changes.iter().any(|change| match change {
-        Change::Update { before, after } => {
-            !before.has_same_value(after, index) || before.lossy_columns.contains(&index)
-        }
-        _ => false,
-    })
 }
 
 pub(super) fn system_time(micros: i64) -> SystemTime {

@@ -10,6 +10,7 @@ use connect_api::{Backlog, Condition};
 use tokio::time::Instant;
 
 use super::Result;
+use super::cascades::UnsentEvent;
 use super::changes::system_time;
 use super::run::Run;
 use crate::ledger::{Attempt, Entry};
@@ -33,6 +34,8 @@ struct Checkpoint {
     /// A time before the position was read.
     time: SystemTime,
     progress: Vec<Progress>,
+    /// The events that follow the earlier repairs.
+    cascades: Vec<UnsentEvent>,
 }
 
 pub(super) struct Checkpoints {
@@ -63,6 +66,11 @@ impl Checkpoints {
         Instant::now() >= self.next_tick
     }
 
+    /// Returns a time before the commit of each transaction that is yet to be read.
+    pub fn reached(&self) -> Option<SystemTime> {
+        self.reached
+    }
+
     pub fn position(&self) -> Option<&FilePosition> {
         self.pending.as_ref().map(|checkpoint| &checkpoint.position)
     }
@@ -89,7 +97,8 @@ impl Run<'_> {
             self.take_survey_if_due().await?;
 
             let position = log::end(&mut self.session).await?;
-            self.checkpoints.pending = Some(Checkpoint { position, time, progress: self.sent_progress() });
+            let cascades = std::mem::take(&mut self.cascades.after_repairs);
+            self.checkpoints.pending = Some(Checkpoint { position, time, progress: self.sent_progress(), cascades });
         }
 
         if Instant::now() >= self.checkpoints.next_retention_check {
@@ -145,15 +154,26 @@ impl Run<'_> {
     }
 
     pub(super) async fn complete_checkpoint(&mut self) -> Result<()> {
-        let Some(Checkpoint { time, mut progress, .. }) = self.checkpoints.pending.take() else { return Ok(()) };
+        let Some(checkpoint) = self.checkpoints.pending.take() else { return Ok(()) };
+        let Checkpoint { time, mut progress, cascades, .. } = checkpoint;
+
         self.checkpoints.reached = Some(time);
+        self.cascades.add(cascades);
+
+        for sent in &progress {
+            if let Progress::Copy(name, attempt) = sent
+                && attempt.is_complete()
+            {
+                self.emitter.ledger.on_backfill_sent(name);
+            }
+        }
 
         self.apply_survey(&mut progress)?;
         self.accept_requests().await?;
         self.report_tables();
 
         let has_work = self.surveys.is_requested()
-            || self.copies.has_repairs()
+            || self.copies.has_requested_repairs()
             || self.emitter.ledger.entries().any(Entry::awaits_rows);
 
         self.context.health.end_outage();

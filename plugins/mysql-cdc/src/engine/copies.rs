@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use connect_copy::backfill::{RepairQueue, is_requested};
+use connect_copy::cascades::cause_of_request;
 use connect_sql::{ErrorReason, SqlError};
 use tokio::time::Instant;
 
@@ -32,8 +33,9 @@ pub(super) struct Copies {
 }
 
 impl Copies {
-    pub fn has_repairs(&self) -> bool {
-        !self.repairs.is_empty()
+    /// The repairs after cascades do not count, because there may always be some. The sink's tracker waits for them.
+    pub fn has_requested_repairs(&self) -> bool {
+        self.repairs.iter().any(|repair| cause_of_request(&repair.id).is_none())
     }
 
     pub fn sent_repairs(&self) -> impl Iterator<Item = String> {
@@ -171,6 +173,9 @@ impl Run<'_> {
         match changes {
             Ok(changes) => {
                 repair.keys.truncate(start);
+                let cause = cause_of_request(&repair.id);
+
+                self.on_repaired_rows(definition, cause, &changes);
                 self.emitter.entry(&definition.name).on_success();
                 self.send_rows(version, changes).await
             }

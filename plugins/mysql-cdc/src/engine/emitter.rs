@@ -6,20 +6,50 @@ use std::sync::Arc;
 use connect_api::tables::TableReporter;
 use connect_api::{Record, Result, Value};
 use connect_capture::{BlockBuilder, OversizedEvents, RunTracker};
-use connect_change_events::{CopyMarker, PartialTables, Phase, Position, ShapeEvent};
+use connect_change_events::{CascadeEvent, CopyMarker, PartialTables, Phase, Position, ShapeEvent};
 
 use crate::ledger::{Attempt, Entry, Ledger};
 use crate::log::Origin;
 use crate::records::{RecordFactory, TableRecords};
 use crate::session::Flavor;
 use crate::settings::{Settings, SnapshotMode, is_shadow_table};
-use crate::table::{Change, TableDefinition, TableName};
+use crate::table::{Change, ColumnType, TableDefinition, TableName};
 
 /// One definition of a table, with the builder of its records.
 pub(super) struct Version {
     pub definition: TableDefinition,
     pub label: String,
     records: TableRecords,
+}
+
+impl Version {
+    /// Returns the types and the fields of a foreign key's columns. Returns `None` unless a sink can search its target by
+    /// them, and read keys there that a repair can look up.
+    pub fn searched_fields(&self, columns: &[String]) -> Option<(Vec<ColumnType>, Vec<String>)> {
+        use ColumnType::{Binary, Char, Date, DateTime, Enum, Integer, Timestamp, Uuid, VarBinary, VarChar};
+
+        let TableDefinition { columns: all, key, .. } = &self.definition;
+        let plain_field = |index: usize| self.records.columns().iter().find(|it| it.index == index && !it.is_changed);
+
+        let is_readable = |index: &usize| {
+            let column_type = &all[*index].column_type;
+            let is_string = matches!(column_type, Char { .. } | VarChar { .. } | Binary { .. } | VarBinary { .. });
+            let is_other =
+                matches!(column_type, Integer { .. } | Enum { .. } | Uuid | Date | DateTime { .. } | Timestamp { .. });
+
+            (is_string || is_other) && plain_field(*index).is_some()
+        };
+        if key.is_empty() || !key.iter().all(is_readable) {
+            return None;
+        }
+
+        let searched = |name: &String| {
+            let index = self.definition.position(name)?;
+
+            Some((all[index].column_type.clone(), plain_field(index)?.field.clone()))
+        };
+        columns.iter().map(searched).collect()
+    }
 }
 
 pub(super) struct Emitter {
@@ -86,8 +116,13 @@ impl Emitter {
         self.version(&version.definition.name).is_some_and(|current| Arc::ptr_eq(current, version))
     }
 
+    /// Returns a version that may be older or newer than the stream.
+    pub fn last_version(&self, name: &TableName) -> Option<&Arc<Version>> {
+        self.last_versions.get(name)
+    }
+
     pub fn last_definition(&self, name: &TableName) -> Option<&TableDefinition> {
-        self.last_versions.get(name).map(|version| &version.definition)
+        self.last_version(name).map(|version| &version.definition)
     }
 
     pub fn outdate(&mut self, name: &TableName) {
@@ -245,6 +280,12 @@ impl Emitter {
         }
 
         self.stamp(start, version, position);
+    }
+
+    pub fn push_cascade(&mut self, version: &Version, event: &CascadeEvent, origin: &Origin) -> Result<()> {
+        self.announce(version, origin)?;
+
+        self.push_definition(version, origin, |record| event.attach(record))
     }
 
     /// Moves the open blocks to `records`.

@@ -7,6 +7,7 @@ use connect_change_events::Phase;
 use futures_util::FutureExt;
 use tokio::time::{sleep, timeout, timeout_at};
 
+use super::cascades::Cascades;
 use super::changes::Changes;
 use super::checkpoints::{Checkpoints, RETENTION_INTERVAL};
 use super::copies::Copies;
@@ -31,6 +32,7 @@ pub(super) struct Run<'a> {
     /// Its position in the log is only updated for a batch.
     pub offset: Offset,
     pub batch_bytes: usize,
+    pub cascades: Cascades,
     pub changes: Changes,
     pub checkpoints: Checkpoints,
     pub copies: Copies,
@@ -52,6 +54,7 @@ impl<'a> Run<'a> {
             stream,
             offset,
             batch_bytes: 0,
+            cascades: Cascades::default(),
             changes: Changes::default(),
             checkpoints: Checkpoints::new(),
             copies: Copies::default(),
@@ -111,13 +114,13 @@ impl<'a> Run<'a> {
 
         // A checkpoint stays pending while the stream has a backlog.
         let has_backlog = self.checkpoints.position().is_some();
-        if let Some(deadline) = self.emitter.blocks.linger_deadline(has_backlog)
+        if let Some(deadline) = self.emitter.blocks.linger_deadline(has_backlog).max(self.cascades.linger_deadline())
             && let Ok(event) = timeout_at(deadline, self.stream.next()).await
         {
             return Ok(Some(event?));
         }
 
-        if !self.emitter.records.is_empty() || self.emitter.blocks.has_open_blocks() {
+        if !self.emitter.records.is_empty() || self.emitter.blocks.has_open_blocks() || !self.cascades.is_empty() {
             self.send_batch(None).await?;
         }
         Ok(timeout(IDLE_TIMEOUT, self.stream.next()).await.ok().transpose()?)
@@ -134,9 +137,13 @@ impl<'a> Run<'a> {
         self.emitter.records.len() >= self.context.settings.max_batch_size
             || self.batch_bytes >= BATCH_BYTES_MAX
             || self.emitter.blocks.is_batch_full()
+            || self.cascades.is_batch_full()
     }
 
     pub async fn send_batch(&mut self, read_through: Option<(SystemTime, Duration)>) -> Result<()> {
+        // The batch's offset passes their causes.
+        self.push_cascades(None);
+
         while let Err(error) = self.emitter.ledger.flush().await {
             if !error.is_retriable() {
                 return Err(error.into());

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::Policy;
 use super::layout::Layout;
-use crate::catalog::{Ancestor, ComputedColumns};
+use crate::catalog::{Ancestor, CascadingKey, ComputedColumns};
 use crate::reader::KeyCursor;
 use crate::records::SentField;
 use crate::statement::ColumnChanges;
@@ -36,6 +36,12 @@ pub(super) struct Memo {
     id: u64,
     layout: Layout,
     ancestors: Vec<Ancestor>,
+    /// `None` until a survey has found them for a source that sends cascade events.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    foreign_keys: Option<Vec<CascadingKey>>,
+    /// Whether a cascade has ever been left to the sink, which may be yet to repair it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    has_cascade_events: bool,
     estimated_rows: u64,
     /// Whether its first copy has yet to begin.
     is_new: bool,
@@ -71,6 +77,7 @@ impl Memo {
 
         // Without these parts, a restart only copies the table again.
         shorter.ancestors.clear();
+        shorter.foreign_keys = None;
         shorter.layout = Layout::default();
         shorter.lifecycle.require();
         serialize(&shorter)
@@ -89,6 +96,10 @@ pub(crate) struct Attempt {
 }
 
 impl Attempt {
+    pub fn is_complete(&self) -> bool {
+        self.is_complete
+    }
+
     fn coverage(&self) -> Coverage {
         Coverage { has_all_rows: true, has_markers: self.has_markers }
     }
@@ -169,6 +180,17 @@ impl Entry {
 
     pub fn ancestors(&self) -> &[Ancestor] {
         &self.memo.ancestors
+    }
+
+    /// Returns `None` unless the cascades into this table may become events.
+    pub fn foreign_keys(&self) -> Option<&[CascadingKey]> {
+        self.memo.foreign_keys.as_deref().filter(|_| self.policy.sends_cascades)
+    }
+
+    /// Returns whether a cascade that was left to the sink may have deleted some of its rows.
+    pub fn may_have_lost_rows(&self) -> bool {
+        self.memo.has_cascade_events
+            && self.foreign_keys().unwrap_or_default().iter().any(|it| it.actions.deletes_on_delete)
     }
 
     /// Orders the tables that are ready. Small ones precede a long copy, and recurring ones take turns.
@@ -283,9 +305,36 @@ impl Entry {
 
         if self.memo.lifecycle.is_required() || (is_small && self.policy.sends_markers) {
             self.doubt(ExtraRows, CASCADE);
-        } else if !std::mem::replace(&mut self.memo.needs_check, true) {
+        } else {
+            self.request_check();
+        }
+    }
+
+    /// Has the table verified and repaired, whatever its size.
+    pub fn request_check(&mut self) {
+        if !std::mem::replace(&mut self.memo.needs_check, true) {
             self.store();
         }
+    }
+
+    /// Notes that a cascade may be left to the sink.
+    pub fn expect_cascade_events(&mut self) {
+        if self.foreign_keys().is_some() && !std::mem::replace(&mut self.memo.has_cascade_events, true) {
+            self.store();
+        }
+    }
+
+    /// Takes what a survey has found.
+    pub fn on_foreign_keys(&mut self, keys: Vec<CascadingKey>) {
+        let keys = self.policy.sends_cascades.then_some(keys);
+        if keys == self.memo.foreign_keys {
+            return;
+        }
+
+        // An unfinished repair of its parents would no longer lead to the right rows.
+        self.memo.needs_check |= self.memo.has_cascade_events && self.memo.foreign_keys.is_some();
+        self.memo.foreign_keys = keys;
+        self.store();
     }
 
     /// Asks the worker to repair the cascades since the last call.
@@ -408,6 +457,7 @@ impl Entry {
         }
 
         self.memo.ancestors.clear();
+        self.memo.foreign_keys = None;
         self.memo.needs_check = false;
         self.memo.lifecycle.forget_marks();
         self.remove_marks(DIFFERENCES);

@@ -1,4 +1,5 @@
 mod alterations;
+mod cascades;
 
 use std::time::Duration;
 

@@ -8,9 +8,9 @@ use connect_sql::health::HEALTH_CHECKS_ENABLED;
 
 use super::unsupported::unsupported_keys;
 use super::{
-    BIGINT_UNSIGNED_MODE, CASCADE_COPY_MAX_ROWS, DATABASE_EXCLUDE_LIST, DATABASE_HOSTNAME, DATABASE_INCLUDE_LIST,
-    DATABASE_PORT, DATABASE_SERVER_ID, DATABASE_SSL_MODE, DATABASE_USER, MARK_INVALID_DATES, MESSAGE_KEY_COLUMNS,
-    SKIP_MESSAGES_WITHOUT_CHANGE, SNAPSHOT_MODE, SnapshotMode, TINYINT_MODE,
+    BIGINT_UNSIGNED_MODE, CASCADE_COPY_MAX_ROWS, CASCADE_EVENTS, DATABASE_EXCLUDE_LIST, DATABASE_HOSTNAME,
+    DATABASE_INCLUDE_LIST, DATABASE_PORT, DATABASE_SERVER_ID, DATABASE_SSL_MODE, DATABASE_USER, MARK_INVALID_DATES,
+    MESSAGE_KEY_COLUMNS, SKIP_MESSAGES_WITHOUT_CHANGE, SNAPSHOT_MODE, SnapshotMode, TINYINT_MODE,
 };
 use crate::records::{BigintMode, TinyintMode};
 
@@ -107,6 +107,14 @@ fn snapshot() -> Vec<ConfigKey> {
         )
         .default_value(100_000)
         .validator(Validator::at_least(0)),
+        key(
+            CASCADE_EVENTS,
+            Type::Boolean,
+            Low,
+            "Whether a cascade sends the keys of its parents, so that only their children are repaired. It only \
+             applies with record.format=blocks, and needs the JDBC sink with positions.",
+        )
+        .default_value(false),
     ]
 }
 

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use connect_rest_model::{CopyAge, CopyState};
 use connect_storage::config_records::TargetState;
-use connect_storage::copy_requests;
 use connect_storage::status_records::UnitState;
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
@@ -95,7 +94,7 @@ impl CopyContext {
     }
 
     pub(super) fn has_copy_requests(&self, source: &str) -> bool {
-        !copy_requests::cached(&*self.stores.offsets, source).is_empty()
+        !self.cached_copy_requests(source).is_empty()
     }
 
     pub(super) fn runs_all_tasks(&self, connector: &str) -> bool {

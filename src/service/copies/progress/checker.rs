@@ -172,7 +172,7 @@ impl Checker {
     }
 }
 
-fn may_repair(context: &CopyContext, source: &str) -> bool {
+pub(super) fn may_repair(context: &CopyContext, source: &str) -> bool {
     matches!(context.copy_role(source), Some(CopyRole::Source { copies_automatically: true, .. }))
 }
 

@@ -133,6 +133,13 @@ impl Checkpoints {
         Ok(existing)
     }
 
+    /// Notes that the pending checkpoints may not cover the changes after this time.
+    pub(super) fn limit_to(&mut self, time_ms: i64) {
+        for checkpoint in &mut self.pending {
+            checkpoint.through_ms = checkpoint.through_ms.min(time_ms);
+        }
+    }
+
     /// Marks the first checkpoint that covers this time for publishing. Returns whether that has changed anything.
     pub(super) fn expedite(&mut self, time_ms: i64) -> bool {
         expedite(&mut self.pending, time_ms)

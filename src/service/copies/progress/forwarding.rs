@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use anyhow::Result;
 use connect_api::TableState;
 use connect_health::checks::list;
-use connect_storage::copy_requests::{self, StoredRequest};
+use connect_storage::copy_requests::StoredRequest;
 use connect_storage::table_notes;
 use tokio::sync::watch;
 
@@ -130,7 +130,7 @@ impl Forwarder {
         }
 
         // A request ends only after its table has become pending, so the requests are read first.
-        let requests = copy_requests::cached(&*context.stores.offsets, &self.task.key.0);
+        let requests = context.cached_copy_requests(&self.task.key.0);
         let mut requested: BTreeSet<_> = requests.into_iter().map(|stored| stored.request.table).collect();
         let earlier_count = requested.len();
 

@@ -9,6 +9,7 @@ use connect_rest_model::CopyState;
 use tokio::time::Instant;
 
 use super::checkpoints::Checkpoints;
+use super::repairs::Repairs;
 use super::store::{self, TaskKey};
 use super::task_progress::{DELAY_MAX_MS, TaskProgress};
 use super::wishes::{self, DeletedTopics};
@@ -31,6 +32,7 @@ pub(super) struct SinkFollower {
     /// Opened again after an error.
     checkpoints: Option<Checkpoints>,
     deleted_topics: DeletedTopics,
+    repairs: Repairs,
     /// The latest record.
     stored: Option<TaskProgress>,
     /// The sources' progress that is yet to get a checkpoint, and when it was first seen.
@@ -49,6 +51,7 @@ impl SinkFollower {
             task,
             checkpoints: None,
             deleted_topics: DeletedTopics::default(),
+            repairs: Repairs::default(),
             stored: None,
             announced: None,
             awaited_ms: None,
@@ -83,6 +86,12 @@ impl SinkFollower {
             }
         }
 
+        // The repaired rows may follow the ends that a pending checkpoint has noted.
+        if let Some(since_ms) = self.repairs.read(context, &self.task, checkpoints) {
+            checkpoints.limit_to(since_ms);
+        }
+        self.repairs.advance(context, &self.task, &sources).await?;
+
         let sent_ms = sent.iter().map(|source| source.through_ms).min().flatten();
         if matches!(progress.obstacle, None | Some(CopyState::Behind)) {
             self.add_checkpoint(context, checkpoints, sent_ms, progress.through_ms).await?;
@@ -93,7 +102,7 @@ impl SinkFollower {
         }
 
         let oldest_ms = checkpoints.pending.first().map(|oldest| oldest.noted_ms);
-        let oldest_ms = oldest_ms.into_iter().chain(self.unpublished_since_ms()).min();
+        let oldest_ms = oldest_ms.into_iter().chain(self.unpublished_since_ms()).chain(self.repairs.oldest_ms()).min();
         progress.late_since_ms = oldest_ms.filter(|noted_ms| wall_clock_ms() - noted_ms > DELAY_MAX_MS);
 
         if self.stored.as_ref() != Some(&progress) {
@@ -173,6 +182,9 @@ impl SinkFollower {
         let is_copying = wishes.requested_ms.is_some() && sent_ms <= wishes.requested_ms;
         let waiting = tables.has_state(|state| state == TableState::Waiting).then_some(CopyState::Waiting);
         let obstacle = waiting.or(wishes.obstacle).or(is_copying.then_some(CopyState::Copying));
+
+        let complete_ms = self.repairs.read(context, &self.task, checkpoints).unwrap_or(i64::MAX);
+        let passed = passed.map(|(through_ms, delay)| (through_ms.min(complete_ms), delay));
 
         let passed = passed.filter(|(through_ms, _)| Some(*through_ms) > wishes.requested_ms);
         update_progress(progress, passed, obstacle);

@@ -166,7 +166,7 @@ impl<'a> Planner<'a> {
         }
 
         if self.request.private_topics {
-            private_topics::apply_preset(self.source, &mut source.config);
+            private_topics::apply_preset(self.source, self.source.preset_for(self.target), &mut source.config);
         } else if self.request.managed {
             set(&mut source.config, &[MANAGED_LINGER]);
         }
@@ -196,7 +196,7 @@ impl<'a> Planner<'a> {
         set(&mut sink.config, &[(TOPICS_REGEX, &format!(r"{name}\..+"))]);
         sink.config.extend(self.chosen.sink.clone());
         if self.request.private_topics {
-            private_topics::apply_preset(self.target, &mut sink.config);
+            private_topics::apply_preset(self.target, self.target.preset(), &mut sink.config);
         }
 
         let when = if self.source.states_definitions(source_config) { "" } else { ", when its first row arrives" };

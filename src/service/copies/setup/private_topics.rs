@@ -86,8 +86,8 @@ pub(super) fn check_implementation(
 }
 
 /// Applies the preset to the settings of a new connector.
-pub(super) fn apply_preset(plugin: &dyn CopyConnector, config: &mut Props) {
-    if let Some(preset) = plugin.preset() {
+pub(super) fn apply_preset(plugin: &dyn CopyConnector, preset: Option<Preset>, config: &mut Props) {
+    if let Some(preset) = preset {
         apply(preset.for_new_connector(), plugin, config);
     }
 }
@@ -136,8 +136,12 @@ impl OptionMapper<'_> {
     pub fn convert(&self, plan: &mut ReplicationPlan, worker: &WorkerConfig) -> Result<(), String> {
         let begins_blocks = !writes_blocks(&plan.source.config);
         let source: &dyn CopyConnector = self.source;
+        let target: &dyn CopyConnector = self.target;
 
-        for (plugin, connector) in [(source, &mut plan.source), (self.target, &mut plan.sink)] {
+        let source_preset = self.source.preset_for(self.target).map_or_else(|| preset_of(source), Ok)?;
+        let sides = [(source, source_preset, &mut plan.source), (target, preset_of(target)?, &mut plan.sink)];
+
+        for (plugin, preset, connector) in sides {
             reject_setting(per_record_setting(&connector.config))?;
             check_topic_creation(&connector.config)?;
 
@@ -149,7 +153,7 @@ impl OptionMapper<'_> {
             }
 
             let earlier = connector.config.clone();
-            apply(preset_of(plugin)?, plugin, &mut connector.config);
+            apply(preset, plugin, &mut connector.config);
             connector.config.retain(|name, _| earlier.contains_key(name) || forbidden_override(worker, name).is_none());
 
             connector.changes.extend(describe_change(&earlier, &connector.config));

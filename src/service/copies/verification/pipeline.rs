@@ -9,6 +9,7 @@ use std::time::Duration;
 use connect_api::tables::Difference;
 use connect_api::{ConnectError, Props, Result, TableState, async_trait};
 use connect_backend::Backend;
+use connect_copy::cascades::follows_cascade;
 use connect_copy::schedule::inherit_repairs;
 use connect_copy::{Pipeline, Repair, Source};
 use connect_rest_model::{LastVerification, TableView, VerifiedTable};
@@ -26,7 +27,7 @@ use super::{Round, marks};
 use crate::runtime::sink_groups::consumer_group;
 use crate::runtime::wall_clock::wall_clock_ms;
 use crate::service::copies::CopyContext;
-use crate::service::copies::progress::PublishBackoff;
+use crate::service::copies::progress::{PublishBackoff, open_repairs};
 use crate::service::copies::unwritten::{RecordFinder, RemainingOffsets};
 use crate::service::observe::Observation;
 use crate::service::reading;
@@ -161,7 +162,9 @@ impl RunningPipeline {
         loop {
             // A request ends only once its work is done or is part of the offset, so it is read first.
             let requests = copy_requests::all(&*self.context.stores.offsets, &self.source).await;
-            let requests = requests.map_err(to_connect_error)?;
+            let mut requests = requests.map_err(to_connect_error)?;
+            requests.retain(|stored| !follows_cascade(&stored.request));
+
             let is_requested = requests.iter().any(|it| it.request.table.as_deref().is_none_or(|name| name == table));
 
             let offsets = self.source_offsets.all(&self.source).await.map_err(to_connect_error)?;
@@ -173,6 +176,26 @@ impl RunningPipeline {
 
             wait.commit(offsets != previous).await?;
             previous = offsets;
+        }
+    }
+
+    /// Waits until the source has sent the rows that the sink needs for the cascades before this time. Returns whether
+    /// there were any.
+    async fn await_repairs(&self, table: &str, time_ms: i64) -> Result<bool> {
+        let mut wait = Wait::new(&self.context, &self.source, table);
+        let mut previous_count = None;
+
+        loop {
+            let memos = table_notes::memos(&*self.context.stores.offsets, &self.sink).await;
+            let repairs = open_repairs(memos.map_err(to_connect_error)?);
+
+            let count = repairs.iter().filter(|repair| repair.memo.cause.since_ms <= time_ms).count();
+            if count == 0 {
+                return Ok(previous_count.is_some());
+            }
+
+            let has_moved = previous_count.replace(count) != Some(count);
+            wait.commit(has_moved).await?;
         }
     }
 
@@ -275,9 +298,17 @@ impl Pipeline for RunningPipeline {
     }
 
     async fn catch_up(&self, source: &dyn Source, table: &VerifiedTable, topic: &str) -> Result<()> {
+        let started_ms = wall_clock_ms();
         self.await_source(source, &table.name).await?;
 
-        self.await_sink(table.target.as_deref().unwrap_or_default(), topic).await
+        // A repair of its parent may lead to one of this table.
+        loop {
+            self.await_sink(table.target.as_deref().unwrap_or_default(), topic).await?;
+
+            if !self.await_repairs(&table.name, started_ms).await? {
+                return Ok(());
+            }
+        }
     }
 
     async fn finish(&mut self, table: &VerifiedTable, faults: &[Difference], repair: Option<&Repair>) -> Result<()> {

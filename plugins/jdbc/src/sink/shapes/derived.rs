@@ -9,6 +9,7 @@ use super::adoption::{self, Fit};
 use super::columns::{ColumnMatch, KeyPlan, default_clause, rename_clauses};
 use super::{Conversion, Script, ShapeChange};
 use crate::sink::cells::Binding;
+use crate::sink::positions::INDEX_PREFIX;
 
 struct Diff<'a> {
     change: &'a ShapeChange<'a>,
@@ -191,6 +192,16 @@ impl Diff<'_> {
 
             is_safe = dialect.alters_safely(details, &rebuild);
             script.push(dialect.alter(&table, details, &rebuild));
+        }
+
+        // SQLite drops no column that has an index.
+        for statement in &details.dependents {
+            let own_name = statement.split('"').nth(1).filter(|name| name.starts_with(INDEX_PREFIX));
+            let is_affected = self.matched.dropped.iter().any(|name| statement.contains(&dialect.quote(name)));
+
+            if let Some(name) = own_name.filter(|_| is_affected) {
+                script.push(format!("DROP INDEX {}", dialect.quote(name)));
+            }
         }
 
         let drops = self.matched.dropped.iter().map(|name| format!("DROP COLUMN {}", dialect.quote(name)));

@@ -12,7 +12,7 @@ use crate::sink::cells::Binding;
 use crate::sink::layout::ColumnField;
 use crate::sink::mysql_dates;
 
-pub(super) struct ComparedColumn {
+pub(in crate::sink) struct ComparedColumn {
     /// The position among the fields of the layout.
     pub field: usize,
     pub definition: Column,

@@ -1,0 +1,144 @@
+//! Finds the rows of a target table that refer to the parents of a [cascade](CascadeEvent).
+
+use connect_api::Value;
+use connect_change_events::{CascadeEvent, Entry, FieldType};
+use connect_copy::{ComparedField, Form, Key};
+use connect_positions::{Failure, FailureKind};
+use connect_sql::text::write_value;
+use connect_sql::{Dialect, Product, Result, Row, Select, Settings, SqlError, Table, TableName, Zone};
+
+use super::SqlStore;
+use crate::sink::layout::ColumnField;
+use crate::sink::tables::find_column;
+use crate::sink::verification::ComparedColumn;
+use crate::sink::work_table::existing_table;
+
+impl SqlStore {
+    /// Returns their keys in the normal form of a verification, which the source can look up.
+    pub(super) async fn select_children(
+        &mut self,
+        row_id: &str,
+        name: &TableName,
+        record: &Entry<'_>,
+        cascade: &CascadeEvent,
+        limit: usize,
+    ) -> Result<Vec<Key>> {
+        let mut target = None;
+        self.targets.visit_targets(std::slice::from_ref(record), &[0], |_, _, found| {
+            target = Some(found.clone());
+            Ok(())
+        })?;
+        let target = target.ok_or_else(|| SqlError::data("the event has no columns"))?;
+
+        let database = &self.writer.database;
+        let table = existing_table(database, name).await?;
+        let query = ChildQuery::new(database.settings(), &table, &target.layout.fields, cascade)?;
+
+        if self.follows_shapes {
+            self.indexes.ensure(database, row_id, &table, &query.foreign_key_names()).await?;
+        }
+
+        let sql = query.sql(Dialect::new(database.dialect().product), &table.name, &cascade.parents, limit);
+        let rows = Box::pin(database.fetch_all(&Select { sql, ..Select::default() })).await?;
+        rows.iter().map(|row| query.key_of(row)).collect()
+    }
+}
+
+struct ChildQuery {
+    key: Vec<ComparedColumn>,
+    foreign_key: Vec<ComparedColumn>,
+}
+
+impl ChildQuery {
+    fn new(settings: &Settings, table: &Table, fields: &[ColumnField], cascade: &CascadeEvent) -> Result<ChildQuery> {
+        let product = settings.dialect().product;
+        let unusable = |name: &str| SqlError::data(format!("the column {name} is missing or has another type"));
+
+        let column = |position: usize| {
+            let field = &fields[position];
+            let compared = ComparedField { position, source_type: None };
+            let replicates = true;
+
+            ComparedColumn::new(settings, replicates, &compared, field, find_column(table, field, fields))
+        };
+
+        let mut key = Vec::new();
+        for (position, field) in fields.iter().enumerate().filter(|(_, field)| field.is_key) {
+            let found = Some(column(position)).filter(|it| it.exists && keeps_key(&it.rule.form, &field.field_type));
+            key.push(found.ok_or_else(|| unusable(&field.name))?);
+        }
+        if key.is_empty() {
+            return Err(SqlError::data("the table has no key"));
+        }
+
+        let mut foreign_key = Vec::new();
+        for name in &cascade.fields {
+            let position = fields.iter().position(|field| field.source_name() == name.as_str());
+            let found = position.map(column).filter(|it| it.can_look_up(product));
+            foreign_key.push(found.ok_or_else(|| unusable(name))?);
+        }
+        if cascade.parents.iter().any(|parent| parent.len() != foreign_key.len()) {
+            return Err(SqlError::data("the event has another number of values than columns"));
+        }
+
+        Ok(ChildQuery { key, foreign_key })
+    }
+
+    fn foreign_key_names(&self) -> Vec<String> {
+        self.foreign_key.iter().map(|column| column.definition.name.clone()).collect()
+    }
+
+    fn sql(&self, dialect: Dialect, table: &TableName, parents: &[Key], limit: usize) -> String {
+        let selected = |(index, column): (usize, &ComparedColumn)| match dialect.product {
+            Product::MySql => format!("{} AS c{index}", column.expression(dialect)),
+            _ => format!("CAST({} AS TEXT) AS c{index}", column.expression(dialect)),
+        };
+        let columns: Vec<String> = self.key.iter().enumerate().map(selected).collect();
+
+        let literal = |column: usize, text: &str| self.foreign_key[column].literal(dialect, text);
+        let condition = dialect.key_condition(&self.foreign_key_names(), parents, literal);
+
+        format!("SELECT {} FROM {} WHERE {condition} LIMIT {limit}", columns.join(", "), dialect.quote_table(table))
+    }
+
+    fn key_of(&self, row: &Row) -> Result<Key> {
+        let normal_form = |(column, value): (&ComparedColumn, &Value)| {
+            let mut normal = Vec::new();
+            column.write_stored(to_text(value)?.as_bytes(), &mut normal);
+
+            String::from_utf8(normal).map_err(|_| SqlError::data("a key is not valid UTF-8"))
+        };
+
+        self.key.iter().zip(&row.values).map(normal_form).collect()
+    }
+}
+
+/// Returns whether a stored value in this form is the source's own. A `uuid` column would reformat a string.
+fn keeps_key(form: &Form, field_type: &FieldType) -> bool {
+    match form {
+        Form::Uuid => *field_type == FieldType::Uuid,
+        form => matches!(form, Form::Exact | Form::Padded | Form::Number | Form::Time(_)),
+    }
+}
+
+fn to_text(value: &Value) -> Result<String> {
+    match value {
+        Value::Null => Err(SqlError::data("a key is null")),
+        Value::String(text) => Ok(text.to_string()),
+        other => {
+            let mut text = String::new();
+            write_value(&mut text, other, &Zone::UTC)?;
+            Ok(text)
+        }
+    }
+}
+
+/// Lets the table wait if that can help. After any other error, it is copied again.
+pub(super) fn search_failure(error: SqlError) -> Failure {
+    // The search would exceed a statement timeout every time.
+    if error.is_fenced() || (error.is_retriable() && !error.is_timeout()) {
+        return error.into();
+    }
+
+    Failure::new(FailureKind::NeedsCopy, SqlError::data(error.summary()).into())
+}

@@ -1,0 +1,242 @@
+//! Turns the changes of parents into [cascade events](CascadeEvent) for their children.
+//!
+//! The sink requests the rows that an event selects. Each that turns out to be deleted is a parent for the next events.
+//! If a foreign key allows no event, its table and all further descendants are in doubt as a whole.
+
+mod parents;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use connect_change_events::{CascadeCause, CascadeEvent};
+use connect_copy::Key;
+use connect_copy::cascades::paginate;
+use tokio::time::Instant;
+
+use self::parents::{changed_parents, may_change, parent_keys};
+use super::emitter::Version;
+use super::run::Run;
+use crate::catalog::Ancestor;
+use crate::ledger::Child;
+use crate::table::{Change, TableDefinition, TableName};
+
+/// InnoDB rejects a deeper cascade. The limit also ends the repairs of rows that refer to each other.
+const LEVELS_MAX: u8 = 15;
+
+/// The size of the parents' keys in one event.
+const EVENT_BYTES_MAX: usize = 16 << 10;
+/// A batch ends once its events have this many parents.
+const BATCH_PARENTS_MAX: usize = 10_000;
+/// Each event costs the sink a query and a transaction, so a batch that follows one waits this long for more parents.
+const LINGER: Duration = Duration::from_millis(200);
+
+/// What has happened to some rows of a table.
+#[derive(Clone, Copy)]
+struct ParentChange<'a> {
+    table: &'a TableName,
+    is_delete: bool,
+    /// `None` if they cannot be read.
+    rows: Option<(&'a TableDefinition, &'a [Change])>,
+    cause: CascadeCause,
+}
+
+impl ParentChange<'_> {
+    fn reaches(&self, ancestor: &Ancestor) -> bool {
+        if self.is_delete { ancestor.on_delete } else { self.may_change_any(&ancestor.on_update) }
+    }
+
+    fn may_change_any(&self, columns: &[String]) -> bool {
+        columns.iter().any(|column| self.rows.is_none_or(|(definition, rows)| may_change(column, definition, rows)))
+    }
+}
+
+/// An event that is yet to be sent.
+pub(super) struct UnsentEvent {
+    version: Arc<Version>,
+    event: CascadeEvent,
+}
+
+#[derive(Default)]
+pub(super) struct Cascades {
+    /// The events of the current batch, by their table, fields and levels.
+    batch: BTreeMap<(TableName, Vec<String>, u8), UnsentEvent>,
+    parent_count: usize,
+    /// The events that follow repairs. A repair may be ahead of the stream, so they wait for the next checkpoint.
+    pub after_repairs: Vec<UnsentEvent>,
+    sent_at: Option<Instant>,
+}
+
+impl Cascades {
+    pub fn add(&mut self, events: Vec<UnsentEvent>) {
+        for mut new in events {
+            self.parent_count += new.event.parents.len();
+            let id = (new.version.definition.name.clone(), new.event.fields.clone(), new.event.cause.levels);
+
+            if let Some(mut earlier) = self.batch.remove(&id) {
+                earlier.event.parents.append(&mut new.event.parents);
+                new.event.parents = earlier.event.parents;
+                new.event.cause.since_ms = new.event.cause.since_ms.min(earlier.event.cause.since_ms);
+            }
+            self.batch.insert(id, new);
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.batch.is_empty()
+    }
+
+    pub fn is_batch_full(&self) -> bool {
+        self.parent_count >= BATCH_PARENTS_MAX
+    }
+
+    /// Returns until when the batch may wait for the next change.
+    pub fn linger_deadline(&self) -> Option<Instant> {
+        let deadline = self.sent_at.filter(|_| !self.is_empty())? + LINGER;
+
+        (Instant::now() < deadline).then_some(deadline)
+    }
+
+    /// Removes the events of one table, or of all.
+    fn take(&mut self, table: Option<&TableName>) -> Vec<UnsentEvent> {
+        let is_taken = |(name, ..): &(TableName, Vec<String>, u8)| table.is_none_or(|table| table == name);
+        let taken: Vec<UnsentEvent> = self.batch.extract_if(.., |id, _| is_taken(id)).map(|(_, it)| it).collect();
+
+        for unsent in &taken {
+            self.parent_count -= unsent.event.parents.len();
+            self.sent_at = Some(Instant::now());
+        }
+        taken
+    }
+}
+
+impl Run<'_> {
+    /// Handles the deletes or updates of a row event. Returns whether they may have cascaded.
+    pub(super) fn on_parent_rows(
+        &mut self,
+        table: &TableName,
+        is_delete: bool,
+        rows: Option<(&TableDefinition, &[Change])>,
+    ) -> bool {
+        let change = ParentChange { table, is_delete, rows, cause: self.new_cause() };
+        if !self.emitter.ledger.cascade_rows(table, |ancestor| change.reaches(ancestor)) {
+            return false;
+        }
+
+        let events = self.child_events(change);
+        self.cascades.add(events);
+        true
+    }
+
+    /// Takes the result of a repair, and its cause if a cascade event has led to it.
+    pub(super) fn on_repaired_rows(
+        &mut self,
+        definition: &TableDefinition,
+        cause: Option<CascadeCause>,
+        rows: &[Change],
+    ) {
+        let table = &definition.name;
+        if !self.emitter.ledger.has_descendants(table) || !self.emitter.entry(table).may_have_lost_rows() {
+            return;
+        }
+
+        let (cause, deleted) = match cause {
+            Some(cause @ CascadeCause { levels: 1.., .. }) => {
+                (CascadeCause { levels: cause.levels - 1, ..cause }, rows.to_vec())
+            }
+            _ => {
+                let since_ms = cause.unwrap_or(self.new_cause()).since_ms;
+                let absent = rows.iter().filter(|row| matches!(row, Change::Absent(_)));
+
+                (CascadeCause { since_ms, levels: LEVELS_MAX }, absent.cloned().collect())
+            }
+        };
+
+        if !deleted.is_empty() {
+            let change = ParentChange { table, is_delete: true, rows: Some((definition, &deleted[..])), cause };
+            let events = self.child_events(change);
+
+            self.cascades.after_repairs.extend(events);
+        }
+    }
+
+    /// Adds the batch's events for one table, or for all, to its records.
+    pub(super) fn push_cascades(&mut self, table: Option<&TableName>) {
+        for UnsentEvent { version, mut event } in self.cascades.take(table) {
+            let name = &version.definition.name;
+            if self.emitter.ledger.get(name).is_none_or(|entry| entry.is_gone()) {
+                continue;
+            }
+
+            let origin = self.present_origin();
+            for parents in paginate(std::mem::take(&mut event.parents), EVENT_BYTES_MAX) {
+                let page = CascadeEvent { parents, ..event.clone() };
+
+                if let Err(error) = self.emitter.push_cascade(&version, &page, &origin) {
+                    self.emitter.ledger.doubt(name, &format!("a cascade into it cannot be sent: {error}"));
+                }
+            }
+        }
+    }
+
+    fn new_cause(&self) -> CascadeCause {
+        let since_epoch = self.checkpoints.reached().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+        let since_ms = since_epoch.map_or(self.stream.origin().time_micros / 1000, |it| it.as_millis() as i64);
+
+        CascadeCause { since_ms, levels: LEVELS_MAX }
+    }
+
+    /// Also puts the tables in doubt that no event covers.
+    fn child_events(&mut self, change: ParentChange<'_>) -> Vec<UnsentEvent> {
+        let mut events = Vec::new();
+
+        for child in self.emitter.ledger.children(change.table) {
+            let actions = child.key.actions;
+            let deletes = change.is_delete && actions.deletes_on_delete;
+            let updates = match change.is_delete {
+                true => actions.updates_on_delete,
+                false => actions.updates_on_update && change.may_change_any(&child.key.parent_columns),
+            };
+            if !deletes && !updates {
+                continue;
+            }
+
+            let event = self.child_event(change, &child);
+            let ledger = &mut self.emitter.ledger;
+
+            if event.is_none()
+                && let Some(entry) = ledger.get(&child.table).filter(|entry| !entry.is_gone())
+            {
+                entry.on_cascade();
+            }
+
+            // A repair shows which rows are gone, but not the former values of the others.
+            let is_updated = |column: &String| child.key.columns.iter().any(|it| it.eq_ignore_ascii_case(column));
+            ledger.cascade(&child.table, |ancestor| {
+                (deletes && event.is_none() && ancestor.on_delete)
+                    || (updates && ancestor.on_update.iter().any(is_updated))
+            });
+
+            events.extend(event.filter(|unsent| !unsent.event.parents.is_empty()));
+        }
+        events
+    }
+
+    fn child_event(&mut self, change: ParentChange<'_>, child: &Child) -> Option<UnsentEvent> {
+        let entry = self.emitter.ledger.get(&child.table)?;
+        if !(child.key.is_exact && entry.is_captured() && entry.was_defined()) {
+            return None;
+        }
+
+        let version = self.emitter.last_version(&child.table)?.clone();
+        let (columns, fields) = version.searched_fields(&child.key.columns)?;
+
+        let (definition, rows) = change.rows?;
+        let (positions, changed) = changed_parents(&child.key.parent_columns, definition, rows)?;
+        let parents: Vec<Key> = parent_keys(&changed, &positions, &columns)?;
+
+        let levels = if child.may_be_deleted { change.cause.levels } else { 0 };
+        let event = CascadeEvent { fields, parents, cause: CascadeCause { levels, ..change.cause } };
+        Some(UnsentEvent { version, event })
+    }
+}
