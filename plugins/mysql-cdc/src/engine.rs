@@ -7,6 +7,7 @@ mod copies;
 mod emitter;
 mod output;
 mod run;
+mod scans;
 mod statements;
 mod surveys;
 mod takeover;

@@ -52,6 +52,16 @@ pub(crate) enum Statement {
 }
 
 impl Statement {
+    /// Returns whether it may truncate, alter or replace this table.
+    pub fn names(&self, name: &TableName) -> bool {
+        match self {
+            Statement::Truncate(table) | Statement::Alter { table, .. } => table == name,
+            Statement::Change { tables, .. } => tables.contains(name),
+            Statement::Rename(pairs) => pairs.iter().any(|(from, to)| from == name || to == name),
+            Statement::Harmless | Statement::Ensure(_) | Statement::Write { .. } | Statement::Unreadable => false,
+        }
+    }
+
     fn replaces(tables: Vec<TableName>) -> Statement {
         Statement::Change { tables, keeps_rows: false, adds_cascade: false }
     }

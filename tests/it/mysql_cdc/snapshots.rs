@@ -281,6 +281,65 @@ async fn keyless_tables_are_copied_under_writes() {
     }
 }
 
+/// Creates a copy of a large table without a key, and returns while its rows are being sent.
+async fn start_long_scan() -> Pipeline {
+    let mut pipeline = Pipeline::new(&[]).await;
+    pipeline.copy.use_blocks();
+
+    pipeline.shop.run(&format!(
+        "CREATE TABLE other (id int PRIMARY KEY);
+         CREATE TABLE log (n int, pad text, KEY (n)) SELECT a.i * 1000 + b.i AS n, REPEAT('x', 200) AS pad FROM {} a, {} b",
+        numbers(500),
+        numbers(1000)
+    ));
+
+    pipeline.replicate(&[]).await;
+    assert!(pipeline.copy.reaches(async || pipeline.copy.topic_end("log").await > 10).await);
+    pipeline
+}
+
+/// The changed rows are among the last to be read.
+const CHANGES_DURING_SCAN: &str = "
+    INSERT INTO log VALUES (-1, ''); UPDATE log SET n = -2 WHERE n = 499999; DELETE FROM log WHERE n IN (-1, 499998);
+    INSERT INTO log VALUES (-3, ''); INSERT INTO other VALUES (1)";
+
+async fn await_equal_log(pipeline: &Pipeline) {
+    let query = "SELECT concat(count(*), ' ', sum(n)) FROM log";
+
+    pipeline.await_healthy().await;
+    pipeline.await_target(query, &pipeline.shop.run(query)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn other_tables_stream_while_one_without_a_key_is_read() {
+    let pipeline = start_long_scan().await;
+    let Pipeline { copy, shop, .. } = &pipeline;
+
+    let earlier = copy.topic_end("other").await;
+    shop.run(CHANGES_DURING_SCAN);
+    assert!(copy.reaches(async || copy.topic_end("other").await > earlier).await);
+    let blocks = copy.topic_end("log").await;
+
+    await_equal_log(&pipeline).await;
+    let all_blocks = copy.topic_end("log").await;
+    assert!(blocks + 50 < all_blocks, "the change has waited for {blocks} of {all_blocks} blocks");
+    assert!(!copy.worker.log().contains("may differ from its source"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn kill_during_a_scan_loses_none_of_its_deferred_changes() {
+    let mut pipeline = start_long_scan().await;
+
+    pipeline.shop.run(CHANGES_DURING_SCAN);
+    pipeline.await_target("SELECT id FROM other", "1").await;
+    pipeline.copy.worker.kill().await;
+    pipeline.copy.start_worker().await;
+
+    await_equal_log(&pipeline).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn missing_privileges_are_named_and_drop_nothing() {

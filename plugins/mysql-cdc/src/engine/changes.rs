@@ -8,12 +8,14 @@ use connect_sql::ErrorReason;
 
 use super::emitter::{Emitter, Version};
 use super::run::Run;
+use super::scans::DeferredChange;
 use super::takeover::skip_sent_rows;
 use super::xa::Prepared;
 use super::{Interruption, Result};
 use crate::catalog::{self, Refined};
 use crate::decode::TableMap;
 use crate::log::{LogEvent, MapEvent, RowsEvent, RowsKind};
+use crate::statement::classify;
 use crate::table::{Change, TableDefinition, TableName};
 
 /// A change of a key has two events.
@@ -92,10 +94,20 @@ impl Run<'_> {
                 };
                 self.changes.transaction.mappings.insert(event.table_id, mapping);
             }
-            LogEvent::Rows(event) => self.on_rows(&event),
+            LogEvent::Rows(event) => {
+                if self.must_follow_scan(&event) {
+                    Box::pin(self.finish_scan()).await?;
+                }
+                self.on_rows(&event);
+            }
             LogEvent::Query(event) => {
+                let statement = classify(&event, self.session.server());
+                if self.scan.as_ref().is_some_and(|scan| statement.names(scan.table())) {
+                    Box::pin(self.finish_scan()).await?;
+                }
+
                 self.changes.transaction.has_statement = true;
-                self.on_statement(&event);
+                self.on_statement(&event, statement);
             }
             LogEvent::Rollback => {
                 self.changes.transaction.indexes.keys().for_each(|name| self.emitter.ledger.doubt(name, ROLLED_BACK));
@@ -108,6 +120,13 @@ impl Run<'_> {
             LogEvent::Unknown(cause) => self.emitter.ledger.doubt_all(&cause),
         }
         Ok(())
+    }
+
+    fn must_follow_scan(&mut self, event: &RowsEvent) -> bool {
+        let Some(scan) = &mut self.scan else { return false };
+        let mapping = self.changes.transaction.mappings.get(&event.table_id);
+
+        mapping.is_some_and(|mapping| *mapping.name == *scan.table()) && !scan.admit(event)
     }
 
     fn end_transaction(&mut self) {
@@ -244,15 +263,23 @@ impl Run<'_> {
         }
     }
 
-    pub(super) fn push_changes(&mut self, name: Arc<TableName>, version: &Version, changes: Vec<Change>) {
+    pub(super) fn push_changes(&mut self, name: Arc<TableName>, version: &Arc<Version>, changes: Vec<Change>) {
         let transaction = &mut self.changes.transaction;
+        let mut scan = self.scan.as_mut().filter(|scan| *scan.table() == *name);
         let index = transaction.indexes.entry(name).or_default();
 
         for change in changes {
             *index += EVENTS_PER_CHANGE;
 
             let position = self.offset.position(transaction.id, *index);
-            self.emitter.push_change(version, change, self.stream.origin(), Some(position));
+            let origin = self.stream.origin();
+
+            match &mut scan {
+                Some(scan) if scan.precedes(matches!(change, Change::Insert(_))) => {
+                    scan.defer(DeferredChange { version: version.clone(), change, origin: origin.clone(), position });
+                }
+                _ => self.emitter.push_change(version, change, origin, Some(position)),
+            }
         }
     }
 }

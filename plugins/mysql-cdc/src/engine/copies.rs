@@ -90,7 +90,7 @@ impl Run<'_> {
     pub(super) async fn copy_step(&mut self) -> Result<()> {
         let wait = self.copies.wait.take();
         if let Some(Wait::Scan(version, scan)) = wait {
-            return self.send_scan(&version, scan).await;
+            return self.on_scan_reached(version, scan);
         }
 
         let Some(version) = self.next_table() else {
@@ -103,6 +103,8 @@ impl Run<'_> {
             let _waiting = self.context.health.waiting_for_response();
             self.copies.wait = Some(Wait::Position(log::end(&mut self.session).await?));
             Ok(())
+        } else if self.scan.as_ref().is_some_and(|scan| scan.table() == name) {
+            self.continue_scan().await
         } else if self.has_prepared_changes(name) {
             self.on_read_failure(name, prepared_error())
         } else if self.copies.repairs.next_of(name).is_some() {
@@ -122,8 +124,13 @@ impl Run<'_> {
         let ready = entries.filter(|entry| entry.is_ready() || (needs_repair(entry.name()) && entry.may_be_read()));
         let known = ready.filter(|entry| self.surveys.knows(entry.name()));
 
-        let entry = known.min_by_key(|entry| (!needs_repair(entry.name()), entry.rank()))?;
-        self.emitter.version(entry.name()).cloned()
+        let entry = known.min_by_key(|entry| (!needs_repair(entry.name()), entry.rank()));
+
+        // A scan keeps a transaction open, so only repairs interrupt it.
+        match &self.scan {
+            Some(scan) if entry.is_none_or(|entry| !needs_repair(entry.name())) => Some(scan.version.clone()),
+            _ => self.emitter.version(entry?.name()).cloned(),
+        }
     }
 
     async fn send_chunk(&mut self, version: Arc<Version>) -> Result<()> {
@@ -199,40 +206,20 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Holds the stream until all rows are sent, because a later change could not find its row otherwise.
-    async fn send_scan(&mut self, version: &Arc<Version>, mut scan: Box<Scan>) -> Result<()> {
+    fn on_scan_reached(&mut self, version: Arc<Version>, scan: Box<Scan>) -> Result<()> {
         let name = &version.definition.name;
 
-        if !self.emitter.is_current(version) {
+        if !self.emitter.is_current(&version) {
             return Ok(());
         }
         if self.has_prepared_changes(name) {
             return self.on_read_failure(name, prepared_error());
         }
 
-        let origin = self.present_origin();
-        self.emitter.begin_copy(version, &origin)?;
-
-        loop {
-            let waiting = self.context.health.waiting_for_response();
-            let rows = scan.next().await;
-            drop(waiting);
-
-            match rows {
-                Ok(Some(rows)) => {
-                    self.emitter.entry(name).on_rows(rows.len(), None);
-                    self.send_rows(version, rows.into_iter().map(Change::Read).collect()).await?;
-                }
-                Ok(None) => return Ok(self.emitter.end_copy(version, &origin)?),
-                Err(error) => {
-                    self.emitter.entry(name).abandon_copy();
-                    return self.on_read_failure(name, error);
-                }
-            }
-        }
+        self.begin_scan(version, scan)
     }
 
-    async fn send_rows(&mut self, version: &Version, changes: Vec<Change>) -> Result<()> {
+    pub(super) async fn send_rows(&mut self, version: &Version, changes: Vec<Change>) -> Result<()> {
         let origin = self.present_origin();
 
         for change in changes {
@@ -246,7 +233,7 @@ impl Run<'_> {
     }
 
     /// Lets the other tables continue, unless the connection is lost.
-    fn on_read_failure(&mut self, name: &TableName, error: SqlError) -> Result<()> {
+    pub(super) fn on_read_failure(&mut self, name: &TableName, error: SqlError) -> Result<()> {
         self.emitter.entry(name).on_failure(error.clone());
 
         match error.reason() {

@@ -12,6 +12,7 @@ use super::changes::Changes;
 use super::checkpoints::{Checkpoints, RETENTION_INTERVAL};
 use super::copies::Copies;
 use super::emitter::Emitter;
+use super::scans::RunningScan;
 use super::surveys::{Survey, Surveys};
 use super::{Context, RETRY_DELAY_MIN, Result};
 use crate::ledger::Entry;
@@ -36,6 +37,7 @@ pub(super) struct Run<'a> {
     pub changes: Changes,
     pub checkpoints: Checkpoints,
     pub copies: Copies,
+    pub scan: Option<RunningScan>,
     pub surveys: Surveys,
 }
 
@@ -58,12 +60,14 @@ impl<'a> Run<'a> {
             changes: Changes::default(),
             checkpoints: Checkpoints::new(),
             copies: Copies::default(),
+            scan: None,
             surveys: Surveys::default(),
         }
     }
 
     pub async fn read(mut self, phase: Phase, survey: Survey) -> Result<Infallible> {
         let Err(interruption) = self.read_events(phase, survey).await;
+        Box::pin(self.abandon_scan()).await?;
 
         // The ledger counts the remaining records as sent.
         self.send_batch(None).await?;
@@ -93,6 +97,10 @@ impl<'a> Run<'a> {
                 Box::pin(self.complete_checkpoint()).await?;
             }
             self.store_committed_progress();
+
+            if self.is_scan_outdated() {
+                Box::pin(self.abandon_scan()).await?;
+            }
 
             if self.is_copy_step_due() {
                 Box::pin(self.copy_step()).await?;

@@ -6,16 +6,16 @@ use connect_api::tables::Difference;
 
 use super::run::Run;
 use crate::log::QueryEvent;
-use crate::statement::{Statement, classify, renamed_columns};
+use crate::statement::{Statement, renamed_columns};
 use crate::table::{Change, TableName};
 
 impl Run<'_> {
-    pub(super) fn on_statement(&mut self, event: &QueryEvent) {
+    pub(super) fn on_statement(&mut self, event: &QueryEvent, statement: Statement) {
         if let Some((table, pairs)) = renamed_columns(event, self.session.server()) {
             self.emitter.factory.on_column_renames(&table, &pairs);
         }
 
-        match classify(event, self.session.server()) {
+        match statement {
             Statement::Harmless => {}
             Statement::Truncate(table) => self.on_truncate(table),
             Statement::Ensure(table) => {
