@@ -3,15 +3,21 @@
 
 use std::collections::BTreeSet;
 
-use connect_api::Props;
+use connect_api::{ExactlyOnceSupport, Props};
 use connect_config::WorkerConfig;
 use connect_health::checks::list;
 use connect_rest_model::Check;
 
-use crate::plugins::Registry;
+use crate::plugins::{PluginFactory, Registry};
 use crate::runtime::connector_plugin;
+use crate::runtime::plugin_runtime::NATIVE_ONLY_PACKAGE;
 
 const ORDERING: &str = "ordering";
+
+const FOR_EACH_SOURCE: &str = "Set exactly.once.enable=true and exactly.once.support=required on these connectors, and \
+                               isolation.level=read_committed on their consumers";
+const FOR_ALL_SOURCES: &str = "Set exactly.once.source.support=enabled on all workers, and \
+                               isolation.level=read_committed on the consumers of these connectors";
 
 /// Words in the lowercase class names of change data capture sources.
 const CDC_WORDS: [&str; 4] = ["debezium", "cdc", "mongosourceconnector", "changefeed"];
@@ -23,8 +29,17 @@ pub fn check(registry: &Registry, worker: &WorkerConfig, connectors: impl Iterat
         return None;
     }
 
-    let at_least_once = connectors.filter(|settings| !worker.is_exactly_once(settings));
-    let classes: BTreeSet<String> = at_least_once.filter_map(|settings| cdc_class(registry, &settings)).collect();
+    let mut classes = BTreeSet::new();
+    let mut remedy = FOR_EACH_SOURCE;
+
+    for settings in connectors.filter(|settings| !worker.is_exactly_once(settings)) {
+        let Some(class) = cdc_class(registry, &settings) else { continue };
+
+        classes.insert(class);
+        if rejects_requirement(registry, &settings) {
+            remedy = FOR_ALL_SOURCES;
+        }
+    }
     if classes.is_empty() {
         return None;
     }
@@ -34,8 +49,6 @@ pub fn check(registry: &Registry, worker: &WorkerConfig, connectors: impl Iterat
          last one: {}",
         list(&Vec::from_iter(&classes))
     );
-    let remedy = "Set exactly.once.enable=true and exactly.once.support=required on these connectors, and \
-                  isolation.level=read_committed on their consumers";
 
     Some(Check::warning(ORDERING, message, remedy))
 }
@@ -52,6 +65,15 @@ fn cdc_class(registry: &Registry, settings: &Props) -> Option<String> {
     (!is_sink && CDC_WORDS.iter().any(|word| lowercase.contains(word))).then_some(class)
 }
 
+/// Returns whether a built-in source rejects `exactly.once.support=required`. Asking another would start its process.
+fn rejects_requirement(registry: &Registry, settings: &Props) -> bool {
+    let Ok(plugin) = connector_plugin::find(registry, settings) else { return false };
+    let PluginFactory::Source(make, _) = &plugin.factory else { return false };
+
+    plugin.class.starts_with(NATIVE_ONLY_PACKAGE)
+        && make().is_ok_and(|source| source.exactly_once_support(settings) != ExactlyOnceSupport::Supported)
+}
+
 #[cfg(test)]
 mod tests {
     use connect_api::testing::props;
@@ -61,12 +83,28 @@ mod tests {
     const MYSQL: (&str, &str) = ("connector.class", "io.debezium.connector.mysql.MySqlConnector");
 
     fn warning(worker_setting: (&str, &str), connector: Props) -> Option<String> {
+        finding(worker_setting, connector).map(|check| check.message)
+    }
+
+    fn finding(worker_setting: (&str, &str), connector: Props) -> Option<Check> {
         let converter = "org.apache.kafka.connect.storage.StringConverter";
         let mut worker = props([("bootstrap.servers", "a:1"), ("key.converter", converter)]);
         worker.extend(props([("value.converter", converter), worker_setting]));
         let worker = WorkerConfig::from_props(worker).unwrap();
 
-        check(&Registry::built_in(), &worker, [connector].into_iter()).map(|check| check.message)
+        check(&Registry::built_in(), &worker, [connector].into_iter())
+    }
+
+    #[cfg(feature = "mysql-changes")]
+    #[test]
+    fn remedy_has_no_setting_that_the_source_rejects() {
+        let built_in = ("connector.class", connect_mysql_cdc::PLUGIN.class);
+
+        for (class, expected) in [(MYSQL, FOR_EACH_SOURCE), (built_in, FOR_ALL_SOURCES)] {
+            let check = finding(("exactly.once.source.support", "disabled"), props([class])).unwrap();
+
+            assert_eq!(check.remedy, expected);
+        }
     }
 
     #[test]
