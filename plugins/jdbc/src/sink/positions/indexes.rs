@@ -39,12 +39,7 @@ impl ForeignKeyIndexes {
         let was_attempted = self.builds.remove(row_id).is_some();
 
         if !was_attempted && !has_index(database, table, columns).await? {
-            let statement = format!(
-                "CREATE INDEX {} ON {} ({})",
-                dialect.quote(&name),
-                dialect.quote_table(&table.name),
-                dialect.quote_all(columns)
-            );
+            let statement = definition(dialect, &name, &table.name, columns);
 
             // SQLite has only one writer at a time.
             if dialect.product == Product::Sqlite {
@@ -63,6 +58,16 @@ impl ForeignKeyIndexes {
 
         self.checked_at.insert(name, Instant::now());
         Ok(())
+    }
+}
+
+fn definition(dialect: Dialect, name: &str, table: &TableName, columns: &[String]) -> String {
+    let (name, table, columns) = (dialect.quote(name), dialect.quote_table(table), dialect.quote_all(columns));
+
+    match dialect.product {
+        // `CREATE INDEX` would need a further privilege.
+        Product::MySql => format!("ALTER TABLE {table} ADD INDEX {name} ({columns})"),
+        Product::Postgres | Product::Sqlite => format!("CREATE INDEX {name} ON {table} ({columns})"),
     }
 }
 
