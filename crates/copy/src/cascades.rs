@@ -11,7 +11,7 @@ use crate::memo_keys::REPAIR_PREFIX;
 
 const REQUEST_PREFIX: &str = "cascade:";
 
-/// Leaves room for the other fields of a memo.
+/// Leaves space for the other fields of a memo.
 const PAGE_BYTES_MAX: usize = 48 << 10;
 
 /// The rows that a sink needs again. This is a stored format, so a new field needs a default.
@@ -35,7 +35,7 @@ impl RepairMemo {
         serde_json::from_str(text).ok()
     }
 
-    /// Returns the texts of the memos that hold its keys. There are none without a key.
+    /// Returns the JSON of the memos that hold its keys. There are none without a key.
     pub fn into_pages(mut self) -> Vec<String> {
         let pages = paginate(std::mem::take(&mut self.keys), PAGE_BYTES_MAX);
 

@@ -49,6 +49,11 @@ impl TableDefinition {
     pub fn position(&self, name: &str) -> Option<usize> {
         self.columns.iter().position(|column| column.name.eq_ignore_ascii_case(name))
     }
+
+    /// Like [`TableDefinition::position`], for a column of the key.
+    pub fn key_position(&self, name: &str) -> Option<usize> {
+        self.position(name).filter(|index| self.key.contains(index))
+    }
 }
 
 #[derive(Debug, Clone, PartialEq)]

@@ -17,7 +17,8 @@ const SHOP: &str = "
     INSERT INTO orders SELECT n, (n + 4) DIV 5 FROM {45} a UNION ALL SELECT 1000 + n, 100 FROM {bystanders} b;
     INSERT INTO items SELECT id, n FROM orders, {2} a";
 
-/// Other actions and types. The tags have a collation that ignores case, and the visits have no key.
+/// Other actions and types. The tags have a collation that ignores case, the visits have no key, and the key of a
+/// profile changes with its user's.
 const VARIANTS: &str = "
     CREATE TABLE notes (id bigint unsigned, day date, user_id int, PRIMARY KEY (id, day),
         FOREIGN KEY (user_id) REFERENCES users (id) ON DELETE SET NULL ON UPDATE CASCADE);
@@ -36,7 +37,9 @@ const VARIANTS: &str = "
     CREATE TABLE labels (id int PRIMARY KEY, tag varchar(9), FOREIGN KEY (tag) REFERENCES tags (name) ON DELETE CASCADE);
     CREATE TABLE prints (id int PRIMARY KEY, label int, FOREIGN KEY (label) REFERENCES labels (id) ON DELETE CASCADE);
     CREATE TABLE visits (user_id int, FOREIGN KEY (user_id) REFERENCES users (id) ON DELETE CASCADE);
-    INSERT INTO labels VALUES (1, 'A'); INSERT INTO prints VALUES (1, 1); INSERT INTO visits VALUES (1), (100)";
+    CREATE TABLE profiles (id int PRIMARY KEY, FOREIGN KEY (id) REFERENCES users (id) ON UPDATE CASCADE);
+    INSERT INTO profiles VALUES (11); INSERT INTO labels VALUES (1, 'A');
+    INSERT INTO prints VALUES (1, 1); INSERT INTO visits VALUES (1), (100)";
 
 /// The order 6 returns under another user and without its items, before any repair can have seen it absent.
 const CASCADES: &str = "

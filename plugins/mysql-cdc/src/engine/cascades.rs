@@ -231,6 +231,12 @@ impl Run<'_> {
         let version = self.emitter.last_version(&child.table)?.clone();
         let (columns, fields) = version.searched_fields(&child.key.columns)?;
 
+        // A repair would not find a row under its new key.
+        let is_in_key = |name: &String| version.definition.key_position(name).is_some();
+        if !change.is_delete && child.key.columns.iter().any(is_in_key) {
+            return None;
+        }
+
         let (definition, rows) = change.rows?;
         let (positions, changed) = changed_parents(&child.key.parent_columns, definition, rows)?;
         let parents: Vec<Key> = parent_keys(&changed, &positions, &columns)?;

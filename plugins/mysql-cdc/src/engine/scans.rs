@@ -1,7 +1,8 @@
 //! Sends the rows of a table without a key, while the other tables stream.
 //!
 //! The rows belong to one position of the log. An update or a delete after it could precede its row, so it is deferred
-//! until the last row is sent, and so are all changes behind it. A crash loses those, but also repeats the copy.
+//! until the last row is sent, and so are all later changes of the table. A crash loses those, but also repeats
+//! the copy.
 
 use std::sync::Arc;
 

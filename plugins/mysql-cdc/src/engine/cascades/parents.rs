@@ -29,8 +29,7 @@ pub(super) fn changed_parents<'a>(
     definition: &TableDefinition,
     changes: &'a [Change],
 ) -> Option<(Vec<usize>, Vec<&'a Row>)> {
-    let position = |name: &String| definition.position(name).filter(|index| definition.key.contains(index));
-    let positions: Vec<usize> = columns.iter().map(position).collect::<Option<_>>()?;
+    let positions: Vec<usize> = columns.iter().map(|name| definition.key_position(name)).collect::<Option<_>>()?;
 
     let mut rows = Vec::new();
     for change in changes {
