@@ -39,7 +39,12 @@ pub fn postgres() -> &'static Postgres {
 
 /// Starts a dedicated server, for a test that crashes or reconfigures it.
 pub fn dedicated_postgres() -> Postgres {
-    Postgres::start(require_bin_dir()).unwrap_or_else(|error| panic!("cannot start PostgreSQL: {error}"))
+    dedicated_postgres_with(&[])
+}
+
+/// Takes further arguments for the server.
+pub fn dedicated_postgres_with(arguments: &[&str]) -> Postgres {
+    Postgres::start(require_bin_dir(), arguments).unwrap_or_else(|error| panic!("cannot start PostgreSQL: {error}"))
 }
 
 /// Starts a dedicated server of Debian's version, which is older than the one that CI selects.
@@ -47,7 +52,7 @@ pub fn dedicated_postgres() -> Postgres {
 pub fn debian_postgres() -> Postgres {
     let bin_dir = debian_bin_dir().unwrap_or_else(require_bin_dir);
 
-    Postgres::start(bin_dir).unwrap_or_else(|error| panic!("cannot start PostgreSQL: {error}"))
+    Postgres::start(bin_dir, &[]).unwrap_or_else(|error| panic!("cannot start PostgreSQL: {error}"))
 }
 
 fn require_bin_dir() -> PathBuf {
@@ -65,13 +70,13 @@ fn debian_bin_dir() -> Option<PathBuf> {
 }
 
 impl Postgres {
-    fn start(bin_dir: PathBuf) -> Result<Postgres, String> {
+    fn start(bin_dir: PathBuf, arguments: &[&str]) -> Result<Postgres, String> {
         let dir = ServerDir::new("postgres", USER)?;
         let data = dir.data();
         let initdb_args = ["-A", "trust", "-U", USER, "-E", "UTF8", "--locale=C.UTF-8", "-N", "-D", &data];
         dir.initialize(&bin_dir.join("initdb"), &initdb_args)?;
 
-        Postgres::serve(bin_dir, &dir)
+        Postgres::serve(bin_dir, &dir, arguments)
     }
 
     /// Starts a streaming standby, which reaches this server at `port`.
@@ -81,15 +86,16 @@ impl Postgres {
         let arguments = ["-h", "127.0.0.1", "-p", &port.to_string(), "-U", USER, "-RN", "-cfast", "-D", &dir.data()];
         dir.initialize(&self.bin_dir.join("pg_basebackup"), &arguments).unwrap();
 
-        Postgres::serve(self.bin_dir.clone(), &dir).unwrap()
+        Postgres::serve(self.bin_dir.clone(), &dir, &[]).unwrap()
     }
 
-    fn serve(bin_dir: PathBuf, dir: &ServerDir) -> Result<Postgres, String> {
+    fn serve(bin_dir: PathBuf, dir: &ServerDir, arguments: &[&str]) -> Result<Postgres, String> {
         let (data, socket_dir) = (dir.data(), dir.directory.display().to_string());
         let port = free_port();
         let port_text = port.to_string();
         let location_args = ["-D", &data, "-k", &socket_dir, "-h", "127.0.0.1", "-p", &port_text];
-        let watchdog = dir.start("QUIT", &bin_dir.join("postgres"), &[&location_args[..], SETTINGS].concat())?;
+        let arguments = [&location_args[..], SETTINGS, arguments].concat();
+        let watchdog = dir.start("QUIT", &bin_dir.join("postgres"), &arguments)?;
         let postgres = Postgres { port, bin_dir, watchdog: Some(watchdog) };
         dir.wait(port, || postgres.try_run("SELECT 1").is_ok())?;
         Ok(postgres)

@@ -198,8 +198,7 @@ impl Mover for PostgresMover {
 
         let count = sequences::copy(&source, &target).await?;
         source.end_check().await;
-
-        target.execute("SET LOCAL synchronous_commit = on; COMMIT").await?;
+        target.end_check().await;
         Ok(count)
     }
 

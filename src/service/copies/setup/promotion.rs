@@ -14,6 +14,7 @@
 mod checkpoint;
 mod job;
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use connect_access::Role;
@@ -188,7 +189,7 @@ impl Promoter<'_> {
         };
 
         let Comparison { mut findings, notes, copied_tables } = self.compare().await?;
-        findings.extend(copied_tables.iter().filter_map(|table| unequal_rows(&verification, table)));
+        findings.extend(unequal_tables(&verification, &copied_tables));
 
         let mut promotion =
             Promotion { checkpoint: Some(checkpoint.to_string()), findings, notes, ..Promotion::default() };
@@ -293,8 +294,14 @@ impl Promoter<'_> {
     }
 }
 
-fn unequal_rows(verification: &Verification, name: &str) -> Option<Finding> {
-    let problem = match verification.tables.iter().find(|table| table.name == name) {
+fn unequal_tables(verification: &Verification, names: &[String]) -> Vec<Finding> {
+    let verified: HashMap<&str, &VerifiedTable> = verification.tables.iter().map(|it| (&*it.name, it)).collect();
+
+    names.iter().filter_map(|name| unequal_rows(name, verified.get(name.as_str()).copied())).collect()
+}
+
+fn unequal_rows(name: &str, verified: Option<&VerifiedTable>) -> Option<Finding> {
+    let problem = match verified {
         None => "not covered by the verification".to_owned(),
         Some(table) if table.outcome == VerifiedTable::EQUAL => return None,
         Some(VerifiedTable { reason: Some(reason), .. }) => format!("cannot be compared: {reason}"),

@@ -3,14 +3,14 @@
 use super::{Move, ORDERS, SCHEMA};
 use crate::commands::{Finished, run};
 use crate::support::node::until;
-use crate::support::postgres::{Postgres, debian_postgres, postgres};
+use crate::support::postgres::{Postgres, debian_postgres, dedicated_postgres_with, postgres};
 
 const MIGRATION: &str = concat!(r"\i '", env!("CARGO_MANIFEST_DIR"), "/tests/it/commands/promote/migration.sql'");
 
 /// Counts what could reject a row or prevent a change of a table.
 const OBSTACLES: &str = "SELECT (SELECT count(*) FROM pg_constraint WHERE contype IN ('c', 'f', 'x') AND oid > 16384) \
-    + (SELECT count(*) FROM pg_rewrite WHERE oid > 16384) + (SELECT count(*) FROM pg_trigger) \
-    + (SELECT count(*) FROM pg_policy)";
+    + (SELECT count(*) FROM pg_rewrite WHERE oid > 16384 AND ev_class::regclass::text !~ '^tools') \
+    + (SELECT count(*) FROM pg_trigger) + (SELECT count(*) FROM pg_policy)";
 
 impl Move<'_> {
     async fn copy(&self, options: &[&str]) -> Finished {
@@ -43,6 +43,7 @@ impl Move<'_> {
 
 async fn move_after_migration(source: &Postgres) {
     let shop = Move::between([source, postgres()], SCHEMA, &[]).await;
+    shop.migrate("CREATE UNLOGGED TABLE drafts (id serial PRIMARY KEY)");
 
     shop.copy(&["--prepare-schema"]).await.expect(0, &[]);
     shop.promote("--rehearse").await.expect(0, &["Created in the target"]);
@@ -139,4 +140,53 @@ async fn objects_of_the_user_stay_or_their_change_is_reported() {
 
     shop.target.run("DROP VIEW own");
     shop.assert_equal_schemas().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn tables_whose_keys_a_failed_promotion_has_changed_are_still_copied() {
+    let schema = "CREATE TABLE deferred (id int PRIMARY KEY DEFERRABLE, n int); INSERT INTO deferred VALUES (1, 1); \
+        CREATE TABLE indexed (id int NOT NULL UNIQUE, n int); INSERT INTO indexed VALUES (1, 1); \
+        CREATE MATERIALIZED VIEW ratio AS SELECT 1 / (2 - sum(n)) FROM indexed; UPDATE indexed SET n = 2";
+    let shop = Move::new(schema, &[]).await;
+    shop.copy(&[]).await.expect(0, &[]);
+    shop.promote("--yes").await.expect(3, &["division by zero"]);
+
+    shop.migrate("UPDATE deferred SET n = 3; UPDATE indexed SET n = 4; INSERT INTO deferred VALUES (2, 5)");
+    shop.await_in_target("SELECT n FROM deferred UNION ALL SELECT n FROM indexed ORDER BY n", "3\n4\n5").await;
+
+    shop.promote("--yes").await.expect(0, &[]);
+    shop.assert_equal_schemas().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn rehearsal_drops_its_outdated_index_that_obstructs_the_copy() {
+    let shop = Move::new(&format!("{ORDERS}; CREATE INDEX numbers ON orders ((item::int))"), &[]).await;
+    shop.copy(&[]).await.expect(0, &[]);
+    shop.promote("--rehearse").await.expect(0, &["index public.numbers"]);
+
+    shop.migrate("DROP INDEX numbers; INSERT INTO orders (item) VALUES ('pen')");
+    let is_marked = async || run(&shop.url, &["describe", "shop-sink"]).await.shows(0, &["invalid input syntax"]);
+    until("the target rejects the row", is_marked).await;
+
+    shop.promote("--rehearse").await;
+    assert_eq!(shop.target.run("SELECT to_regclass('numbers')"), "");
+    shop.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn target_may_have_fewer_locks_than_sequences() {
+    let server = dedicated_postgres_with(&["-c", "max_locks_per_transaction=10"]);
+    let shop = Move::between([postgres(), &server], ORDERS, &[]).await;
+
+    let create = "SELECT format('CREATE SEQUENCE s%s', n), format('SELECT setval(''s%s'', 7)', n) \
+        FROM generate_series(1, 4500) n \\gexec";
+    shop.source.server.run_script(&shop.source.name, &format!("SET ROLE {}; {create}", shop.user)).unwrap();
+    shop.copy(&["--prepare-schema"]).await.expect(0, &[]);
+
+    assert_eq!(shop.promote("--yes").await.expect(0, &[]).json()["sequences"], 4501);
+    assert_eq!(shop.target.run("SELECT nextval('s1'), nextval('s999'), nextval('s4500')"), "8|8|8");
+    shop.end().await;
 }

@@ -33,10 +33,15 @@ CREATE FUNCTION is_order(int) RETURNS bool LANGUAGE plpgsql AS 'BEGIN RETURN EXI
 ALTER TABLE items ADD CONSTRAINT known CHECK (is_order("order")), ADD CONSTRAINT many CHECK (count > 9) NOT VALID;
 ALTER TABLE items REPLICA IDENTITY FULL;
 
+-- The target gets the generated column only with its function, and so after the next one.
+ALTER TABLE orders ADD halved int GENERATED ALWAYS AS (half(amount)) STORED, ADD rank int;
+
 CREATE TABLE tags (name text NOT NULL UNIQUE);
 CREATE TABLE log (line text);
 INSERT INTO log VALUES ('a');
 ALTER TABLE cache ADD value text;
+ALTER TABLE drafts SET LOGGED;
+INSERT INTO drafts DEFAULT VALUES;
 
 COMMENT ON TABLE items IS 'it''s; -- a \ comment';
 COMMENT ON COLUMN orders.note IS 'free text';

@@ -20,10 +20,15 @@ SELECT 'default', name, name, '', ARRAY['CREATE TEMP VIEW probe AS SELECT ' || e
 FROM types WHERE typtype = 'd' AND expression IS NOT NULL
 
 UNION ALL
-SELECT 'inheritance', format('%s from %s', name, inhparent::regclass), name, '', '{}',
+SELECT 'inheritance', format('%s from %s', name, inhparent::regclass), name, inhparent::regclass::text, '{}',
     format('ALTER TABLE %s INHERIT %s', name, inhparent::regclass),
     name, '{}', format('ALTER TABLE %s NO INHERIT %s', name, inhparent::regclass)
 FROM relations JOIN pg_inherits ON inhrelid = id WHERE NOT relispartition
+
+UNION ALL
+SELECT 'unlogged option', name, name, '', '{}', format('ALTER TABLE %s SET UNLOGGED', name),
+    name, '{}', format('ALTER TABLE %s SET LOGGED', name)
+FROM relations WHERE relkind IN ('r', 'S') AND relpersistence = 'u'
 
 UNION ALL
 SELECT 'table type', name, name, reloftype::regtype::text, '{}', format('ALTER TABLE %s OF %s', name, reloftype::regtype),

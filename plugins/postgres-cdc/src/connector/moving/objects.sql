@@ -107,7 +107,8 @@ FROM sequences WHERE NOT $1 OR deptype IS DISTINCT FROM 'i'
 UNION ALL
 SELECT 'table', name, NULL,
     concat_ws(' ',
-        CASE WHEN relkind = 'f' THEN 'FOREIGN' WHEN relkind = 'r' AND relpersistence = 'u' THEN 'UNLOGGED' END, 'TABLE',
+        CASE WHEN relkind = 'f' THEN 'FOREIGN' WHEN relkind = 'r' AND relpersistence = 'u' AND NOT $1 THEN 'UNLOGGED' END,
+        'TABLE',
         (SELECT 'OF ' || string_agg(inhparent::regclass::text, ', ' ORDER BY inhseqno)
             FROM pg_inherits WHERE inhrelid = id AND (relispartition OR NOT $1)),
         bound),

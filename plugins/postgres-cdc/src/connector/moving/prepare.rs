@@ -48,7 +48,8 @@ impl PostgresMover {
 
         // An earlier request may have been interrupted.
         let record = if is_whole { Record::default() } else { Record::read(&target).await? };
-        if let Some(example) = present.iter().find(|it| !it.is_environment() && !record.has_name(&it.name)) {
+        let recorded = record.names();
+        if let Some(example) = present.iter().find(|it| !it.is_environment() && !recorded.contains(&*it.name)) {
             return Ok(vec![check_existing(example, &wanted, &present, &target).await?]);
         }
 

@@ -6,10 +6,14 @@ use connect_api::Result;
 use tokio::try_join;
 use tokio_postgres::types::Type;
 
+use super::LOCAL_SETTINGS;
 use super::relations::{self, Relations};
 use crate::connector::session::{SqlSession, get};
 
 const SEQUENCES_PER_QUERY: usize = 100;
+
+/// `setval` keeps its lock until the transaction ends.
+const SEQUENCES_PER_TRANSACTION: usize = 1000;
 
 const SET_VALUES: &str =
     "SELECT setval(name::regclass, value, is_called) FROM unnest($1, $2, $3) s (name, value, is_called)";
@@ -69,19 +73,26 @@ pub(super) async fn read(session: &SqlSession, relations: &Relations) -> Result<
     Ok(states)
 }
 
-/// Returns the number of sequences that have changed.
+/// Returns the number of sequences that have changed. It commits the target's transaction, and begins another.
 pub(super) async fn copy(source: &SqlSession, target: &SqlSession) -> Result<usize> {
     let (in_source, in_target) = try_join!(relations::list(source), relations::list(target))?;
     let (mut wanted, present) = try_join!(read(source, &in_source), read(target, &in_target))?;
 
     wanted.retain(|name, state| present.get(name).is_some_and(|present| present.should_follow(*state)));
-    let names: Vec<&String> = wanted.keys().collect();
-    let (values, flags): (Vec<i64>, Vec<bool>) = wanted.values().map(|state| (state.value, state.is_called)).unzip();
+    let changes = Vec::from_iter(wanted);
 
-    target
-        .query(SET_VALUES, &[(&names, Type::TEXT_ARRAY), (&values, Type::INT8_ARRAY), (&flags, Type::BOOL_ARRAY)])
-        .await?;
-    Ok(names.len())
+    for batch in changes.chunks(SEQUENCES_PER_TRANSACTION) {
+        let names: Vec<&String> = batch.iter().map(|(name, _)| name).collect();
+        let values: Vec<i64> = batch.iter().map(|(_, state)| state.value).collect();
+        let flags: Vec<bool> = batch.iter().map(|(_, state)| state.is_called).collect();
+
+        target
+            .query(SET_VALUES, &[(&names, Type::TEXT_ARRAY), (&values, Type::INT8_ARRAY), (&flags, Type::BOOL_ARRAY)])
+            .await?;
+        target.execute("SET LOCAL synchronous_commit = on; COMMIT; BEGIN").await?;
+        target.execute(LOCAL_SETTINGS).await?;
+    }
+    Ok(changes.len())
 }
 
 #[cfg(test)]

@@ -146,6 +146,9 @@ impl JobRun<'_> {
         if promotion.checkpoint.is_some() {
             add(&mut promotion, self.build(SchemaStage::Rehearsal).await?);
             self.await_sink().await?;
+        } else {
+            // An index that the source has dropped since the last rehearsal may be what obstructs the copy.
+            add(&mut promotion, self.build(SchemaStage::Copy).await?);
         }
         Ok(promotion)
     }

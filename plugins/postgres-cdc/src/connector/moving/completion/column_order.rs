@@ -9,8 +9,8 @@ use super::super::objects::SchemaObject;
 const RESTORED_KINDS: [&str; 3] = ["not null", "default", "primary key"];
 
 /// The parts that survive or follow from the others.
-const IMPLIED_KINDS: [&str; 6] =
-    ["table", "column", "column order", "generation expression", "index name", "not null name"];
+const IMPLIED_KINDS: [&str; 7] =
+    ["table", "column", "column order", "generation expression", "index name", "not null name", "unlogged option"];
 
 /// Takes a table with all its parts on each side. Returns `None` if the table has other columns, has partitions, or has
 /// a part that would be lost and that `may_lose` does not select.
@@ -20,12 +20,19 @@ pub(super) fn statements(
     may_lose: impl Fn(&SchemaObject) -> bool,
 ) -> Option<String> {
     let table = present.iter().find(|it| it.kind == "table" && it.properties == "TABLE" && it.probe.is_empty())?;
-    let is_kept = |kind: &str| RESTORED_KINDS.contains(&kind) || IMPLIED_KINDS.contains(&kind);
-    if !present.iter().all(|part| is_kept(&part.kind) || may_lose(part)) {
+    let columns = of_kind(present, "column");
+    let moved = misplaced(&of_kind(wanted, "column"), &columns)?;
+
+    let is_kept = |part: &SchemaObject| {
+        let belongs_to = |columns: &[&SchemaObject]| columns.iter().any(|it| part.parent.as_ref() == Some(&it.name));
+        let stays_with_column = belongs_to(&columns) && !belongs_to(&moved);
+
+        stays_with_column || RESTORED_KINDS.contains(&&*part.kind) || IMPLIED_KINDS.contains(&&*part.kind)
+    };
+    if !present.iter().all(|part| is_kept(part) || may_lose(part)) {
         return None;
     }
 
-    let moved = misplaced(&of_kind(wanted, "column"), &of_kind(present, "column"))?;
     let alter = |clause: String| format!("ALTER TABLE {} {clause}", table.name);
     let name_of = |column: &SchemaObject| Some(column.name.strip_prefix(&table.name)?.strip_prefix('.')?.to_owned());
 
@@ -62,15 +69,12 @@ pub(super) fn statements(
     Some(statements.join(";\n"))
 }
 
-/// Returns the columns that must move to the end, in their new order. That includes all from the first generated one,
-/// because it prevents dropping the columns that it uses.
+/// Returns the columns that must move to the end, in their new order.
 fn misplaced<'a>(wanted: &[&SchemaObject], present: &[&'a SchemaObject]) -> Option<Vec<&'a SchemaObject>> {
     let position = |column: &&SchemaObject| present.iter().position(|other| other.name == column.name);
     let positions: Vec<usize> = wanted.iter().map(position).collect::<Option<_>>()?;
 
-    let stays = |index: &usize| {
-        !is_generated(present[positions[*index]]) && (*index == 0 || positions[index - 1] < positions[*index])
-    };
+    let stays = |index: &usize| *index == 0 || positions[index - 1] < positions[*index];
     let staying = (0..positions.len()).take_while(stays).count();
 
     (positions.len() == present.len()).then(|| positions[staying..].iter().map(|index| present[*index]).collect())

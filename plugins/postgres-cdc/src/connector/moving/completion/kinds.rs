@@ -66,6 +66,7 @@ const DEFINITIONS: &[Rule] = &[
 
 /// These follow, in this order.
 const PARTS: &[Rule] = &[
+    rule("unlogged option", Move, Origin::Catalog, Change::Impossible, Surplus::IsDropped),
     rule("column", Rehearsal, Origin::Catalog, Change::Impossible, Surplus::Stays),
     rule("generation expression", Move, Origin::Catalog, Change::Alter, Surplus::Stays),
     rule("column order", Rehearsal, Origin::Catalog, Change::ReorderColumns, Surplus::Stays),
@@ -113,7 +114,7 @@ pub(super) fn comes_last(kind: &str) -> bool {
 
 /// Returns whether it stays after a failed promotion, because it may have rows or the sink needs it.
 pub(super) fn is_permanent(kind: &str) -> bool {
-    matches!(kind, "table" | "column" | "generation expression" | "primary key")
+    matches!(kind, "table" | "column" | "generation expression" | "primary key" | "unlogged option")
 }
 
 /// Returns whether a difference is only noted, because most applications work in spite of it.

@@ -11,7 +11,7 @@ use super::super::unquoted;
 use super::differences::Difference;
 use super::kinds::{self, Change, Origin, Surplus, rank, rule_of};
 use super::record::Lifetime;
-use super::schemas::{SourceSchema, TargetSchema};
+use super::schemas::{SourceSchema, TargetSchema, by_key};
 use super::{Key, column_order, key_of};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,17 +67,47 @@ pub(super) struct Planner<'a> {
     pub target: &'a TargetSchema,
     /// What the target had before the first step. It stays the user's if a step drops and creates it.
     original_keys: &'a BTreeSet<Key>,
-    wanted_keys: BTreeSet<(&'a str, &'a str)>,
+    wanted: BTreeMap<(&'a str, &'a str), &'a SchemaObject>,
     /// The index of each of the target's objects.
     indexes: BTreeMap<(&'a str, &'a str), usize>,
+    wanted_parts: Parts<'a>,
+    present_parts: Parts<'a>,
+    /// The target's tables that have a parent or a child, other than by partitioning.
+    inheriting_tables: BTreeSet<&'a str>,
+}
+
+/// Each table or view with its parts, by its name.
+struct Parts<'a>(BTreeMap<&'a str, Vec<&'a SchemaObject>>);
+
+impl<'a> Parts<'a> {
+    fn new(objects: &'a [SchemaObject]) -> Self {
+        let mut parts: BTreeMap<&str, Vec<&SchemaObject>> = BTreeMap::new();
+
+        for object in objects {
+            if let Some(relation) = &object.relation {
+                parts.entry(relation).or_default().push(object);
+            }
+        }
+        Parts(parts)
+    }
+
+    fn of(&self, relation: &str) -> &[&'a SchemaObject] {
+        self.0.get(relation).map_or(&[], Vec::as_slice)
+    }
 }
 
 impl<'a> Planner<'a> {
     pub fn new(source: &'a SourceSchema, target: &'a TargetSchema, original_keys: &'a BTreeSet<Key>) -> Self {
-        let wanted_keys = source.objects.iter().map(SchemaObject::key).collect();
+        let wanted = by_key(&source.objects);
         let indexes = target.objects.iter().enumerate().map(|(index, object)| (object.key(), index)).collect();
+        let wanted_parts = Parts::new(&source.objects);
+        let present_parts = Parts::new(&target.objects);
 
-        Planner { source, target, original_keys, wanted_keys, indexes }
+        let links = target.objects.iter().filter(|object| object.kind == "inheritance");
+        let inheriting_tables =
+            links.flat_map(|it| it.relation.as_deref().into_iter().chain([&*it.properties])).collect();
+
+        Planner { source, target, original_keys, wanted, indexes, wanted_parts, present_parts, inheriting_tables }
     }
 
     /// Returns the steps that are due at a stage. Obsolete objects go first, because they may have a name that is needed.
@@ -136,8 +166,12 @@ impl<'a> Planner<'a> {
 
         match difference {
             Difference::Missing(wanted) => self.creation_stage(wanted),
-            Difference::Changed { wanted, present, .. } if is_recorded(present) || keeps_meaning(&wanted.kind) => {
-                self.creation_stage(wanted)
+            Difference::Changed { wanted, .. } if keeps_meaning(&wanted.kind) => self.creation_stage(wanted),
+            // An outdated object may reject rows, so it must not wait until the copy has caught up.
+            Difference::Changed { wanted, present, .. }
+                if is_recorded(present) && self.creation_stage(wanted) < SchemaStage::Move =>
+            {
+                SchemaStage::Copy
             }
             Difference::Extra(present) if is_recorded(present) => SchemaStage::Copy,
             _ => SchemaStage::Move,
@@ -212,7 +246,7 @@ impl<'a> Planner<'a> {
             return None;
         }
 
-        self.source.objects.iter().find(|object| object.key() == ("materialized view", &*rows.name))
+        self.wanted.get(&("materialized view", &*rows.name)).copied()
     }
 
     fn change(&self, wanted: &SchemaObject, present: &SchemaObject) -> Vec<Step> {
@@ -253,7 +287,7 @@ impl<'a> Planner<'a> {
     fn regenerate(&self, wanted: &SchemaObject) -> Option<Step> {
         let table = wanted.relation.as_deref()?;
         let name = wanted.name.strip_prefix(table)?.strip_prefix('.')?;
-        let column = self.source.objects.iter().find(|object| object.key() == ("column", &*wanted.name))?;
+        let column = self.wanted.get(&("column", &*wanted.name))?;
 
         let addition = column.statement.as_ref().filter(|_| !self.has_own_parts(table));
         let replacement = addition.map(|addition| format!("ALTER TABLE {table} DROP {name}; {addition}"));
@@ -264,16 +298,14 @@ impl<'a> Planner<'a> {
 
     /// Returns whether the user has given a table or view of the target an index, a trigger or the like.
     fn has_own_parts(&self, relation: &str) -> bool {
-        let mut parts = self.target.objects.iter().filter(|object| object.relation.as_deref() == Some(relation));
-
-        parts.any(|part| {
+        self.present_parts.of(relation).iter().any(|part| {
             !part.addresses.is_empty() && rule_of(&part.kind).surplus == Surplus::Stays && self.is_own(part)
         })
     }
 
     /// Returns whether nothing would create an object of the target again.
     fn is_own(&self, present: &SchemaObject) -> bool {
-        !self.wanted_keys.contains(&present.key()) && !self.target.record.has(present)
+        !self.wanted.contains_key(&present.key()) && !self.target.record.has(present)
     }
 
     fn is_unused(&self, present: &SchemaObject) -> bool {
@@ -317,13 +349,13 @@ impl<'a> Planner<'a> {
 
     fn reordering(&self, table: &str) -> Option<String> {
         // A change of a parent's columns would reach its children.
-        if self.target.objects.iter().any(|object| object.kind == "inheritance") {
+        if self.inheriting_tables.contains(table) {
             return None;
         }
 
-        let [wanted, present] = [&self.source.objects, &self.target.objects]
-            .map(|objects| objects.iter().filter(|it| it.relation.as_deref() == Some(table)).collect::<Vec<_>>());
-        column_order::statements(&wanted, &present, |part| self.target.record.has(part))
+        column_order::statements(self.wanted_parts.of(table), self.present_parts.of(table), |part| {
+            self.target.record.has(part)
+        })
     }
 
     fn drop_obsolete(&self, present: &SchemaObject) -> Option<Step> {

@@ -1,6 +1,6 @@
 //! Stores in the target which objects the steps have created, so that they can be told from the user's.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use connect_api::Result;
 use connect_sql::{Dialect, Product};
@@ -76,8 +76,8 @@ impl Record {
         self.lifetime(object).is_some()
     }
 
-    pub fn has_name(&self, name: &str) -> bool {
-        self.by_key.keys().any(|(_, other)| other == name)
+    pub fn names(&self) -> BTreeSet<&str> {
+        self.by_key.keys().map(|(_, name)| name.as_str()).collect()
     }
 
     pub fn has_objects_for_move(&self) -> bool {

@@ -122,3 +122,13 @@ fn failed_step_is_repeated_only_after_progress_and_row_security_comes_last() {
     history.add(&second, vec![failure()]);
     assert_eq!(sql(&history.select(remaining)), ["create s"]);
 }
+
+#[test]
+fn recorded_index_with_another_definition_is_replaced_at_the_first_stage() {
+    let (source, mut target) = schemas(&[("index", "i")], &[("index", "i")]);
+    let changed = [key("index", "i")];
+    assert!(steps(&source, &target, &changed, SchemaStage::Rehearsal).is_empty());
+
+    target.record.insert(key("index", "i"), None, Lifetime::Copy);
+    assert_eq!(sql(&steps(&source, &target, &changed, SchemaStage::Copy)), ["drop i;\ncreate i"]);
+}
