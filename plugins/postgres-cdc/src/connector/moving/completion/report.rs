@@ -35,6 +35,7 @@ pub(super) fn describe(
     let mut unfinished = Vec::new();
     let mut to_change = Vec::new();
     let mut kept = Vec::new();
+    let mut postponed = Vec::new();
 
     for &difference in differences {
         let object = difference.object();
@@ -50,7 +51,11 @@ pub(super) fn describe(
         let is_pending = !steps.is_empty() && !may_be_obstacle;
 
         if is_pending && stage < SchemaStage::Move {
-            to_change.extend(steps.iter().any(|step| step.note.is_some()).then(|| label(object)));
+            // A trial of the move also fails if it needs another object of the move, which is not worth a note.
+            match failure.filter(|_| planner.stage_of(difference) <= stage) {
+                Some(Failure { error, .. }) => postponed.push(format!("{} ({error})", label(object))),
+                None => to_change.extend(steps.iter().any(|step| step.note.is_some()).then(|| label(object))),
+            }
             continue;
         }
 
@@ -73,6 +78,7 @@ pub(super) fn describe(
     let created = history.created.iter().map(|(kind, name)| format!("{kind} {}", unquoted(name)));
     let lists = [
         ("Created in the target", if stage == SchemaStage::Rehearsal { created.collect() } else { Vec::new() }),
+        ("The statements for these objects have failed, and the promotion tries them again", postponed),
         ("The promotion changes or drops these objects of the target, to match the source", to_change),
         ("Only the target has these objects, which stay", kept),
     ];

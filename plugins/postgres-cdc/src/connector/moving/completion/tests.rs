@@ -132,3 +132,20 @@ fn recorded_index_with_another_definition_is_replaced_at_the_first_stage() {
     target.record.insert(key("index", "i"), None, Lifetime::Copy);
     assert_eq!(sql(&steps(&source, &target, &changed, SchemaStage::Copy)), ["drop i;\ncreate i"]);
 }
+
+#[test]
+fn rehearsal_notes_its_own_failed_steps_but_not_those_of_a_trial() {
+    let (source, target) = schemas(&[("index", "i"), ("view", "v")], &[]);
+    let mut history = History::default();
+    let errors = vec![Some(SqlError::settings("no")), Some(SqlError::settings("no"))];
+    history.add(&steps(&source, &target, &[], SchemaStage::Move), errors);
+
+    let changed = BTreeMap::new();
+    let original_keys = BTreeSet::new();
+    let differences = differences::list(&source, &target, &changed, &BTreeSet::new());
+    let planner = Planner::new(&source, &target, &original_keys);
+
+    let comparison = report::describe(&planner, &differences, SchemaStage::Rehearsal, &history);
+    assert!(comparison.findings.is_empty());
+    assert!(matches!(&comparison.notes[..], [note] if note.ends_with("again: index i (no).")), "{comparison:?}");
+}
