@@ -28,7 +28,8 @@ CREATE TABLE items (
     "order" int REFERENCES orders ON DELETE CASCADE DEFERRABLE
 );
 INSERT INTO items (count, size, "order") VALUES (4, 's', 1);
-CREATE INDEX ON items (half("order"));
+CREATE INDEX halves ON items (half("order"));
+ALTER INDEX halves ALTER 1 SET STATISTICS 50;
 CREATE FUNCTION is_order(int) RETURNS bool LANGUAGE plpgsql AS 'BEGIN RETURN EXISTS (SELECT FROM orders WHERE id = $1); END';
 ALTER TABLE items ADD CONSTRAINT known CHECK (is_order("order")), ADD CONSTRAINT many CHECK (count > 9) NOT VALID;
 ALTER TABLE items REPLICA IDENTITY FULL;
@@ -47,3 +48,4 @@ COMMENT ON TABLE items IS 'it''s; -- a \ comment';
 COMMENT ON COLUMN orders.note IS 'free text';
 GRANT SELECT ON items TO PUBLIC;
 REVOKE EXECUTE ON FUNCTION half FROM PUBLIC;
+ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO PUBLIC;

@@ -75,6 +75,13 @@ SELECT 'column option', format('%s of %s', option_name, name), name, option_valu
 FROM columns c JOIN pg_attribute a ON attrelid = id AND a.attnum = c.attnum, pg_options_to_table(attoptions)
 WHERE attoptions IS NOT NULL
 
+UNION ALL
+SELECT 'column option', format('STATISTICS of column %s of %s', attnum, indexrelid::regclass), name, attstattarget::text,
+    '{}', alteration || attstattarget, name, '{}', alteration || '-1'
+FROM relations JOIN pg_index ON indrelid = id JOIN pg_attribute ON attrelid = indexrelid,
+    format('ALTER INDEX %s ALTER %s SET STATISTICS ', indexrelid::regclass, attnum) alteration
+WHERE attstattarget >= 0
+
 -- The definition of a key lacks the options of its index.
 UNION ALL
 SELECT 'storage option', format('%s%s of %s', prefix, option_name, subject), relation, option_value, '{}',

@@ -65,8 +65,9 @@ impl Dump {
             let partition = entry.first_dependency.filter(|_| statements.iter().any(|sql| attaches_partition(sql)));
             let address = entry.address.as_ref().or_else(|| addresses.get(partition?).copied());
 
+            // Default privileges have an address too.
             match address {
-                Some(address) if !statements.is_empty() => {
+                Some(address) if statements.iter().any(|sql| annotation(sql).is_none()) => {
                     let definition = Definition { position, sql: statements.concat().trim().to_owned() };
                     dump.definitions.entry(address.clone()).or_default().push(definition);
                 }
@@ -194,6 +195,8 @@ REVOKE ALL ON FUNCTION f() FROM PUBLIC;
 GRANT ALL ON FUNCTION f() TO web;
 COMMENT ON EXTENSION cube IS 'a';
 CREATE USER MAPPING FOR web SERVER s OPTIONS (password 'p');
+-- TOC entry 12 (class 826 OID 74)
+ALTER DEFAULT PRIVILEGES FOR ROLE app GRANT SELECT ON TABLES TO web;
 \unrestrict abc
 "#;
 
@@ -213,8 +216,13 @@ CREATE USER MAPPING FOR web SERVER s OPTIONS (password 'p');
         let annotations = Dump::parse(SCRIPT).annotations;
         let seen: Vec<_> = annotations.iter().map(|it| (&it.sql[..5], it.owner.as_deref(), it.may_be_secret)).collect();
 
-        let expected =
-            [("ALTER", Some("a\"b"), false), ("REVOK", None, false), ("GRANT", None, false), ("CREAT", None, true)];
+        let expected = [
+            ("ALTER", Some("a\"b"), false),
+            ("REVOK", None, false),
+            ("GRANT", None, false),
+            ("CREAT", None, true),
+            ("ALTER", None, false),
+        ];
         assert_eq!(seen, expected);
     }
 }
