@@ -50,9 +50,9 @@ pub(super) async fn list(session: &SqlSession) -> Result<Relations> {
 /// Returns the name of a table that has rows.
 pub(super) async fn find_rows(session: &SqlSession) -> Result<Option<String>> {
     for (name, relation) in list(session).await? {
-        let query = format!("SELECT 1 WHERE EXISTS ({})", relation.rows_query);
+        let query = format!("SELECT ''::text WHERE EXISTS ({})", relation.rows_query);
 
-        if !relation.is_sequence && relation.is_readable && !session.query(&query, &[]).await?.is_empty() {
+        if !relation.is_sequence && relation.is_readable && !attempt(session, query).await??.is_empty() {
             return Ok(Some(unquoted(&name)));
         }
     }
@@ -111,7 +111,7 @@ async fn difference(sides: [(&SqlSession, &str); 2], dump_option: &str) -> Resul
     Ok(None)
 }
 
-/// Runs a query whose failure leaves the transaction usable.
+/// Runs a query whose failure leaves the transaction usable, and releases its locks.
 async fn attempt(session: &SqlSession, query: String) -> Result<connect_sql::Result<Vec<String>>> {
     session.execute("SAVEPOINT attempt").await?;
     let result = strings(session, &query).await;
