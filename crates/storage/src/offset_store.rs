@@ -138,6 +138,11 @@ pub trait OffsetStore: Send + Sync {
         Vec::new()
     }
 
+    /// Returns one of the offsets of [`OffsetStore::cached`].
+    fn cached_offset(&self, connector: &str, partition: &SourcePartition) -> Option<SourceOffset> {
+        self.cached(connector).into_iter().find(|(stored, _)| stored == partition).map(|(_, offset)| offset)
+    }
+
     /// Opens the underlying storage if it is not open yet. Without this call, the storage is opened on first use.
     async fn prepare(&self) -> Result<(), OffsetError> {
         Ok(())
@@ -805,6 +810,10 @@ impl OffsetStore for TopicOffsetStore {
 
     fn cached(&self, connector: &str) -> Vec<(SourcePartition, SourceOffset)> {
         self.state.lock().all(connector)
+    }
+
+    fn cached_offset(&self, connector: &str, partition: &SourcePartition) -> Option<SourceOffset> {
+        self.state.lock().offsets(connector, std::slice::from_ref(partition)).ok()?.pop()?
     }
 
     async fn records_for_transaction(

@@ -79,6 +79,14 @@ pub fn cached_memos(store: &dyn OffsetStore, connector: &str) -> Notes {
     decode_all(&store.cached(&memos_name(connector)))
 }
 
+/// Returns one of the [`cached_memos`], without decoding the others.
+pub fn cached_memo(store: &dyn OffsetStore, connector: &str, key: &str) -> Option<Note> {
+    let (partition, _) = encode(&NoteKey { table: key.to_owned(), difference: None }, None);
+    let offset = store.cached_offset(&memos_name(connector), &partition)?;
+
+    decode(&partition, &offset).map(|(_, note)| note)
+}
+
 /// Returns a connector's memos, reflecting all earlier writes.
 pub async fn memos(store: &dyn OffsetStore, connector: &str) -> Result<Notes, OffsetError> {
     Ok(decode_all(&store.all(&memos_name(connector)).await?))

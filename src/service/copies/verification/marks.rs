@@ -21,6 +21,12 @@ impl CopyContext {
     pub(in crate::service::copies) fn wanted_checks(&self, source: &str) -> WantedChecks {
         wanted_checks(table_notes::cached_memos(&*self.stores.offsets, source))
     }
+
+    pub(super) fn wanted_check(&self, source: &str, table: &str) -> Option<String> {
+        let memo = table_notes::cached_memo(&*self.stores.offsets, source, &format!("{WANTED_CHECK_PREFIX}{table}"));
+
+        memo.map(|memo| memo.text)
+    }
 }
 
 fn wanted_checks(memos: Notes) -> WantedChecks {

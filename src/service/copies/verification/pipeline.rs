@@ -258,7 +258,7 @@ impl Pipeline for RunningPipeline {
     }
 
     fn begin(&mut self, table: &VerifiedTable) -> bool {
-        self.check_id = self.context.wanted_checks(&self.source).remove(&table.name);
+        self.check_id = self.context.wanted_check(&self.source, &table.name);
         self.earlier_marks = self.sides(table).map(|(connector, name)| {
             let mut marks = table_notes::cached_marks(&*self.context.stores.offsets, connector);
             marks.retain(|key, _| Some(&*key.table) == name);
