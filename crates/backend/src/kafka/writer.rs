@@ -614,10 +614,7 @@ impl KafkaWriter {
             }
         };
 
-        let (first_sequence, count, reserve_stop) = match self.reserve(&records[..allowed]) {
-            Ok((first, count, StopReason::Completed)) if count < records.len() => {
-                (first, count, StopReason::HandleFull)
-            }
+        let (first_sequence, count, reserve_stop) = match self.reserve(records, allowed) {
             Ok(reserved) => reserved,
             Err(error) => return (0, StopReason::Rejected(error)),
         };
@@ -644,9 +641,9 @@ impl KafkaWriter {
         (taken, stop)
     }
 
-    /// Reserves capacity for as many records as fit. Returns the first sequence number, the record count and the reason
-    /// for stopping.
-    fn reserve(&self, records: &[ProducerRecord]) -> Result<(u64, usize, StopReason)> {
+    /// Reserves capacity for as many records as fit, up to `count_max`. Returns the first sequence number, the record
+    /// count and the reason for stopping.
+    fn reserve(&self, records: &[ProducerRecord], count_max: usize) -> Result<(u64, usize, StopReason)> {
         let mut state = self.inbox.lock();
         if state.is_revoked() {
             return Err(BackendError::Revoked);
@@ -662,7 +659,7 @@ impl KafkaWriter {
                 stop = StopReason::Rejected(error);
                 break;
             }
-            if !state.has_capacity(size, self.inbox.max_bytes()) {
+            if count == count_max || !state.has_capacity(size, self.inbox.max_bytes()) {
                 stop = StopReason::HandleFull;
                 break;
             }
