@@ -1,5 +1,7 @@
 //! Tests what `copy` adds to `replicate`: its preset, what it rejects, and the conversion of an existing copy.
 
+mod cost;
+
 use std::sync::mpsc::{self, TryRecvError};
 use std::thread;
 
@@ -103,44 +105,6 @@ async fn copy_that_cannot_have_blocks_creates_nothing() {
         shop.start("copy", &[option]).await.expect(2, &[cause, "`connect-node replicate`"]);
     }
     assert_eq!(shop.get("/connectors").await, Value::Array(Vec::new()));
-}
-
-/// Returns how many rows the target has written for the truncation of one partition.
-async fn rows_written_for_truncation(other_rows: usize) -> u64 {
-    let shop = Shop::new().await;
-    for (table, key) in [("events", "PRIMARY KEY"), ("lines", "")] {
-        shop.source.run(&format!(
-            "CREATE TABLE {table} (id int {key}) PARTITION BY RANGE (id); \
-             CREATE TABLE {table}_old PARTITION OF {table} FOR VALUES FROM (MINVALUE) TO (1); \
-             CREATE TABLE {table}_new PARTITION OF {table} DEFAULT; \
-             INSERT INTO {table} SELECT generate_series(-9, {other_rows})"
-        ));
-    }
-    shop.start("copy", &[]).await.expect(0, &["has caught up"]);
-    let first_id = shop.target.run("SELECT txid_current()");
-
-    // The second truncation has the same shape as the first.
-    for id in [-20, -30] {
-        shop.source.run(&format!("TRUNCATE events_old, lines_old; INSERT INTO events VALUES ({id})"));
-
-        let old_rows = "SELECT array_agg(id) FROM (TABLE events_old UNION ALL TABLE lines_old) old";
-        until("the old rows are gone", async || shop.target.run(old_rows) == format!("{{{id}}}")).await;
-        shop.run(&["verify", "shop"]).await.expect(0, &["is equal"]);
-        shop.source.run("INSERT INTO lines VALUES (0)");
-    }
-
-    let written = shop.target.run(&format!(
-        "SELECT count(*) FROM (SELECT xmin FROM events UNION ALL SELECT xmin FROM lines WHERE id > 0) r(id) \
-         WHERE id::text::int8 > {first_id}"
-    ));
-    shop.end().await;
-    written.parse().unwrap()
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: runs in .ci/full"]
-async fn truncating_a_partition_touches_only_its_rows() {
-    assert_eq!(tokio::join!(rows_written_for_truncation(1_000), rows_written_for_truncation(10_000)), (1, 1));
 }
 
 async fn convert_under_load(options: &[&str]) {
