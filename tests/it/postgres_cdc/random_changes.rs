@@ -246,22 +246,9 @@ impl Run {
             self.pipeline.copy.reaches(async || self.pipeline.copy.is_only_streaming().await).await,
             "the copy did not end"
         );
-        let at = self.pipeline.copy.get(&format!("{SOURCE}/tables")).await;
         traffic.stop().await?;
 
-        if let Err(e) = compare_traffic(&self.pipeline).await {
-            println!("DIAG {e}\nDIAG then {at}");
-            for _ in 0..4 {
-                println!("DIAG source {}", self.pipeline.copy.get(&format!("{SOURCE}/tables")).await);
-                println!(
-                    "DIAG sink {}",
-                    self.pipeline.copy.get(&format!("{}/tables", crate::support::copy_worker::SINK)).await
-                );
-                tokio::time::sleep(std::time::Duration::from_secs(3)).await;
-                println!("DIAG again {:?}", compare_traffic(&self.pipeline).await);
-            }
-            return Err(e);
-        }
+        compare_traffic(&self.pipeline).await?;
         compare_workloads(&self.pipeline, &self.workloads).await
     }
 

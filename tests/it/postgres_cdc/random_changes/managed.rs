@@ -23,19 +23,3 @@ async fn copy_with_blocks_ends_equal_and_healthy() {
         Run::with_blocks(seeds).await.check(&[], &stages).await.unwrap();
     }
 }
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: runs in .ci/full"]
-async fn tmp_0() {
-    let mut stages = vec![Stage::SchemaChanges];
-    stages.extend((0..12).map(|_| Stage::RepeatedCopy));
-    Run::with_blocks(0..8).await.check(&[], &stages).await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: runs in .ci/full"]
-async fn tmp_1() {
-    let mut stages = vec![Stage::SchemaChanges];
-    stages.extend((0..12).map(|_| Stage::RepeatedCopy));
-    Run::with_blocks(0..8).await.check(&[], &stages).await.unwrap();
-}
