@@ -310,6 +310,11 @@ impl Progress {
             self.end_recopy(index);
         }
 
+        self.abandon_unwritten(index);
+    }
+
+    /// Gives up the rows that are set aside, because the table has been altered.
+    pub fn abandon_unwritten(&mut self, index: usize) {
         if self.state.tables[index].unwritten.first().is_some() {
             self.forget_unwritten(index);
             self.doubt(index, "it was altered while some of its changes were waiting");

@@ -14,11 +14,11 @@ use connect_copy::{
 use connect_database_url::{DatabaseUrl, Product, TlsMode};
 
 use crate::connector::{NULL_REMEDY, PLUGIN, open_mover, split_publication_names, verification_source};
+use crate::records::EXACT_VALUES;
 
 const SOCKET: &str = "database.unix.socket";
 const AUTOMATIC_IDENTITIES: &str = "replica.identity.automatic";
 const PREFER_KEYS: &str = "replica.identity.prefer.key";
-const EXACT_VALUES: &str = "exact.values";
 const REPLACE_SLOT: &str = "slot.replace.automatic";
 pub(crate) const SKIP_NULLABLE_KEYS: &str = "message.key.skip.nullable.indexes";
 

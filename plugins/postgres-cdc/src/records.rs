@@ -63,6 +63,7 @@ use source::{CONNECTOR, SourceBlockBuilder};
 pub use connect_capture::NamePatterns;
 pub use context::{RecordContext, TransactionPosition};
 pub(crate) use defaults::TYPES_WITH_DEFAULTS;
+pub(crate) use definition::EXACT_VALUES;
 pub use definition::config_keys;
 pub use settings::RecordSettings;
 pub use source::{SnapshotMarker, SourcePosition};

@@ -35,7 +35,8 @@
 //!
 //! A broker lists a new topic before it can write to it, and accepts any sequence number from a producer that it does
 //! not know (KAFKA-15591). It can thus reject the first batch and store the second, despite idempotence. Until the
-//! producer has stored a record in a topic, a handle therefore sends it one batch at a time.
+//! producer has stored a record in a topic, a handle therefore sends it one batch at a time. The client chooses the
+//! partitions, so this does not cover one whose broker is slower still, or a topic that is created again.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -367,9 +368,10 @@ impl ProducerState {
         }
     }
 
-    /// Returns whether several batches for this topic may be in flight. A transaction is aborted if they are reordered.
+    /// Returns whether several batches for this topic may be in flight. If they are reordered, a transaction is aborted,
+    /// and a producer without idempotence reports it.
     fn may_pipeline(&self, topic: &str) -> bool {
-        matches!(self.operation, Operation::Transact) || self.written_topics.lock().contains(topic)
+        matches!(self.operation, Operation::Transact) || self.may_reorder || self.written_topics.lock().contains(topic)
     }
 
     /// Returns whether any record is still awaiting its report.

@@ -75,8 +75,12 @@ impl Planner<'_> {
 
         let is_owner = self.owns(&progress.state.tables[event.table]);
         let is_altered = is_owner && !progress.state.tables[event.table].is_superseded;
-        if !is_altered && !shape.truncated_partitions.is_empty() {
-            progress.doubt(event.table, "the source has truncated a partition");
+        if !shape.truncated_partitions.is_empty() {
+            progress.abandon_unwritten(event.table);
+
+            if !is_altered {
+                progress.doubt(event.table, "the source has truncated a partition");
+            }
         }
 
         if !is_owner {

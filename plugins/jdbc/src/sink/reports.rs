@@ -118,6 +118,10 @@ impl Reports {
         self.health.set("shapes", Condition::warning(message).with_setting(POSITIONS_ENABLE));
 
         match event {
+            ShapeEvent::Stated { shape, .. } if !shape.truncated_partitions.is_empty() => {
+                let message = "the source has truncated one of its partitions. Copy it again";
+                self.mark(table, Difference::ExtraRows, message.to_owned());
+            }
             ShapeEvent::Stated { renamed: None, .. } => {}
             ShapeEvent::Stated { renamed: Some(rename), .. } => {
                 let message = format!("it lacks the rows that it had as {}. Copy it again", rename.from.name);

@@ -15,6 +15,7 @@ mod queue;
 mod streamed;
 mod table_copy;
 
+use std::collections::BTreeSet;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
@@ -114,6 +115,11 @@ impl Backfill {
 
     pub fn awaits_commit(&self, offset: &Offset) -> bool {
         self.queue.awaits_commit(offset)
+    }
+
+    /// Returns the partitions that this offset or the committed one lists as read.
+    pub fn read_parts(&self, offset: &Offset) -> BTreeSet<u32> {
+        offset.copies.read_parts.iter().chain(self.queue.committed_read_parts()).copied().collect()
     }
 
     pub fn on_commit(&mut self, committed: &Offset, processor: &mut ChangeProcessor) {

@@ -136,7 +136,7 @@ impl TableLedger {
             has_positions: settings.provides_positions,
             is_for_copy: settings.provides_definitions,
             states_shapes: settings.provides_shapes,
-            writes_blocks: settings.writes_blocks,
+            sinks_empty_partitions: settings.sinks_empty_partitions,
         });
         let mut state = State { partitions: StatedPartitions::restore(memos), ..State::default() };
 

@@ -36,7 +36,7 @@ use super::publication::{AutocreateMode, Publication};
 use super::reselect::Reselection;
 use super::server::server;
 use super::unsupported::REMEDY;
-use crate::records::RecordSettings;
+use crate::records::{EXACT_VALUES, RecordSettings};
 use crate::stream::StreamOptions;
 
 /// The worker sets this if the value converter replaces null with a field's default. Its value lists the settings that
@@ -76,6 +76,9 @@ pub(super) struct ConnectorSettings {
     pub provides_positions: bool,
     pub provides_shapes: bool,
     pub writes_blocks: bool,
+    /// Whether sinks can empty one partition. Exact values are for a PostgreSQL target, and blocks rule out a sink of
+    /// version 0.5.0.
+    pub sinks_empty_partitions: bool,
     /// See [`may_drop_records`].
     pub is_filtered: bool,
     /// Whether repeated copies have markers. A sink would delete the rows whose reads or deletes were skipped.
@@ -246,6 +249,7 @@ impl ConnectorSettings {
             // The rows of an incremental snapshot would not match the shapes.
             provides_shapes,
             writes_blocks,
+            sinks_empty_partitions: writes_blocks && config.bool(EXACT_VALUES),
             is_filtered: may_drop_records(props),
             reselection: Reselection::new(config, props)?,
             null_remedy: props.get(NULL_REMEDY).cloned(),

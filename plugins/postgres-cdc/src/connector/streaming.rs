@@ -267,8 +267,10 @@ impl StreamReader {
                 runs.become_current();
             }
 
-            self.is_survey_complete =
-                Box::pin(survey.apply(&self.catalog_session, settings, self.processor.ledger(), self.offset())).await?;
+            let read_parts = self.backfill.read_parts(self.offset());
+            let applying =
+                survey.apply(&self.catalog_session, settings, self.processor.ledger(), self.offset(), &read_parts);
+            self.is_survey_complete = Box::pin(applying).await?;
 
             self.processor.append_departures(now_nanos())?;
             self.processor.emit_pending(out);

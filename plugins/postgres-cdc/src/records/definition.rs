@@ -16,7 +16,7 @@ pub(super) const TOPIC_HEARTBEAT_PREFIX: &str = "topic.heartbeat.prefix";
 
 pub(super) const SKIP_NULLABLE_INDEXES: &str = "message.key.skip.nullable.indexes";
 
-pub(super) const EXACT_VALUES: &str = "exact.values";
+pub(crate) const EXACT_VALUES: &str = "exact.values";
 pub(super) const DECIMAL_HANDLING_MODE: &str = "decimal.handling.mode";
 pub(super) const MONEY_FRACTION_DIGITS: &str = "money.fraction.digits";
 pub(super) const TIME_PRECISION_MODE: &str = "time.precision.mode";

@@ -57,6 +57,12 @@ async fn rows_written_for_truncation(other_rows: usize) -> u64 {
         until("the old rows are gone", async || shop.target.run(old_rows) == format!("{{{id}}}")).await;
         shop.run(&["verify", "shop"]).await.expect(0, &["is equal"]);
         shop.source.run("INSERT INTO lines VALUES (0)");
+
+        // Until the read is committed, another truncation would have the table copied again.
+        shop.start("copy", &[]).await.expect(0, &["has caught up"]);
+        let is_committed =
+            async || !shop.get("/connectors/shop-source/offsets").await.to_string().contains("read_parts");
+        until("the read is committed", is_committed).await;
     }
 
     let written = shop.target.run(&format!(
@@ -65,6 +71,24 @@ async fn rows_written_for_truncation(other_rows: usize) -> u64 {
     ));
     shop.end().await;
     written.parse().unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn copy_that_skips_deletes_keeps_the_rows_of_a_truncated_partition() {
+    let shop = Shop::new().await;
+    shop.source.run(
+        "CREATE TABLE events (id int PRIMARY KEY) PARTITION BY RANGE (id); \
+         CREATE TABLE all_events PARTITION OF events DEFAULT; INSERT INTO events VALUES (1)",
+    );
+    shop.start("copy", &["--source-setting=skipped.operations=d"]).await.expect(0, &["has caught up"]);
+
+    shop.source.run("TRUNCATE all_events");
+    let is_marked = async || shop.get("/connectors/shop-source/tables").await.to_string().contains("was truncated");
+    until("the table is marked", is_marked).await;
+
+    assert_eq!(shop.target.run("SELECT id FROM events"), "1");
+    shop.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -309,7 +309,7 @@ impl SqlStore {
                 return Ok(Outcome::NeedsCopy(cause));
             }
 
-            if conversion == Conversion::DeleteRows
+            if (conversion == Conversion::DeleteRows || !reshape.shape.truncated_partitions.is_empty())
                 && let Some((_, details)) = self.describe(&table).await?
             {
                 check_triggers(&self.writer.database, &details)?;

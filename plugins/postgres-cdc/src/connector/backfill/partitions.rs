@@ -271,6 +271,14 @@ impl Backfill {
         let mut plan = CopyPlan::load(session, settings, processor, work.oid, &work.name, filter).await?;
         let is_keyless = plan.key.is_empty();
 
+        // The copy keeps deleted rows on purpose, or has only the rows of a custom query.
+        let truncated = &processor.ledger().truncated_parts(&work.name) & &work.parts;
+        if !truncated.is_empty() && (!plan.allows_markers || settings.snapshot.queries.contains_key(&work.name)) {
+            let may_have_rows = false;
+            processor.ledger().abandon_parts(&work.name, &truncated, may_have_rows);
+            return Ok(None);
+        }
+
         if work.is_published {
             if !is_keyless || plan.scan.filled_parts().is_empty() {
                 return Ok(Some((plan, None)));

@@ -35,8 +35,7 @@ pub(super) struct RepairOptions {
     /// Enables the marks that came with positions, so that connectors without them keep their health.
     pub has_positions: bool,
     pub states_shapes: bool,
-    /// Whether the source writes blocks, so that no sink is from version 0.5.0.
-    pub writes_blocks: bool,
+    pub sinks_empty_partitions: bool,
 }
 
 pub(super) struct TableEntry {

@@ -42,7 +42,7 @@ impl TableLedger {
     pub(super) fn can_empty_partition(&self, table: u32, part: u32) -> bool {
         let is_stated = self.state.lock().partitions.of(table).iter().any(|it| it.id == u64::from(part));
 
-        is_stated && self.options.writes_blocks && self.options.is_automatic
+        is_stated && self.options.sinks_empty_partitions && self.options.is_automatic
     }
 
     pub fn unpublished_parts(&self, name: &str) -> BTreeSet<u32> {

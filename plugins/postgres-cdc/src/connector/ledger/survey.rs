@@ -90,12 +90,14 @@ impl Survey {
     }
 
     /// Marks the tables whose rows have changed without events. Returns false if a locked table has to wait.
+    /// `read_parts` has the partitions that the current or the committed offset lists as read.
     pub async fn apply(
         &self,
         session: &SqlSession,
         settings: &ConnectorSettings,
         ledger: &TableLedger,
         offset: &Offset,
+        read_parts: &BTreeSet<u32>,
     ) -> Result<bool> {
         if let Some(inventory) = &self.inventory {
             inventory.apply(ledger, &settings.tables, &self.shapes, offset.stream_position());
@@ -142,9 +144,9 @@ impl Survey {
                 continue;
             };
 
-            // A read that is not committed yet would count for the truncation too.
+            // An earlier read would count for this truncation too, if only after a crash.
             let can_read_again = |part: &u32| {
-                let is_being_read = memo.unread_parts.contains(part) || offset.copies.read_parts.contains(part);
+                let is_being_read = memo.unread_parts.contains(part) || read_parts.contains(part);
 
                 !is_being_read && ledger.can_empty_partition(shape.oid, *part)
             };

@@ -100,7 +100,8 @@ impl ChangeProcessor {
     ) -> Result<()> {
         let Some(mut statement) = self.shapes.last.get(&records.relation().id).cloned() else {
             // The connector has stopped stating shapes since the truncation.
-            self.ledger.abandon_parts(records.name(), parts, false);
+            let may_have_rows = false;
+            self.ledger.abandon_parts(records.name(), parts, may_have_rows);
             return Ok(());
         };
         statement.shape.truncated_partitions = parts.iter().copied().map(u64::from).collect();
