@@ -48,23 +48,35 @@ async fn copy_maps_the_names_that_a_catalog_rejects_from_replicate() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn names_change_only_when_the_user_changes_the_setting() {
-    let pipeline = Pipeline::managed(&[r#"CREATE TABLE users ("Id" int PRIMARY KEY, "Name" text);
-        INSERT INTO users VALUES (1, 'Ann'), (2, 'Bob')"#])
-    .await;
-    let Pipeline { copy, source, .. } = &pipeline;
+    const MIXED_CASE: &str = r#"
+        CREATE TABLE users ("Id" int PRIMARY KEY, "Name" text); INSERT INTO users VALUES (1, 'Ann'), (2, 'Bob');"#;
+    const SOURCE_COLUMNS: [&str; 2] = ["users|Id", "users|Name"];
+
+    let pipeline = Pipeline::new(&[MIXED_CASE]).await;
+    let Pipeline { copy, source, lake } = &pipeline;
+    let rename = |name: &str| source.run(&format!(r#"UPDATE users SET "Name" = '{name}' WHERE "Id" = 1"#));
+
+    pipeline.replicate(&["--managed"]).await;
+    pipeline.await_target("SELECT * FROM users ORDER BY 1", "1|Ann\n2|Bob").await;
 
     copy.run(&["copy", "--update", "--copy=copy", "--yes"]).await.expect(0, &[]);
-    source.run(r#"UPDATE users SET "Name" = 'Amy' WHERE "Id" = 1"#);
-    pipeline.await_equal().await;
+    rename("Amy");
 
-    for (value, name, columns) in
-        [("true", "Eve", ["users|id", "users|name"]), ("false", "Ida", ["users|Id", "users|Name"])]
-    {
-        copy.run(&["set", "copy-sink", &format!("{LOWERCASE_NAMES}={value}")]).await.expect(0, &[]);
-        source.run(&format!(r#"UPDATE users SET "Name" = '{name}' WHERE "Id" = 1"#));
+    pipeline.await_target("SELECT * FROM users ORDER BY 1", "1|Amy\n2|Bob").await;
+    pipeline.await_columns(&SOURCE_COLUMNS).await;
 
-        pipeline.await_columns(&columns).await;
+    for (value, name, columns) in [("true", "Eve", ["users|id", "users|name"]), ("false", "Ida", SOURCE_COLUMNS)] {
+        copy.run(&["set", "copy-sink", &format!("{LOWERCASE_NAMES}={value}"), "--yes"]).await.expect(0, &[]);
+
+        // The task with the old setting may still get the first changes.
+        let has_new_columns = async || {
+            rename(name);
+            lake.columns().is_ok_and(|found| found == columns.join("\n"))
+        };
+        assert!(copy.reaches(has_new_columns).await, "{:?}", lake.columns());
+
         pipeline.await_target("SELECT * FROM users ORDER BY 1", &format!("1|{name}\n2|Bob")).await;
+        pipeline.await_columns(&columns).await;
     }
 }
 
