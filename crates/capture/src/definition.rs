@@ -88,7 +88,12 @@ pub fn snapshot_automatic() -> ConfigKey {
 }
 
 pub fn table_include_list() -> ConfigKey {
-    list(TABLE_INCLUDE_LIST, High, "Regular expressions that match the tables to capture, in the form SCHEMA.TABLE.")
+    list(
+        TABLE_INCLUDE_LIST,
+        High,
+        "Regular expressions that match the tables to capture, in the form SCHEMA.TABLE. Each must match an entire \
+         name.",
+    )
 }
 
 pub fn table_exclude_list() -> ConfigKey {
@@ -147,7 +152,9 @@ pub fn record_format() -> ConfigKey {
         Low,
         &["events", BLOCKS],
         "events",
-        "Whether a record has one change event, or a block of rows that only the sink of a copy can read.",
+        "Whether a record has one change event, or a block of rows that only the sink of a copy can read. Blocks \
+         require provide.positions and value.converter=connect.node.BlockConverter, and exclude transforms, \
+         provide.transaction.metadata and signal.data.collection.",
     )
 }
 
@@ -178,7 +185,8 @@ pub fn topic_hash_enabled() -> ConfigKey {
         TOPIC_HASH_ENABLED,
         Type::Boolean,
         Low,
-        "Whether a topic ends with a hash if Kafka does not allow its table's name.",
+        "Whether a topic ends with a hash if Kafka does not allow its table's name. Otherwise such characters only \
+         become _, so tables can share a topic. Set it before the first start.",
     )
     .default_value(false)
 }

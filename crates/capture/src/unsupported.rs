@@ -31,7 +31,10 @@ impl UnsupportedSetting {
     /// Returns a definition that accepts only the no-op values, and gives the remedy for all others.
     pub fn key(self, remedy: &'static str) -> ConfigKey {
         let UnsupportedSetting(name, no_op_values, feature) = self;
-        let validator = Validator::new(format!("one of {}", no_op_values.join(", ")), move |_, value| match value {
+        let accepted: Vec<&str> =
+            no_op_values.iter().map(|value| if value.is_empty() { "empty" } else { *value }).collect();
+
+        let validator = Validator::new(accepted.join(" or "), move |_, value| match value {
             Some(ParsedValue::String(text)) if !self.accepts(text) => {
                 Err(format!("{feature} is not supported. {remedy}"))
             }

@@ -149,8 +149,7 @@ impl<F: Format> RegistryConverter<F> {
 
 impl<F: Format> Converter for RegistryConverter<F> {
     fn config(&self) -> ConfigDef {
-        let description = "The maximum number of schemas to cache for serialization, and separately for \
-                           deserialization. Raise it if a task has more topics than this, to avoid repeated lookups.";
+        let description = "Sets the size of the schema caches, like max.schemas.per.subject.";
         let sizes =
             CACHE_SIZE_SETTINGS.map(|name| ConfigKey::new(name, Type::Int, Importance::Low, description).optional());
         F::define(sizes.into_iter().fold(settings::definition(), ConfigDef::define))

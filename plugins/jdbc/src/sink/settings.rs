@@ -300,8 +300,9 @@ fn write_keys() -> Vec<ConfigKey> {
         string_key(
             INSERT_MODE,
             High,
-            "How records are written: insert adds a row, upsert adds or updates a row, and update changes an \
-             existing row. replicate applies change events to keep a copy of their tables, and needs no other setting.",
+            "How records are written: insert adds a row, upsert adds or updates a row, and update changes an existing \
+             row. multi is the same as insert. replicate applies change events to keep a copy of their tables, and \
+             needs no other setting.",
         )
         .default_value("insert")
         .validator(Validator::one_of_ignoring_case(&["insert", "multi", "upsert", "update", "replicate"])),
@@ -310,7 +311,7 @@ fn write_keys() -> Vec<ConfigKey> {
             DELETE_ENABLED,
             false,
             Medium,
-            "Whether a record with a null value deletes the row with the same key.",
+            "Whether a record with a null value deletes the row with the same key. Requires pk.mode=record_key.",
         ),
         bool_key(
             DELETE_STALE_ROWS,
@@ -356,7 +357,7 @@ fn mapping_keys() -> Vec<ConfigKey> {
         list_key(
             PK_FIELDS,
             "The names of the primary key columns. If empty, all fields of the record key or value are used, \
-             depending on pk.mode.",
+             depending on pk.mode. A key that is not a struct needs a single name, and pk.mode=kafka takes three.",
         ),
         list_key(
             FIELDS_WHITELIST,
@@ -409,8 +410,9 @@ fn table_keys() -> Vec<ConfigKey> {
             EVOLVE_EXISTING,
             true,
             Importance::Low,
-            "Whether existing columns should hold the values of change events exactly. If false, auto.evolve only adds \
-             columns, and values that a column rounds are not reported.",
+            "Whether existing columns should hold the values of change events exactly. If false, auto.evolve only \
+             adds columns, and values that a column rounds are not reported. It does not apply to \
+             insert.mode=replicate.",
         ),
         bool_key(
             SCHEMA_FOLLOW,
@@ -437,7 +439,7 @@ fn retry_keys() -> Vec<ConfigKey> {
             10,
             0,
             Importance::Medium,
-            "The maximum number of times a write is retried before the task fails.",
+            "The maximum number of times a write is retried after a transient error before the task fails.",
         ),
         int_key(
             RETRY_BACKOFF_MS,

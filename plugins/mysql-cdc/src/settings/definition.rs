@@ -94,8 +94,8 @@ fn snapshot() -> Vec<ConfigKey> {
             Medium,
             SnapshotMode::WORDS,
             "initial",
-            "When to read the existing rows. With when_needed, they are read again if the server no longer has the \
-             connector's position.",
+            "When to read the existing rows. no_data omits them. With when_needed, they are read again if the server \
+             no longer has the connector's position.",
         ),
         shared::snapshot_automatic().default_value(true),
         key(
@@ -134,7 +134,8 @@ fn tables() -> Vec<ConfigKey> {
             Type::Boolean,
             Low,
             "Whether a date such as February 30 marks its table. With false and provide.positions=true, the sink \
-             decides whether it is lost, which needs the JDBC or Iceberg sink of release 0.6.0 or later.",
+             decides whether it is lost, which needs the JDBC or Iceberg sink of release 0.6.0 or later. A new copy \
+             has false, unless the group has an older worker. Remove it before a downgrade.",
         )
         .default_value(true),
     ]
@@ -158,7 +159,7 @@ fn records() -> Vec<ConfigKey> {
             Type::String,
             Low,
             "The type for BIGINT UNSIGNED: precise (the default) for a Decimal, or long for Debezium's default of \
-             int64, in which values from 2^63 on are negative.",
+             int64, in which values from 2^63 on are negative. A copy cannot use long.",
         )
         .optional()
         .validator(Validator::text("precise or long", |text| text.is_empty() || BigintMode::parse(text).is_some())),

@@ -159,22 +159,29 @@ fn slot() -> Vec<ConfigKey> {
         key(PLUGIN_NAME, Type::String, Medium, "The logical decoding output plugin. Only pgoutput is supported.")
             .default_value("pgoutput")
             .validator(plugin),
-        key(SLOT_NAME, Type::String, Medium, "Name of the replication slot. The slot is created if it does not exist.")
-            .default_value("debezium")
-            .validator(slot_name),
+        key(
+            SLOT_NAME,
+            Type::String,
+            Medium,
+            "Name of the replication slot, which retains changes until the connector has read them. Each connector \
+             needs its own. The slot is created if it does not exist.",
+        )
+        .default_value("debezium")
+        .validator(slot_name),
         key(
             SLOT_DROP_ON_STOP,
             Type::Boolean,
             Medium,
-            "Whether to drop the replication slot whenever the task stops. Use this only for testing.",
+            "Whether to drop the replication slot whenever the task stops. Changes are then lost while it is stopped, \
+             so it can start again only with snapshot.mode=when_needed. Use this only for testing.",
         )
         .default_value(false),
         key(
             SLOT_FAILOVER,
             Type::Boolean,
             Medium,
-            "Whether to make a new slot a failover slot, which is synchronized to standbys. Requires PostgreSQL \
-             17 or later.",
+            "Whether to make a new slot a failover slot, which is synchronized to standbys. Requires PostgreSQL 17 or \
+             later. With slot.failover.automatic, it also applies to an existing slot.",
         )
         .default_value(false),
         key(
@@ -217,7 +224,9 @@ fn slot() -> Vec<ConfigKey> {
             Medium,
             &["disabled", "all_tables", "filtered", "no_tables"],
             "all_tables",
-            "Whether to create the publication if it does not exist, and which tables to include.",
+            "How to create a missing publication. all_tables includes every table, and requires a superuser. filtered \
+             includes the captured tables, and also adds missing ones to an existing publication. no_tables creates \
+             an empty publication, and disabled none.",
         ),
         key(
             PUBLICATION_SKIP_KEYLESS_TABLES,
@@ -231,7 +240,8 @@ fn slot() -> Vec<ConfigKey> {
             PUBLISH_VIA_PARTITION_ROOT,
             Type::Boolean,
             Medium,
-            "Whether a newly created publication publishes changes to partitions under the name of the root table.",
+            "Whether a newly created publication publishes changes to partitions under the name of the root table. It \
+             also applies to an initial_only snapshot.",
         )
         .default_value(false),
         key(
@@ -253,7 +263,9 @@ fn slot() -> Vec<ConfigKey> {
         list(
             REPLICA_IDENTITY_AUTOSET_VALUES,
             Medium,
-            "Replica identities to set on matching tables, for example REGEX:FULL,REGEX:DEFAULT.",
+            "Replica identities to set on matching tables, for example REGEX:FULL,REGEX:DEFAULT. With FULL, events \
+             have the entire row before the change. The other identities are NOTHING, and INDEX followed by an index \
+             name. The user must own the tables.",
         ),
         key(
             STATUS_UPDATE_INTERVAL_MS,
@@ -312,8 +324,16 @@ fn snapshot() -> Vec<ConfigKey> {
     let modes = ["initial", "always", "no_data", "initial_only", "when_needed", "never", "exported"];
     let locking_modes = ["none", "shared"];
     vec![
-        choice(SNAPSHOT_MODE, Medium, &modes, "initial", "When to take a snapshot of the existing rows.")
-            .validator(one_of_excluding_java_modes(&modes)),
+        choice(
+            SNAPSHOT_MODE,
+            Medium,
+            &modes,
+            "initial",
+            "When to take a snapshot of the existing rows. initial: on the first start. always: on every start. \
+             when_needed: on the first start, and when the slot is missing changes. no_data: never. initial_only: on \
+             the first start, without streaming afterwards.",
+        )
+        .validator(one_of_excluding_java_modes(&modes)),
         list(
             SNAPSHOT_INCLUDE_COLLECTION_LIST,
             Medium,
@@ -338,8 +358,14 @@ fn snapshot() -> Vec<ConfigKey> {
             10_000,
             "How long the snapshot waits for a table lock, in milliseconds.",
         ),
-        key(SNAPSHOT_MAX_THREADS, Type::Int, Medium, "Number of sessions that read a table at once, up to 32.")
-            .default_value(1),
+        key(
+            SNAPSHOT_MAX_THREADS,
+            Type::Int,
+            Medium,
+            "Number of sessions that read a table at once, up to 32. An empty value means the default, with a \
+             warning.",
+        )
+        .default_value(1),
         shared::snapshot_automatic(),
         milliseconds(SNAPSHOT_DELAY_MS, 0, "How long to wait before starting the snapshot, in milliseconds."),
         milliseconds(
@@ -414,7 +440,7 @@ fn signals() -> Vec<ConfigKey> {
             SIGNAL_ENABLED_CHANNELS,
             Type::List,
             Medium,
-            "Enabled signal channels. Only source is supported. An empty list disables signals.",
+            "Enabled signal channels. Only source is supported. If it is not listed, signals are ignored.",
         )
         .default_value(SOURCE_CHANNEL)
         .validator(channels),
@@ -457,7 +483,7 @@ fn heartbeats_and_batching() -> Vec<ConfigKey> {
             MAX_QUEUE_SIZE_IN_BYTES,
             Type::Long,
             Medium,
-            "Maximum total size of buffered replication messages, in bytes. 0 means 16 MiB.",
+            "Maximum total size of buffered replication messages, in bytes, up to 1 GiB. 0 means 16 MiB.",
         )
         .default_value(0)
         .validator(Validator::at_least(0)),

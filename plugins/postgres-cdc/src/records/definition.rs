@@ -81,7 +81,10 @@ fn topics() -> Vec<ConfigKey> {
             SKIP_NULLABLE_INDEXES,
             Type::Boolean,
             Low,
-            "Whether a unique index replaces a missing primary key only if all of its columns are NOT NULL.",
+            "Whether a unique index replaces a missing primary key only if all of its columns are NOT NULL and it is \
+             not deferrable. The replica identity's index then comes first. Otherwise the key is the first unique \
+             index by name. connect-node replicate sets this with --managed, or if it finds a NULL in a key, or an \
+             unfit key and no other that would change.",
         )
         .default_value(false),
         shared::compact_envelope(),
@@ -108,7 +111,14 @@ fn values() -> Vec<ConfigKey> {
             "adaptive",
             "How to represent dates and times without a time zone.",
         ),
-        choice(INTERVAL_HANDLING_MODE, Low, IntervalMode::WORDS, "numeric", "How to represent intervals."),
+        choice(
+            INTERVAL_HANDLING_MODE,
+            Low,
+            IntervalMode::WORDS,
+            "numeric",
+            "How to represent intervals. numeric sends microseconds, with an average length for a month, and string \
+             keeps months and days apart.",
+        ),
         choice(HSTORE_HANDLING_MODE, Low, HstoreMode::WORDS, "json", "How to represent hstore values."),
         choice(BINARY_HANDLING_MODE, Low, BinaryMode::WORDS, "bytes", "How to represent binary values."),
         choice(
@@ -127,8 +137,13 @@ fn values() -> Vec<ConfigKey> {
              another PostgreSQL database.",
         )
         .default_value(false),
-        key(INCLUDE_UNKNOWN_DATATYPES, Type::Boolean, Medium, "Whether to include columns of unknown types as bytes.")
-            .default_value(false),
+        key(
+            INCLUDE_UNKNOWN_DATATYPES,
+            Type::Boolean,
+            Medium,
+            "Whether to include columns of unknown types as bytes. Otherwise they are omitted from events.",
+        )
+        .default_value(false),
         key(
             UNAVAILABLE_VALUE_PLACEHOLDER,
             Type::String,
