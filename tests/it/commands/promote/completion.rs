@@ -1,6 +1,7 @@
 //! Tests how `promote` completes the schema of a copy from `connect-node copy`.
 
 use super::{Move, ORDERS, SCHEMA};
+use crate::commands::verify::Database;
 use crate::commands::{Finished, run};
 use crate::support::node::until;
 use crate::support::postgres::{Postgres, debian_postgres, dedicated_postgres_with, postgres};
@@ -29,11 +30,20 @@ impl Move<'_> {
         until(query, has_result).await;
     }
 
-    /// Ends the copy first, because that restores the source's replica identities.
+    /// Ends the copy first, because that restores the source's replica identities. It compares with a restored dump,
+    /// because any restore changes the text of some expressions.
     async fn assert_equal_schemas(&self) {
         self.end().await;
 
-        let [wanted, present] = [&self.source, &self.target].map(|it| self.target.server.dump_schema(&it.url()));
+        let server = self.target.server;
+        let restored = Database::create(server, "SELECT");
+        server.run_script(&restored.name, &server.dump_schema(&self.source.url())).unwrap();
+
+        // On version 18, the partitions of an older source get their parent's name for this constraint.
+        let dump =
+            |database: &Database| server.dump_schema(&database.url()).replace(" CONSTRAINT events_id_not_null", "");
+        let [wanted, present] = [&restored, &self.target].map(dump);
+
         let only_in = |first: &str, second: &str| -> Vec<String> {
             first.lines().filter(|line| !second.lines().any(|other| other == *line)).map(str::to_owned).collect()
         };

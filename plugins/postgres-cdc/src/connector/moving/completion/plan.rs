@@ -173,7 +173,8 @@ impl<'a> Planner<'a> {
             {
                 SchemaStage::Copy
             }
-            Difference::Extra(present) if is_recorded(present) => SchemaStage::Copy,
+            // The sink may need a key that the source lacks.
+            Difference::Extra(present) if is_recorded(present) && present.kind != "primary key" => SchemaStage::Copy,
             _ => SchemaStage::Move,
         }
     }
@@ -182,8 +183,7 @@ impl<'a> Planner<'a> {
         let waits = match &*wanted.kind {
             // The sink may be about to create it.
             "table" => !self.source.is_uncopied(wanted),
-            // A deferrable key has a trigger.
-            "primary key" => !wanted.properties.is_empty(),
+            "primary key" => is_deferrable_key(wanted),
             _ => wanted.parent.is_none() && self.source.bound_to_tables.contains(&key_of(wanted)),
         };
 
@@ -280,7 +280,8 @@ impl<'a> Planner<'a> {
         };
 
         let note = |action| (!is_recorded && action != Action::Rename).then(|| change_note(action, present));
-        step.map(|step| Step { note: note(step.action), ..step }).into_iter().collect()
+        let lifetime = is_deferrable_key(wanted).then_some(Lifetime::Move);
+        step.map(|step| Step { note: note(step.action), lifetime, ..step }).into_iter().collect()
     }
 
     /// Only version 17 and later can change an expression, and none can add one to a column.
@@ -369,14 +370,32 @@ impl<'a> Planner<'a> {
     }
 }
 
-/// Returns the steps that drop what a failed promotion has created.
+/// Returns the steps that undo what a failed promotion has created.
 pub(super) fn withdrawal(target: &TargetSchema) -> Vec<Step> {
     let created = target.objects.iter().filter(|object| target.record.lifetime(object) == Some(Lifetime::Move));
     let mut created: Vec<&SchemaObject> = created.collect();
     created.sort_by_key(|object| removal_order(object));
 
-    let step = |object: &SchemaObject| Some(Step::new(object, Action::Drop, object.removal.clone()?, 0));
-    created.into_iter().filter_map(step).collect()
+    created.into_iter().filter_map(withdrawal_step).collect()
+}
+
+fn withdrawal_step(object: &SchemaObject) -> Option<Step> {
+    let removal = object.removal.clone()?;
+    if object.kind != "primary key" {
+        return Some(Step::new(object, Action::Drop, removal, 0));
+    }
+
+    // The sink needs the key, so it only stops being deferrable.
+    let statement = object.statement.as_deref().filter(|_| is_deferrable_key(object))?;
+    let (immediate, _) = statement.rsplit_once(" DEFERRABLE")?;
+
+    let step = Step::new(object, Action::Replace, format!("{removal};\n{immediate}"), 0);
+    Some(Step { lifetime: Some(Lifetime::Copy), ..step })
+}
+
+/// Such a key has a trigger, which the sink's user may not be able to skip.
+fn is_deferrable_key(object: &SchemaObject) -> bool {
+    object.kind == "primary key" && !object.properties.is_empty()
 }
 
 /// An object usually depends only on older ones, which have lower OIDs.
