@@ -153,6 +153,7 @@ async fn all_actions_and_types_are_followed_in_each_kind_of_target() {
     let directory = tempfile::tempdir().unwrap();
 
     for product in ["postgres", "mysql", "sqlite"] {
+        println!("copying to {product}");
         let pipeline = new_shop(BYSTANDERS).await;
         let Pipeline { copy, shop, .. } = &pipeline;
         shop.run(&with_numbers(VARIANTS, BYSTANDERS));
@@ -199,7 +200,7 @@ async fn cascades_survive_a_kill_at_each_stage() {
     pipeline.copy.start_worker().await;
 
     // The sink's position passes the event, and its request waits for the source.
-    let query = "SELECT next_offset FROM __connect_positions WHERE topic LIKE '%orders'";
+    let query = "SELECT next_offset FROM __connect.__connect_positions WHERE topic LIKE '%orders'";
     let end = pipeline.copy.topic_end("orders").await;
     set_state(&pipeline.copy, SINK, "resume", "RUNNING").await;
     pipeline.await_target(query, &end.to_string()).await;

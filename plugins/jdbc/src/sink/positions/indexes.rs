@@ -119,9 +119,10 @@ fn index_query(dialect: Dialect, table: &TableName) -> String {
              FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = {} AND TABLE_NAME = {name} ORDER BY SEQ_IN_INDEX",
             table.schema.as_deref().map_or_else(|| "DATABASE()".to_owned(), |schema| dialect.text_literal(schema))
         ),
+        // The driver cannot describe a plain column of a pragma.
         Product::Sqlite => format!(
-            "SELECT l.name AS index_name, coalesce(i.name, '') AS column_name FROM pragma_index_list({name}) l, \
-             pragma_index_info(l.name) i WHERE NOT l.partial ORDER BY i.seqno"
+            "SELECT CAST(l.name AS TEXT) AS index_name, coalesce(i.name, '') AS column_name \
+             FROM pragma_index_list({name}) l, pragma_index_info(l.name) i WHERE NOT l.partial ORDER BY i.seqno"
         ),
     }
 }
