@@ -11,9 +11,11 @@ const TABLES: &str = "
 
 /// Each survey of `bystander` has this query.
 const DESCRIBES_BYSTANDER: &str = "argument LIKE '%SHOW CREATE TABLE `shop`.`bystander`%'";
-/// The connection that the stream uses for its queries asks for the end of the log once a second.
-const STREAM_SESSIONS: &str = "SELECT thread_id FROM mysql.general_log \
-    WHERE argument LIKE 'SHOW MASTER STATUS%' OR argument LIKE 'SHOW BINARY LOG STATUS%'";
+/// The connection that the stream uses for its queries asks for the end of the log once a second, and any other only
+/// once for each survey.
+const STREAM_SESSION: &str = "SELECT thread_id FROM mysql.general_log \
+    WHERE argument LIKE 'SHOW MASTER STATUS%' OR argument LIKE 'SHOW BINARY LOG STATUS%' \
+    GROUP BY thread_id ORDER BY count(*) DESC LIMIT 1";
 
 /// Starts a source, and returns once its first survey is no longer in the general log.
 async fn start(account_options: &str) -> Pipeline {
@@ -30,10 +32,10 @@ async fn start(account_options: &str) -> Pipeline {
 
 /// Counts the source's surveys of `bystander` that its stream has waited for, or else the others.
 fn surveys(pipeline: &Pipeline, is_in_stream: bool) -> u32 {
-    let operator = if is_in_stream { "IN" } else { "NOT IN" };
+    let operator = if is_in_stream { "=" } else { "<>" };
     let count = pipeline.shop.run(&format!(
         "SELECT count(*) FROM mysql.general_log \
-         WHERE user_host LIKE 'copier%' AND {DESCRIBES_BYSTANDER} AND thread_id {operator} ({STREAM_SESSIONS})"
+         WHERE user_host LIKE 'copier%' AND {DESCRIBES_BYSTANDER} AND thread_id {operator} ({STREAM_SESSION})"
     ));
 
     count.parse().unwrap()
