@@ -218,9 +218,16 @@ impl Ledger {
         })
     }
 
-    /// Takes a table whose backfill is complete, as of the stream's position. A row that it has removed, or never sent,
-    /// is found by no cascade event, and so leads to no event for its own children.
-    pub fn on_backfill_sent(&mut self, name: &TableName) {
+    /// Returns whether a repair of another table, or of this one, may lead to a cascade event for it.
+    pub fn gets_late_events(&self, name: &TableName) -> bool {
+        let keys = self.entries.get(name).and_then(Entry::foreign_keys).unwrap_or_default();
+        let may_have_lost_rows = |name: &TableName| self.entries.get(name).is_some_and(Entry::may_have_lost_rows);
+
+        keys.iter().any(|key| may_have_lost_rows(&key.parent))
+    }
+
+    /// Has the descendants of a table verified, if cascades may have deleted rows of it that no event will find.
+    pub fn check_descendants(&mut self, name: &TableName) {
         if self.entries.get(name).is_some_and(Entry::may_have_lost_rows) {
             self.visit_descendants(name, |ancestor| ancestor.on_delete, |entry, _| entry.request_check());
         }

@@ -41,12 +41,13 @@ const VARIANTS: &str = "
     INSERT INTO profiles VALUES (11); INSERT INTO labels VALUES (1, 'A');
     INSERT INTO prints VALUES (1, 1); INSERT INTO visits VALUES (1), (100)";
 
-/// The order 6 returns under another user and without its items, before any repair can have seen it absent.
+/// The order 6 returns under another user and without its items, before any repair can have seen it absent. The comment
+/// 3 returns without a parent, before any event can have found it.
 const CASCADES: &str = "
     DELETE FROM users WHERE id = 1;
     BEGIN; DELETE FROM users WHERE id = 2; INSERT INTO orders VALUES (6, 3); COMMIT;
     UPDATE users SET id = 111 WHERE id = 11;
-    DELETE FROM comments WHERE id = 1;
+    BEGIN; DELETE FROM comments WHERE id = 1; INSERT INTO comments VALUES (3, NULL); COMMIT;
     DELETE FROM files WHERE name = 'ä''b';
     DELETE FROM tags";
 

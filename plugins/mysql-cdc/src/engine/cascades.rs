@@ -3,6 +3,7 @@
 //! The sink requests the rows that an event selects. Each that turns out to be deleted is a parent for the next events.
 //! If a foreign key allows no event, its table and all further descendants are in doubt as a whole.
 
+mod inserts;
 mod parents;
 
 use std::collections::BTreeMap;
@@ -14,11 +15,13 @@ use connect_copy::Key;
 use connect_copy::cascades::paginate;
 use tokio::time::Instant;
 
+use self::inserts::RecentInserts;
 use self::parents::{changed_parents, may_change, parent_keys};
 use super::emitter::Version;
 use super::run::Run;
 use crate::catalog::Ancestor;
 use crate::ledger::Child;
+use crate::offset::now_micros;
 use crate::table::{Change, TableDefinition, TableName};
 
 /// InnoDB rejects a deeper cascade. The limit also ends the repairs of rows that refer to each other.
@@ -57,18 +60,24 @@ pub(super) struct UnsentEvent {
     event: CascadeEvent,
 }
 
-#[derive(Default)]
 pub(super) struct Cascades {
     /// The events of the current batch, by their table, fields and levels.
     batch: BTreeMap<(TableName, Vec<String>, u8), UnsentEvent>,
     parent_count: usize,
     /// The events that follow repairs. A repair may be ahead of the stream, so they wait for the next checkpoint.
     pub after_repairs: Vec<UnsentEvent>,
+    inserts: RecentInserts,
     sent_at: Option<Instant>,
 }
 
 impl Cascades {
-    pub fn add(&mut self, events: Vec<UnsentEvent>) {
+    pub fn new() -> Cascades {
+        let inserts = RecentInserts::new((now_micros() / 1000) as i64);
+
+        Cascades { batch: BTreeMap::new(), parent_count: 0, after_repairs: Vec::new(), inserts, sent_at: None }
+    }
+
+    fn add(&mut self, events: Vec<UnsentEvent>) {
         for mut new in events {
             self.parent_count += new.event.parents.len();
             let id = (new.version.definition.name.clone(), new.event.fields.clone(), new.event.cause.levels);
@@ -128,6 +137,47 @@ impl Run<'_> {
         true
     }
 
+    /// Handles the inserts or updates of a row event, before they are sent. A new row may replace one that a cascade has
+    /// deleted, and whose children are yet to be found.
+    pub(super) fn before_new_rows(&mut self, table: &Arc<TableName>, rows: Option<(&TableDefinition, &[Change])>) {
+        self.push_cascades(Some(table));
+
+        if let Some((definition, changes)) = rows.filter(|_| self.emitter.ledger.gets_late_events(table)) {
+            let since_ms = self.new_cause().since_ms;
+
+            self.cascades.inserts.add(table, &definition.key, changes, since_ms);
+        }
+    }
+
+    /// Adds the events that follow repairs to the batch. A row that was inserted since their cause counts as deleted too,
+    /// because they cannot find a row that it has replaced.
+    pub(super) fn add_late_events(&mut self, mut events: Vec<UnsentEvent>) {
+        while let Some(unsent) = events.pop() {
+            let definition = &unsent.version.definition;
+            let cause = unsent.event.cause;
+
+            if cause.levels > 0 && self.emitter.ledger.has_descendants(&definition.name) {
+                events.extend(self.events_for_inserts(definition, CascadeCause { levels: cause.levels - 1, ..cause }));
+            }
+            self.cascades.add(vec![unsent]);
+        }
+    }
+
+    fn events_for_inserts(&mut self, definition: &TableDefinition, cause: CascadeCause) -> Vec<UnsentEvent> {
+        let table = &definition.name;
+
+        match self.cascades.inserts.take(definition, cause.since_ms) {
+            Some((_, deletes)) if deletes.is_empty() => Vec::new(),
+            Some((keys, deletes)) => {
+                self.child_events(ParentChange { table, is_delete: true, rows: Some((&keys, &deletes[..])), cause })
+            }
+            None => {
+                self.emitter.ledger.check_descendants(table);
+                Vec::new()
+            }
+        }
+    }
+
     /// Takes the result of a repair, and its cause if a cascade event has led to it.
     pub(super) fn on_repaired_rows(
         &mut self,
@@ -181,7 +231,10 @@ impl Run<'_> {
 
     fn new_cause(&self) -> CascadeCause {
         let since_epoch = self.checkpoints.reached().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-        let since_ms = since_epoch.map_or(self.stream.origin().time_micros / 1000, |it| it.as_millis() as i64);
+
+        // The server's clock must not make a transaction count as one from this run's first checkpoint on.
+        let logged_ms = (self.stream.origin().time_micros / 1000).min(self.cascades.inserts.complete_since_ms - 1);
+        let since_ms = since_epoch.map_or(logged_ms, |it| it.as_millis() as i64);
 
         CascadeCause { since_ms, levels: LEVELS_MAX }
     }

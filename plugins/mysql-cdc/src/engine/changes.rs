@@ -230,15 +230,14 @@ impl Run<'_> {
         if mapping.has_descendants {
             let is_delete = event.kind == RowsKind::Delete;
             let definition = decoded.as_ref().and_then(|decoded| decoded.as_ref().ok().copied());
+            let rows = definition.zip(Some(&changes[..]));
 
             if may_hide_cascades {
-                let has_cascade = self.on_parent_rows(&mapping.name, is_delete, definition.zip(Some(&changes[..])));
+                let has_cascade = self.on_parent_rows(&mapping.name, is_delete, rows);
                 self.changes.transaction.has_cascade |= has_cascade;
             }
-
-            // A new row may replace one that a cascade has deleted. The sink must find that first, for its children.
             if !is_delete {
-                self.push_cascades(Some(&mapping.name));
+                self.before_new_rows(&mapping.name, rows);
             }
         }
 

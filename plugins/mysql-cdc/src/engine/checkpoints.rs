@@ -158,13 +158,14 @@ impl Run<'_> {
         let Checkpoint { time, mut progress, cascades, .. } = checkpoint;
 
         self.checkpoints.reached = Some(time);
-        self.cascades.add(cascades);
+        self.add_late_events(cascades);
 
+        // No cascade event finds a row that a backfill has removed or never sent, so none follows for its children.
         for sent in &progress {
             if let Progress::Copy(name, attempt) = sent
                 && attempt.is_complete()
             {
-                self.emitter.ledger.on_backfill_sent(name);
+                self.emitter.ledger.check_descendants(name);
             }
         }
 

@@ -56,7 +56,7 @@ impl<'a> Run<'a> {
             stream,
             offset,
             batch_bytes: 0,
-            cascades: Cascades::default(),
+            cascades: Cascades::new(),
             changes: Changes::default(),
             checkpoints: Checkpoints::new(),
             copies: Copies::default(),

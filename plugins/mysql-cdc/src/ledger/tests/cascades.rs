@@ -68,12 +68,12 @@ async fn backfill_after_a_cascade_has_the_descendants_checked_even_after_a_resta
     let reporter = TableReporter::default();
 
     let mut ledger = copied(&reporter, &tables).await;
-    ledger.on_backfill_sent(&name("orders"));
+    ledger.check_descendants(&name("orders"));
     ledger.cascade_rows(&name("users"), |ancestor| ancestor.on_delete);
     assert!(marked(&mut ledger).is_empty());
 
     let mut ledger = copied(&reporter, &tables).await;
-    ledger.on_backfill_sent(&name("orders"));
+    ledger.check_descendants(&name("orders"));
     assert_eq!(marked(&mut ledger), ["shop.items"]);
 }
 
