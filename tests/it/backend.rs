@@ -291,6 +291,7 @@ async fn rejects_oversized_record(backend: BackendUnderTest) {
     assert_eq!(writer.send(&[good.clone(), large.clone(), good.clone()]).unwrap(), 1);
     let error = writer.send(&[large, good.clone()]).unwrap_err();
     assert!(matches!(error, BackendError::RecordTooLarge(_)), "{error:?}");
+    writer.flush(WAIT_TIMEOUT).await.unwrap();
     // The count includes the record that the first `send` accepted.
     assert_eq!(write_and_count_acks(&writer, &[good]).await, 2);
     assert_eq!(read_records(&mut reader_from_start(&backend, &topic), 2).await.len(), 2);

@@ -43,8 +43,10 @@ async fn large_and_old_records_are_copied() {
     records[1].key = Some(vec![0; 2_000_000].into());
     let settings = ClientSettings::from([("message.max.bytes".into(), "5000000".into())]);
     let writer = flow.source.backend().writer(&settings, usize::MAX).unwrap();
-    assert_eq!(writer.send(&records).unwrap(), 2);
-    writer.flush(WAIT_TIMEOUT).await.unwrap();
+    for record in records {
+        assert_eq!(writer.send(&[record]).unwrap(), 1);
+        writer.flush(WAIT_TIMEOUT).await.unwrap();
+    }
     set(&flow.source, &flow.topic, "message.timestamp.before.max.ms", "20000").await;
 
     let worker = flow.start_worker(&[]).await;
