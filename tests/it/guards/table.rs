@@ -266,7 +266,7 @@ pub(super) const GUARDS: &[Guard] = &[
     Guard {
         name: "a busy partition does not starve older records in another partition",
         file: "crates/backend/src/embedded/reader.rs",
-        guard: "self.deferred_read = store_reads.into_iter().next();",
+        guard: "self.deferred_reads = store_reads;",
         removed: "",
         test: "backend::embedded::tests::order::busy_partition_does_not_starve_uncached_partition",
     },
