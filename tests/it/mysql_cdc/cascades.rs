@@ -30,8 +30,8 @@ const VARIANTS: &str = "
     CREATE TABLE files (hash binary(2), name char(4) COLLATE utf8mb4_bin, PRIMARY KEY (hash, name));
     CREATE TABLE parts (id varbinary(9) PRIMARY KEY, hash binary(2), name char(4) COLLATE utf8mb4_bin,
         FOREIGN KEY (hash, name) REFERENCES files (hash, name) ON DELETE CASCADE);
-    INSERT INTO files VALUES (x'00ff', 'ä''b'), (x'00ff', 'Ä''b');
-    INSERT INTO parts SELECT CONCAT(x'ff00', n), x'00ff', IF(n < 4, 'ä''b', 'Ä''b') FROM {bystanders} a;
+    INSERT INTO files VALUES (x'00ff', 'ä''b'), (x'00ff', 'Ä''b'), (x'00ff', 'c');
+    INSERT INTO parts SELECT CONCAT(x'ff00', n), x'00ff', ELT(LEAST(n, 3), 'ä''b', 'Ä''b', 'c') FROM {bystanders} a;
 
     CREATE TABLE tags (name varchar(9) PRIMARY KEY) SELECT 'a' name;
     CREATE TABLE labels (id int PRIMARY KEY, tag varchar(9), FOREIGN KEY (tag) REFERENCES tags (name) ON DELETE CASCADE);
