@@ -5,7 +5,7 @@
 
 use super::super::objects::SchemaObject;
 
-/// The parts that the statements restore, in this order.
+/// The parts that the statements restore.
 const RESTORED_KINDS: [&str; 3] = ["not null", "default", "primary key"];
 
 /// The parts that survive or follow from the others.
@@ -36,8 +36,12 @@ pub(super) fn statements(
     let alter = |clause: String| format!("ALTER TABLE {} {clause}", table.name);
     let name_of = |column: &SchemaObject| Some(column.name.strip_prefix(&table.name)?.strip_prefix('.')?.to_owned());
 
-    let mut statements: Vec<String> =
-        of_kind(present, "primary key").iter().flat_map(|it| it.removal.clone()).collect();
+    // A foreign key or a view would prevent dropping the primary key, so it stays unless it names a moved column.
+    let moved_names: Vec<String> = moved.iter().map(|column| name_of(column)).collect::<Option<_>>()?;
+    let mut keys = of_kind(present, "primary key");
+    keys.retain(|key| key.statement.iter().any(|sql| moved_names.iter().any(|name| sql.contains(name.as_str()))));
+
+    let mut statements: Vec<String> = keys.iter().flat_map(|key| key.removal.clone()).collect();
     for column in moved.iter().filter(|column| is_generated(column)) {
         statements.push(alter(format!("DROP {}", name_of(column)?)));
     }
@@ -63,9 +67,8 @@ pub(super) fn statements(
         statements.extend([copies, drops].map(|clauses| alter(clauses.join(", "))));
     }
 
-    for kind in RESTORED_KINDS {
-        statements.extend(of_kind(present, kind).iter().flat_map(|part| part.statement.clone()));
-    }
+    let restored = [of_kind(present, "not null"), of_kind(present, "default"), keys].concat();
+    statements.extend(restored.iter().flat_map(|part| part.statement.clone()));
     Some(statements.join(";\n"))
 }
 
