@@ -75,7 +75,7 @@ impl<'a> Catalog<'a> {
         Ok(names.filter(|name| filter.includes(name)).collect())
     }
 
-    /// Returns those of the names that [`Catalog::list`] would have.
+    /// Returns the given names that [`Catalog::list`] would have.
     pub async fn list_among(&mut self, names: &[&TableName]) -> Result<Vec<TableName>> {
         let rows = self.select("TABLES", ["TABLE_NAME"], names.to_vec(), "").await?;
 

@@ -36,7 +36,7 @@ pub(crate) struct SentColumn {
     size: ColumnSize,
 }
 
-/// How the values of a column become those of its field.
+/// How a column's values become its field's values.
 #[derive(Default)]
 pub(crate) struct SentField {
     /// The column's index in the table's definition.

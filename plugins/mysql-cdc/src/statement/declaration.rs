@@ -12,7 +12,7 @@ const TYPE_WORDS: &str = "TINYINT|SMALLINT|MEDIUMINT|INT|INTEGER|BIGINT|BOOL|BOO
 
 const INTEGER_TYPES: [&str; 5] = ["tinyint", "smallint", "mediumint", "int", "bigint"];
 
-/// The types whose arguments are in a table's definition. Those of `DOUBLE(7,2)`, for example, are not.
+/// The types whose arguments are in a table's definition. `DOUBLE(7,2)`, for example, is not one.
 const TYPES_WITH_ARGUMENTS: [&str; 12] = [
     "decimal",
     "char",

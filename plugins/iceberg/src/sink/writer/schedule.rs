@@ -85,7 +85,7 @@ impl Schedule {
         now - self.checked_at >= interval
     }
 
-    /// Keeps the time of a retry, and that of an upkeep which already waits for its turn.
+    /// Keeps the time of a retry, or of an upkeep that already waits for its turn.
     pub fn plan_upkeep(&mut self, now: Instant, delay: Duration) {
         if !self.has_upkeep_failed && self.upkeep_at.is_none_or(|at| at > now) {
             self.upkeep_at = Some(now + delay);

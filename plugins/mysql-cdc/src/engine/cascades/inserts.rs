@@ -13,7 +13,7 @@ const INSERTS_MAX: usize = 50_000;
 
 struct Insert {
     table: Arc<TableName>,
-    /// A time before its commit, which is not before that of any earlier transaction.
+    /// A time before its commit, which is not before any earlier transaction's time.
     since_ms: i64,
     key: Vec<Value>,
 }

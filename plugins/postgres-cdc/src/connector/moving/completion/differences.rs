@@ -1,4 +1,4 @@
-//! Lists how the objects of the target differ from those of the source.
+//! Lists how the target's objects differ from the source's.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -132,7 +132,7 @@ impl<'a> Planner<'a> {
         self.steps_for_all(differences.iter().copied().filter(is_tried).collect())
     }
 
-    /// Each `SET NOT NULL` reads its table, so those of one table share a statement.
+    /// Each `SET NOT NULL` reads its table, so one statement has all columns of a table.
     fn steps_for_all(&self, differences: Vec<Difference<'_>>) -> Vec<Step> {
         let mut steps: Vec<Step> = Vec::new();
         let mut shared: BTreeMap<(&str, bool), usize> = BTreeMap::new();
@@ -231,7 +231,7 @@ impl<'a> Planner<'a> {
         let mut dumped: Vec<(usize, String)> = dumped.map(|it| (it.position, it.sql.clone())).collect();
         dumped.sort();
 
-        // A refresh may need that of another view, which precedes it in the dump.
+        // A refresh may need another view's refresh, which precedes it in the dump.
         let view = self.wanted_view(wanted).map(|view| self.definitions(view));
         let position = view.as_ref().unwrap_or(&dumped).last().map_or(0, |(position, _)| *position);
 
