@@ -243,7 +243,8 @@ impl Records {
 }
 
 /// Log messages that a busy machine can cause and that are unrelated to the bad record.
-const UNRELATED_LOG_MESSAGES: [&str; 2] = ["failed to write the task configurations", "there was no lease to "];
+const UNRELATED_LOG_MESSAGES: [&str; 3] =
+    ["failed to write the task configurations", "failed to fetch committed offsets", "there was no lease to "];
 
 /// A worker and the input for its connectors.
 struct Fixture {

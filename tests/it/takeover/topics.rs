@@ -103,8 +103,11 @@ impl InternalTopics {
     pub async fn write(&self, records: &[ProducerRecord]) {
         let buffer_bytes = 64 << 20;
         let writer = self.backend.writer(&ClientSettings::new(), buffer_bytes).unwrap();
-        assert_eq!(writer.send(records).unwrap(), records.len());
-        writer.flush(WAIT_TIMEOUT).await.unwrap();
+        let mut sent = 0;
+        while sent < records.len() {
+            sent += writer.send(&records[sent..]).unwrap();
+            writer.flush(WAIT_TIMEOUT).await.unwrap();
+        }
         let mut acks = Vec::new();
         writer.take_acks(&mut acks);
         for ack in acks {
