@@ -236,7 +236,14 @@ impl NoteWriter {
             return Ok(());
         }
 
-        let mut stored = self.memos().await?;
+        // A copy has a memo for each table, and flushes for each new one. Reading them all would take quadratic time.
+        let removed = written.iter().filter(|(_, is_removed)| **is_removed).map(|(key, _)| key);
+        let memo_keys = changes.keys().chain(removed).filter(|key| key.difference.is_none());
+        let partitions: Vec<SourcePartition> = memo_keys.map(|key| encode(key, None).0).collect();
+
+        let memos = self.store.read(&memos_name(&self.connector), &partitions).await?;
+        let memos = partitions.iter().zip(memos);
+        let mut stored: Notes = memos.filter_map(|(partition, memo)| decode(partition, &*memo?)).collect();
         stored.extend(cached_marks(&*self.store, &self.connector));
         let plan = WritePlan::new(&changes, &stored, written);
 
@@ -379,6 +386,38 @@ mod tests {
         offsets.notes().queue(key(Some("extra_rows")), None);
         offsets.flush_notes().await.unwrap();
         assert!(cached_marks(&*store, "c").is_empty());
+    }
+
+    /// A store that can only read offsets by their keys.
+    struct UnlistedStore(Arc<dyn OffsetStore>);
+
+    #[async_trait::async_trait]
+    impl OffsetStore for UnlistedStore {
+        async fn write(&self, connector: &str, entries: &[OffsetEntry], timeout: Duration) -> Result<(), OffsetError> {
+            self.0.write(connector, entries, timeout).await
+        }
+
+        async fn read(&self, name: &str, keys: &[SourcePartition]) -> Result<Vec<Option<SourceOffset>>, OffsetError> {
+            self.0.read(name, keys).await
+        }
+
+        async fn all(&self, name: &str) -> Result<Vec<(SourcePartition, SourceOffset)>, OffsetError> {
+            panic!("all offsets of {name:?} were read")
+        }
+    }
+
+    #[tokio::test]
+    async fn flush_reads_only_the_memos_that_it_changes() {
+        let directory = tempfile::tempdir().unwrap();
+        let (store, _) = open(&directory);
+        let offsets = ConnectorOffsets::new(Arc::new(UnlistedStore(store.clone())), "c");
+
+        for (text, time_ms) in [("first", 1), ("second", 2)] {
+            offsets.notes().queue(key(None), Some(note(text, time_ms)));
+            offsets.flush_notes().await.unwrap();
+
+            assert_eq!(cached_memo(&*store, "c", &key(None).table), Some(note(text, 1)));
+        }
     }
 
     #[tokio::test]
