@@ -8,7 +8,7 @@ mod objects;
 mod postgres;
 
 use connect_api::{ConnectError, Props, Result, async_trait};
-use connect_copy::moving::{Activity, Comparison, Finding, Mover, SCHEMA_CHECK, SchemaStage};
+use connect_copy::moving::{Activity, Comparison, Finding, Mover, SCHEMA_CHECK};
 use connect_copy::{CheckOutcome, ConnectionCheck, check};
 use connect_sql::{JdbcUrl, MoveTarget};
 use tokio::try_join;
@@ -70,7 +70,7 @@ impl MySqlMover {
 
 #[async_trait]
 impl Mover for MySqlMover {
-    async fn prepare_schema(&self, _stage: SchemaStage, _is_dry_run: bool) -> Result<Vec<ConnectionCheck>> {
+    async fn prepare_schema(&self, _is_dry_run: bool) -> Result<Vec<ConnectionCheck>> {
         let message = "the worker cannot prepare the schema of a copy from MySQL or MariaDB";
         let remedy = match self.sink.url() {
             JdbcUrl::MySql(_) => {

@@ -243,3 +243,12 @@ async fn backfill_that_hides_a_deleted_parent_leaves_no_children() {
 
     await_equal_counts(&pipeline).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn truncation_that_hides_a_deleted_parent_leaves_no_children() {
+    let pipeline = copied_shop(100).await;
+
+    pipeline.shop.run("DELETE FROM users WHERE id = 1; SET foreign_key_checks = 0; TRUNCATE orders");
+    await_equal_counts(&pipeline).await;
+}

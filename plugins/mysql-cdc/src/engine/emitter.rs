@@ -206,6 +206,7 @@ impl Emitter {
     pub fn depart(&mut self, name: &TableName, origin: &Origin) -> Result<bool> {
         let is_dropped = self.selects(name);
         self.outdate(name);
+        self.ledger.check_descendants(name);
 
         let entry = self.entry(name);
         entry.depart(is_dropped);

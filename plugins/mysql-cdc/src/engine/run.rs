@@ -67,6 +67,11 @@ impl<'a> Run<'a> {
 
     pub async fn read(mut self, phase: Phase, survey: Survey) -> Result<Infallible> {
         let Err(interruption) = self.read_events(phase, survey).await;
+
+        // Without markers, a scan that starts over duplicates its rows. It has its own connection, so it can go on.
+        if !self.context.settings.has_copy_markers {
+            _ = Box::pin(self.finish_scan()).await;
+        }
         Box::pin(self.abandon_scan()).await?;
 
         // The ledger counts the remaining records as sent.

@@ -64,6 +64,9 @@ impl Run<'_> {
             return;
         }
 
+        // The sink can no longer find the rows that an earlier cascade has deleted.
+        self.emitter.ledger.check_descendants(&table);
+
         match self.emitter.any_version(&table, self.stream.origin()) {
             Ok(version) => self.push_changes(Arc::new(table), &version, vec![Change::Truncate]),
             Err(error) => self.emitter.ledger.doubt(&table, &format!("its truncation cannot be sent: {error}")),

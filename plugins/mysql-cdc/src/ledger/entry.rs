@@ -439,6 +439,8 @@ impl Entry {
             self.on_cascade();
         }
         if has_changed {
+            // An unfinished repair of a former ancestor would no longer lead here.
+            self.memo.needs_check |= self.memo.has_cascade_events;
             self.store();
         }
     }

@@ -130,7 +130,11 @@ impl PostgresMover {
 
 #[async_trait]
 impl Mover for PostgresMover {
-    async fn prepare_schema(&self, stage: SchemaStage, is_dry_run: bool) -> Result<Vec<ConnectionCheck>> {
+    async fn prepare_schema(&self, is_dry_run: bool) -> Result<Vec<ConnectionCheck>> {
+        self.prepare_stage(SchemaStage::Move, is_dry_run).await
+    }
+
+    async fn prepare_stage(&self, stage: SchemaStage, is_dry_run: bool) -> Result<Vec<ConnectionCheck>> {
         self.prepare(stage, is_dry_run).await
     }
 

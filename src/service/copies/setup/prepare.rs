@@ -42,7 +42,7 @@ impl CopyContext {
 
         let preparing = async {
             let _slot = slots.acquire().await;
-            mover.prepare_schema(stage, is_dry_run).await
+            mover.prepare_stage(stage, is_dry_run).await
         };
 
         let remedy = "Try again, or create the schema with the database's own tools and copy without preparing it.";

@@ -85,3 +85,13 @@ async fn foreign_key_that_is_dropped_after_a_cascade_has_its_table_checked() {
     table(&mut ledger, "items").on_foreign_keys(Vec::new());
     assert_eq!(marked(&mut ledger), ["shop.items"]);
 }
+
+#[tokio::test]
+async fn table_that_loses_an_ancestor_after_a_cascade_is_checked() {
+    let mut ledger = copied(&TableReporter::default(), &["users", "orders", "items"]).await;
+    ledger.cascade_rows(&name("users"), |ancestor| ancestor.on_delete);
+
+    let orders = Ancestor { table: name("orders"), on_delete: true, on_update: Vec::new() };
+    table(&mut ledger, "items").on_survey(vec![orders], 1, None);
+    assert_eq!(marked(&mut ledger), ["shop.items"]);
+}
