@@ -17,11 +17,6 @@ const LAST_DAY: i128 = 2_145_042_905;
 
 const FINITE_NANOS: Range<i128> = FIRST_DAY * NANOS_PER_DAY..(LAST_DAY + 1) * NANOS_PER_DAY;
 
-/// The first and last day and microsecond of the years 1 to 9999. Trino and ClickHouse cannot read DuckDB's numbers for
-/// the infinities, so these stand for them.
-const END_DAYS: [i32; 2] = [-719_162, 2_932_896];
-const END_MICROS: [i64; 2] = [-62_135_596_800_000_000, 253_402_300_799_999_999];
-
 const TIMESTAMP_BYTES: usize = "2024-02-29 12:34:56.123456789+00:00".len();
 
 /// The unit of a time that arrives as a number.
@@ -43,22 +38,26 @@ impl TimeUnit {
 }
 
 impl FieldType {
-    /// Returns the day of a date or timestamp, counted from 1970. The infinities become 0001-01-01 and 9999-12-31.
+    /// The first and last day of the years 1 to 9999, which can stand for the infinities.
+    pub const END_DAYS: [i32; 2] = [-719_162, 2_932_896];
+    /// The first and last microsecond of those years.
+    pub const END_MICROS: [i64; 2] = [-62_135_596_800_000_000, 253_402_300_799_999_999];
+
+    /// Returns the day of a date or timestamp, counted from 1970. As in DuckDB, the infinities are `±i32::MAX`.
     pub fn to_epoch_day(&self, value: &Value) -> Option<i32> {
         let nanos = self.to_epoch_nanos(value)?;
         if !FINITE_NANOS.contains(&nanos) {
-            return Some(END_DAYS[usize::from(nanos > 0)]);
+            return Some(nanos.signum() as i32 * i32::MAX);
         }
 
         i32::try_from(nanos.div_euclid(NANOS_PER_DAY)).ok()
     }
 
-    /// Returns a date or timestamp as microseconds since 1970, if that is exact. The infinities become the first and
-    /// last microsecond of the years 1 to 9999.
+    /// Returns a date or timestamp as microseconds since 1970, if that is exact. The infinities are `±i64::MAX`.
     pub fn to_epoch_micros(&self, value: &Value) -> Option<i64> {
         let nanos = self.to_epoch_nanos(value)?;
         if !FINITE_NANOS.contains(&nanos) {
-            return Some(END_MICROS[usize::from(nanos > 0)]);
+            return Some(nanos.signum() as i64 * i64::MAX);
         }
 
         // A division of 128 bits is slow, and only distant years need it.
@@ -71,11 +70,12 @@ impl FieldType {
         self.to_epoch_nanos(value).is_some_and(|nanos| !FINITE_NANOS.contains(&nanos))
     }
 
-    /// Returns whether a date or timestamp gets the number of an infinity, as 9999-12-31 does too.
+    /// Returns whether a date or timestamp is an infinity, or a value such as 9999-12-31 that can stand for one.
     pub fn has_number_of_infinity(&self, value: &Value) -> bool {
         match self {
-            FieldType::Date => self.to_epoch_day(value).is_some_and(|day| END_DAYS.contains(&day)),
-            _ => self.to_epoch_micros(value).is_some_and(|micros| END_MICROS.contains(&micros)),
+            _ if self.is_infinite(value) => true,
+            FieldType::Date => self.to_epoch_day(value).is_some_and(|day| FieldType::END_DAYS.contains(&day)),
+            _ => self.to_epoch_micros(value).is_some_and(|micros| FieldType::END_MICROS.contains(&micros)),
         }
     }
 

@@ -19,7 +19,7 @@ use iceberg::spec::{NestedField, Schema};
 pub(crate) use self::cast::to_values;
 pub(crate) use self::encoder::Encoder;
 pub(crate) use self::evolution::{Evolution, Fit, evolve};
-pub(crate) use self::infinity::{is_former_infinity, replace_former_infinities};
+pub(crate) use self::infinity::{FINITE_TIMES_PROPERTY, has_finite_times, is_infinity, replace_infinities_in_batch};
 use self::types::ColumnType;
 pub(crate) use self::values::hex;
 use crate::error::{Error, Result};

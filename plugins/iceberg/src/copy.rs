@@ -12,9 +12,11 @@ use connect_copy::{
     CopyConnector, CopySource, CopyTarget, Endpoint, OpenTarget, ReplicationDatabase, UrlForm, name_format,
 };
 
+use crate::columns::FINITE_TIMES_PROPERTY;
 use crate::connector::PLUGIN;
 use crate::settings::{
-    COMMIT_INTERVAL, DEFAULT_COMMIT_INTERVAL_MS, LOWERCASE_NAMES, PREFIX, TOKEN, URI, WAREHOUSE, value,
+    COMMIT_INTERVAL, DEFAULT_COMMIT_INTERVAL_MS, LOWERCASE_NAMES, PREFIX, TABLE_PROPERTY_PREFIX, TOKEN, URI, WAREHOUSE,
+    value,
 };
 use crate::verification;
 
@@ -51,7 +53,9 @@ impl CopyConnector for IcebergTarget {
     }
 
     fn preset(&self) -> Option<Preset> {
-        Some(Preset::sink().with_initial(&[(LOWERCASE_NAMES, "true")]))
+        let finite_times = format!("{TABLE_PROPERTY_PREFIX}{FINITE_TIMES_PROPERTY}");
+
+        Some(Preset::sink().with_initial(&[(LOWERCASE_NAMES, "true"), (finite_times.as_str(), "true")]))
     }
 
     fn is_managed(&self, config: &Props) -> bool {

@@ -21,7 +21,7 @@ pub(crate) use self::layout::{Layout, file_name, is_sink_file};
 use self::writer::Writer;
 pub(crate) use self::writer::properties as writer_properties;
 use crate::catalog::Table;
-use crate::columns::Evolution;
+use crate::columns::{Evolution, has_finite_times, replace_infinities_in_batch};
 use crate::error::{Error, ErrorKind, Result};
 use crate::snapshot::LiveFile;
 use crate::storage::TableStorage;
@@ -39,6 +39,8 @@ pub(crate) struct Files {
     properties: Arc<WriterProperties>,
     /// Identifies the columns of imported files, which have no field IDs.
     name_mapping: Option<Arc<NameMapping>>,
+    /// Whether the infinities become the ends of the years 1 to 9999.
+    pub has_finite_times: bool,
 }
 
 /// Some live rows of a data file. There is at least one.
@@ -59,6 +61,7 @@ impl Files {
             spec_id: metadata.default_partition_spec_id(),
             properties: Arc::new(writer::properties(metadata)?),
             name_mapping: metadata.table_properties().default_name_mapping()?.map(Arc::new),
+            has_finite_times: has_finite_times(metadata),
         })
     }
 
@@ -109,6 +112,10 @@ impl Files {
 
             while let Some(Rows { batch, .. }) = stream.try_next().await? {
                 let batch = match evolution {
+                    // The default of a new column may be infinite.
+                    Some(evolution) if self.has_finite_times => {
+                        replace_infinities_in_batch(&evolution.convert(&batch)?)?
+                    }
                     Some(evolution) => evolution.convert(&batch)?,
                     None => batch,
                 };

@@ -18,7 +18,7 @@ use iceberg::spec::Schema;
 
 use self::scan::Scan;
 use crate::catalog::{self, Catalog};
-use crate::columns::{Encoder, SourceColumns, column_name};
+use crate::columns::{Encoder, SourceColumns, column_name, has_finite_times};
 use crate::settings::Settings;
 use crate::spelling::Spelling;
 
@@ -97,7 +97,9 @@ impl Target for SinkCatalog {
         let spelling = self.settings.names.spelling;
         let source = SourceColumns::new(row.schema(), spelling)?;
         let expected = source.initial_schema()?;
-        let stored = self.catalog.load(&name).await?.map(|table| table.metadata.current_schema().clone());
+        let metadata = self.catalog.load(&name).await?.map(|table| table.metadata);
+        let stored = metadata.as_ref().map(|metadata| metadata.current_schema().clone());
+        let is_finite = metadata.is_some_and(|metadata| has_finite_times(&metadata));
 
         let mut columns = Vec::new();
         for field in fields {
@@ -117,7 +119,7 @@ impl Target for SinkCatalog {
             rule.uses_source_value &= has_own_type || *field_type.element() != FieldType::Bytes;
 
             // MySQL has no infinities, so it can look up a key with the first or the last date.
-            if let Some(data_type) = stored_type.or(own_type).filter(|_| !table.is_mysql()) {
+            if let Some(data_type) = stored_type.or(own_type).filter(|_| is_finite && !table.is_mysql()) {
                 rule.form = with_finite_times(rule.form, &data_type);
             }
 
@@ -130,7 +132,7 @@ impl Target for SinkCatalog {
 
         let encoder = stored.and_then(|schema| Encoder::new(&schema, &source).ok());
         let is_complete = encoder.is_some();
-        let encoder = encoder.map_or_else(|| Encoder::new(&expected, &source), Ok)?;
+        let encoder = encoder.map_or_else(|| Encoder::new(&expected, &source), Ok)?.with_finite_times(is_finite);
 
         let catalog = self.catalog.clone();
         Ok(Box::new(SinkTable { catalog, name, spelling, columns, other_columns, encoder, is_complete }))

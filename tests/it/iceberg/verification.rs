@@ -41,6 +41,8 @@ const VALUES: &[(&str, [&str; 3])] = &[
 const TYPES: &str = r#"
     CREATE EXTENSION hstore; CREATE TYPE mood AS ENUM ('ok', 'a "b"'); CREATE TYPE pair AS (a int, b text);"#;
 
+const FINITE_TIMES: &str = "--sink-setting=iceberg.tables.auto-create-props.connect.finite-times=true";
+
 const DAMAGE: &str = "
     DELETE FROM orders WHERE id = 7; UPDATE orders SET note = NULL WHERE id = 8; INSERT INTO orders VALUES (99, 'x')";
 
@@ -147,12 +149,25 @@ async fn verification_commits_only_the_table_that_it_compares() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
+async fn infinite_key_differs_from_the_year_9999_by_default() {
+    let pipeline = Pipeline::new(&["
+        CREATE TABLE prices (day date PRIMARY KEY, note text);
+        INSERT INTO prices VALUES ('infinity', 'a'), ('9999-12-31', 'b')"])
+    .await;
+
+    pipeline.replicate_and_wait(&[]).await;
+
+    pipeline.assert_verified().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
 async fn infinite_keys_are_stored_within_the_year_9999_and_repaired() {
     let pipeline = Pipeline::new(&["
         CREATE TABLE prices (day date PRIMARY KEY, at timestamptz, note text);
         INSERT INTO prices VALUES ('infinity', '-infinity', 'a'), ('-infinity', 'infinity', 'b'), ('2020-01-01', NULL, 'c')"])
     .await;
-    pipeline.replicate_and_wait(&["--managed"]).await;
+    pipeline.replicate_and_wait(&["--managed", FINITE_TIMES]).await;
 
     let rows = "SELECT * FROM prices WHERE at IS NOT NULL ORDER BY day";
     let expected = "0001-01-01|9999-12-31 23:59:59.999999|b\n9999-12-31|0001-01-01 00:00:00.000000|a";

@@ -37,7 +37,7 @@ pub(super) fn cast(array: &ArrayRef, to: &DataType) -> Result<ArrayRef> {
 
             Arc::new(ListArray::try_new(element.clone(), offsets, elements, validity)?)
         }
-        // Arrow formats values differently, and overflows in distant years.
+        // Arrow formats values differently, overflows in distant years, and does not know the infinities.
         (from, Utf8) | (from @ (Date32 | Timestamp(..)), _) => {
             encode_again(array, to).ok_or_else(|| Error::other(format!("cannot convert {from} to {to}")))?
         }

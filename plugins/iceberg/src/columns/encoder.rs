@@ -8,6 +8,7 @@ use connect_api::Value;
 use iceberg::arrow::schema_to_arrow_schema;
 use iceberg::spec::Schema;
 
+use super::infinity::replace_infinities;
 use super::types::ColumnType;
 use super::values::to_array;
 use super::{Column, SourceColumns, position_of};
@@ -19,6 +20,7 @@ pub(crate) struct Encoder {
     source: SourceColumns,
     /// The index of each field's column.
     indexes: Vec<usize>,
+    has_finite_times: bool,
 }
 
 impl Encoder {
@@ -36,7 +38,18 @@ impl Encoder {
         };
 
         let indexes = source.columns.iter().map(find).collect::<Result<_>>()?;
-        Ok(Encoder { schema: Arc::new(schema_to_arrow_schema(schema)?), source: source.clone(), indexes })
+        let schema = Arc::new(schema_to_arrow_schema(schema)?);
+
+        Ok(Encoder { schema, source: source.clone(), indexes, has_finite_times: false })
+    }
+
+    /// Sets whether the infinities become the ends of the years 1 to 9999.
+    pub fn with_finite_times(self, has_finite_times: bool) -> Encoder {
+        Encoder { has_finite_times, ..self }
+    }
+
+    pub fn has_finite_times(&self) -> bool {
+        self.has_finite_times
     }
 
     /// `omitted` has the row and the field position of each cell that becomes null. So do columns without a field.
@@ -72,7 +85,10 @@ impl Encoder {
     }
 
     pub fn encode_field(&self, position: usize, values: &[&Value]) -> Result<ArrayRef> {
-        self.source.columns[position].encode(values, self.schema.field(self.column_of(position)).data_type())
+        let data_type = self.schema.field(self.column_of(position)).data_type();
+        let array = self.source.columns[position].encode(values, data_type)?;
+
+        if self.has_finite_times { replace_infinities(array) } else { Ok(array) }
     }
 }
 

@@ -124,10 +124,10 @@ fn samples() -> Vec<(Source, Vec<Value>)> {
         ("2,5", [decimal(99, 5), decimal(-1, 5)]),
         ("text", ["".into(), "Zoë".into()]),
         ("bytes", [Bytes::from_static(b"\xff\0").into(), Bytes::from_static(b"a").into()]),
-        ("date", [2_932_896.into(), (-800_000).into()]),
-        ("millis", [(-70_000_000_000_000i64).into(), (-1i64).into()]),
-        ("micros", [9_000_000_000_000_000_000i64.into(), 1i64.into()]),
-        ("zoned", ["0001-01-01T00:00:00Z".into(), "+12345-01-01T00:00:00.100Z".into()]),
+        ("date", [2_146_033_979.into(), (-800_000).into()]),
+        ("millis", [(-9_223_372_036_832_400_000i64).into(), (-1i64).into()]),
+        ("micros", [i64::MAX.into(), 1i64.into()]),
+        ("zoned", ["-infinity".into(), "+12345-01-01T00:00:00.100Z".into()]),
     ];
 
     let with_list = |(name, [first, second]): (&str, [Value; 2])| {
@@ -301,15 +301,20 @@ fn existing_rows_get_the_default() {
 }
 
 #[test]
-fn times_are_exact_and_infinities_are_the_ends_of_the_years_1_to_9999() {
+fn times_are_exact_and_infinities_become_finite_only_on_request() {
     let times = source("a:date b:millis c:zoned d:zoned");
-    let row = [(-2_147_472_691).into(), (-1i64).into(), "1970-01-01T01:00:00.000001+01:00".into(), "infinity".into()];
+    let row: [Value; 4] =
+        [(-2_147_472_691).into(), (-1i64).into(), "1970-01-01T01:00:00.000001+01:00".into(), "infinity".into()];
 
-    let batch = times.encode(&times.schema(), &row).unwrap();
+    for (is_finite, first_day, last_micros) in [(false, -i32::MAX, i64::MAX), (true, -719_162, 253_402_300_799_999_999)]
+    {
+        let encoder = Encoder::new(&times.schema(), &times.columns).unwrap().with_finite_times(is_finite);
+        let batch = encoder.encode(&[&row[..]], &[]).unwrap();
 
-    let micros = [1, 2, 3].map(|index| batch.column(index).as_primitive::<TimestampMicrosecondType>().value(0));
-    assert_eq!(micros, [-1000, 1, 253_402_300_799_999_999]);
-    assert_eq!(batch.column(0).as_primitive::<Date32Type>().value(0), -719_162);
+        let micros = [1, 2, 3].map(|index| batch.column(index).as_primitive::<TimestampMicrosecondType>().value(0));
+        assert_eq!(micros, [-1000, 1, last_micros]);
+        assert_eq!(batch.column(0).as_primitive::<Date32Type>().value(0), first_day);
+    }
 }
 
 #[test]

@@ -20,7 +20,7 @@ use iceberg_parquet::file::page_index::offset_index::OffsetIndexMetaData;
 use iceberg_parquet::schema::types::Type;
 
 use super::{Files, REBUILD, read_error};
-use crate::columns::replace_former_infinities;
+use crate::columns::replace_infinities_in_batch;
 use crate::error::{Error, Result};
 
 const FOOTER_BYTES_HINT: usize = 64 << 10;
@@ -40,6 +40,7 @@ struct Reader {
     schema: arrow_schema::SchemaRef,
     /// The index of each of `schema`'s columns in a decoded batch, if the file has that column.
     sources: Vec<Option<usize>>,
+    has_finite_times: bool,
 }
 
 /// Rows that are fetched together.
@@ -101,7 +102,8 @@ impl Reader {
             columns.extend_from_slice(schema_to_arrow_schema(&schema)?.fields());
         }
 
-        Ok(Reader { input, size, footer, mask, schema: Arc::new(arrow_schema::Schema::new(columns)), sources })
+        let schema = Arc::new(arrow_schema::Schema::new(columns));
+        Ok(Reader { input, size, footer, mask, schema, sources, has_finite_times: files.has_finite_times })
     }
 
     fn parts(&self, row_group: usize) -> Vec<Part> {
@@ -165,13 +167,13 @@ impl Reader {
 
             // Arrow's message may quote a value.
             let mismatch = |_| format!("column `{}` does not have the table's type; {REBUILD}", field.name());
-            let column = column.map_err(mismatch).map_err(Error::other)?;
-
-            columns.push(replace_former_infinities(column)?);
+            columns.push(column.map_err(mismatch).map_err(Error::other)?);
         }
 
         let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
-        Ok(RecordBatch::try_new_with_options(self.schema.clone(), columns, &options)?)
+        let projected = RecordBatch::try_new_with_options(self.schema.clone(), columns, &options)?;
+
+        if self.has_finite_times { replace_infinities_in_batch(&projected) } else { Ok(projected) }
     }
 }
 

@@ -7,6 +7,7 @@ use connect_api::Props;
 use iceberg::spec::{FormatVersion, PartitionSpec, Schema, SortOrder, TableMetadataBuilder};
 
 use super::{Parsed, TABLE_PROPERTY_PREFIX, invalid};
+use crate::columns::FINITE_TIMES_PROPERTY;
 use crate::error::Result;
 use crate::files::writer_properties;
 
@@ -26,6 +27,8 @@ pub(super) fn parse(props: &Props) -> Parsed<HashMap<String, String>> {
             ("format-version" | "write.format.default", _) => {
                 return Err(invalid(setting, "the sink writes only Parquet files, in tables of format 2; remove it"));
             }
+            (FINITE_TIMES_PROPERTY, "true" | "false") => {}
+            (FINITE_TIMES_PROPERTY, _) => return Err(invalid(setting, "must be true or false")),
             _ if name.is_empty() || RESERVED.iter().any(|reserved| name.starts_with(reserved)) => {
                 return Err(invalid(setting, "this table property is not supported; remove it"));
             }

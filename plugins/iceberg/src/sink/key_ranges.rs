@@ -10,7 +10,7 @@ use arrow_array::{Array, ArrayRef, ArrowPrimitiveType};
 use arrow_schema::{DataType, TimeUnit};
 use iceberg::spec::{DataFile, Datum, PrimitiveLiteral};
 
-use crate::columns::is_former_infinity;
+use crate::columns::is_infinity;
 
 /// Further columns rule out no file. In a wide table without a key, their ranges would use up a draft's memory.
 const COLUMNS_MAX: usize = 8;
@@ -118,8 +118,8 @@ impl<'a> Bound<'a> {
 
     fn of_datum(datum: &'a Datum) -> Option<Bound<'a>> {
         match datum.literal() {
-            // It is read as another value, which may be outside the file's bounds.
-            _ if is_former_infinity(datum) => None,
+            // It may be read as a finite value, which can be outside the file's bounds.
+            _ if is_infinity(datum) => None,
             PrimitiveLiteral::Int(number) => Some(Bound::Number((*number).into())),
             PrimitiveLiteral::Long(number) => Some(Bound::Number((*number).into())),
             PrimitiveLiteral::Int128(number) => Some(Bound::Number(*number)),

@@ -264,7 +264,11 @@ impl Writer {
     }
 
     fn prepare_encoding(&mut self, row_schema: &SchemaRef, has_stamps: bool) -> Result<Option<Job>, Failure> {
-        if is_same(self.target().encoding.as_ref().map(|encoding| &encoding.row_schema), Some(row_schema)) {
+        // An encoding outlasts commits, and another engine may change the table's properties.
+        let has_finite_times = self.target().files.has_finite_times;
+        let current = self.target().encoding.as_ref().filter(|it| it.encoder.has_finite_times() == has_finite_times);
+
+        if is_same(current.map(|encoding| &encoding.row_schema), Some(row_schema)) {
             return Ok(None);
         }
 
@@ -276,7 +280,7 @@ impl Writer {
         let target = self.target();
         target.encoding = Some(Encoding {
             row_schema: row_schema.clone(),
-            encoder: Encoder::new(target.files.schema(), &columns)?,
+            encoder: Encoder::new(target.files.schema(), &columns)?.with_finite_times(has_finite_times),
             loss: columns.encoding_loss(),
             has_marked_repeats: false,
             key_collisions: KeyCollisions::default(),
@@ -342,7 +346,7 @@ impl Writer {
             return Ok(Some(Job::Publish));
         }
 
-        if encoding.key_collisions.check(events, &changes) {
+        if files.has_finite_times && encoding.key_collisions.check(events, &changes) {
             self.shared.reports.mark(name, Difference::MissingRows, KEY_COLLISION);
         }
 

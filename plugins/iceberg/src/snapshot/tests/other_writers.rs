@@ -19,6 +19,7 @@ use iceberg::spec::{
 
 use super::lake::{Content, DAY_MS, Lake, now_ms};
 use super::rows;
+use crate::columns::FINITE_TIMES_PROPERTY;
 use crate::error::ErrorKind;
 use crate::files::{Files, Rows};
 use crate::ownership::Ownership;
@@ -171,7 +172,7 @@ async fn orphans_with_former_and_current_names_are_deleted_but_not_those_of_othe
 }
 
 #[tokio::test]
-async fn former_infinities_are_read_as_the_current_ones() {
+async fn stored_infinities_are_read_as_finite_only_with_the_table_property() {
     let element = NestedField::list_element(6, PrimitiveType::Date.into(), false);
     let fields = [
         NestedField::optional(4, "at", PrimitiveType::Timestamptz.into()),
@@ -186,13 +187,22 @@ async fn former_infinities_are_read_as_the_current_ones() {
     let lists = ListArray::new(element, OffsetBuffer::from_lengths([1, 1, 1]), days, None);
     let batch = RecordBatch::try_new(arrow_schema, vec![Arc::new(times) as ArrayRef, Arc::new(lists)]).unwrap();
 
-    let lake = Lake::new(&[]).await;
-    let files = Files::new(&lake.table, Arc::new(schema)).unwrap();
-    let file = LiveFile::new(files.write(&[batch]).await.unwrap().remove(0));
-    let read: Vec<Rows> = files.read(&file, &[4, 5]).await.unwrap().try_collect().await.unwrap();
+    for (properties, expected_times, expected_days) in [
+        (&[][..], [-i64::MAX, 7, i64::MAX], [-i32::MAX, 3_000_000, i32::MAX]),
+        (
+            &[(FINITE_TIMES_PROPERTY, "true")][..],
+            [-62_135_596_800_000_000, 7, 253_402_300_799_999_999],
+            [-719_162, 3_000_000, 2_932_896],
+        ),
+    ] {
+        let lake = Lake::new(properties).await;
+        let files = Files::new(&lake.table, Arc::new(schema.clone())).unwrap();
+        let file = LiveFile::new(files.write(std::slice::from_ref(&batch)).await.unwrap().remove(0));
+        let read: Vec<Rows> = files.read(&file, &[4, 5]).await.unwrap().try_collect().await.unwrap();
 
-    let times = read[0].batch.column(0).as_primitive::<TimestampMicrosecondType>();
-    let days = read[0].batch.column(1).as_list::<i32>().values().as_primitive::<Date32Type>();
-    assert_eq!(times.values(), &[-62_135_596_800_000_000, 7, 253_402_300_799_999_999]);
-    assert_eq!(days.values(), &[-719_162, 3_000_000, 2_932_896]);
+        let times = read[0].batch.column(0).as_primitive::<TimestampMicrosecondType>();
+        let days = read[0].batch.column(1).as_list::<i32>().values().as_primitive::<Date32Type>();
+        assert_eq!(times.values(), &expected_times);
+        assert_eq!(days.values(), &expected_days);
+    }
 }
