@@ -18,6 +18,7 @@ use crate::settings::{
     COMMIT_INTERVAL, DEFAULT_COMMIT_INTERVAL_MS, LOWERCASE_NAMES, PREFIX, TABLE_PROPERTY_PREFIX, TOKEN, URI, WAREHOUSE,
     value,
 };
+use crate::upkeep::HISTORY_BYTES_PROPERTY;
 use crate::verification;
 
 /// The limit of file systems and of Glue.
@@ -54,8 +55,10 @@ impl CopyConnector for IcebergTarget {
 
     fn preset(&self) -> Option<Preset> {
         let finite_times = format!("{TABLE_PROPERTY_PREFIX}{FINITE_TIMES_PROPERTY}");
+        let history_bytes = format!("{TABLE_PROPERTY_PREFIX}{HISTORY_BYTES_PROPERTY}");
 
-        Some(Preset::sink().with_initial(&[(LOWERCASE_NAMES, "true"), (finite_times.as_str(), "true")]))
+        let initial = [(LOWERCASE_NAMES, "true"), (finite_times.as_str(), "true"), (history_bytes.as_str(), "262144")];
+        Some(Preset::sink().with_initial(&initial))
     }
 
     fn is_managed(&self, config: &Props) -> bool {

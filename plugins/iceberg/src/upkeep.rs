@@ -10,7 +10,7 @@ use std::time::Duration;
 use iceberg::spec::TableMetadata;
 
 use self::compaction::{FileStats, Policy};
-pub(crate) use self::expiry::expire;
+pub(crate) use self::expiry::{HISTORY_BYTES_PROPERTY, expire};
 use crate::catalog::{Catalog, Table};
 use crate::error::{Error, ErrorKind, Result};
 use crate::snapshot::summary::{TOTAL_DATA_FILES, TOTAL_DELETE_FILES};

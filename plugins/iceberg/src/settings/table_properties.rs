@@ -10,6 +10,7 @@ use super::{Parsed, TABLE_PROPERTY_PREFIX, invalid};
 use crate::columns::FINITE_TIMES_PROPERTY;
 use crate::error::Result;
 use crate::files::writer_properties;
+use crate::upkeep::HISTORY_BYTES_PROPERTY;
 
 /// The beginnings of the properties that belong to the sink, or that it would not follow.
 const RESERVED: [&str; 5] = ["connect.", "encryption.", "location", "write.data.path", "write.metadata.path"];
@@ -29,6 +30,8 @@ pub(super) fn parse(props: &Props) -> Parsed<HashMap<String, String>> {
             }
             (FINITE_TIMES_PROPERTY, "true" | "false") => {}
             (FINITE_TIMES_PROPERTY, _) => return Err(invalid(setting, "must be true or false")),
+            (HISTORY_BYTES_PROPERTY, bytes) if bytes.parse::<usize>().is_ok() => {}
+            (HISTORY_BYTES_PROPERTY, _) => return Err(invalid(setting, "must be a number of bytes")),
             _ if name.is_empty() || RESERVED.iter().any(|reserved| name.starts_with(reserved)) => {
                 return Err(invalid(setting, "this table property is not supported; remove it"));
             }

@@ -276,9 +276,12 @@ async fn unreadable_snapshot_prevents_all_deletion() {
 }
 
 #[tokio::test]
-async fn default_history_is_limited_by_its_size() {
-    for (properties, is_limited) in [(&[][..], true), (&[("history.expire.max-snapshot-age-ms", "86400000")], false)] {
-        let mut lake = Lake::new(properties).await;
+async fn history_is_limited_by_its_size_only_on_request() {
+    let size = ("connect.history.max-bytes", "262144");
+    let age = ("history.expire.max-snapshot-age-ms", "86400000");
+
+    for (properties, is_limited) in [(vec![], false), (vec![size], true), (vec![size, age], false)] {
+        let mut lake = Lake::new(&properties).await;
         for _ in 0..12 {
             let mut edit = Edit::load(&lake.table).await.unwrap();
             edit.summary.insert("note".to_owned(), "x".repeat(50_000));

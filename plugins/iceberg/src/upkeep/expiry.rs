@@ -19,9 +19,13 @@ use crate::error::{Error, Result};
 /// The most snapshots that one commit expires.
 pub(super) const BATCH_SNAPSHOTS: usize = 200;
 
-/// Without a configured age, a branch keeps one day, but at most this much metadata. Every commit and every query
-/// processes all of it, and some catalogs reject more than 1 MB. Up to half a batch is added between two expiries.
-const DEFAULT_HISTORY_BYTES: usize = 256 << 10;
+/// Without a configured age, a branch keeps one day, but at most this many snapshots. Every commit and every query
+/// processes all of them.
+const DEFAULT_SNAPSHOTS_MAX: usize = 2000;
+
+/// Also limits the metadata of those snapshots, because some catalogs reject more than 1 MB. Up to half a batch is added
+/// between two expiries.
+pub(crate) const HISTORY_BYTES_PROPERTY: &str = "connect.history.max-bytes";
 
 /// The JSON of a snapshot without its path and summary, and of its entry in the snapshot log.
 const SNAPSHOT_OVERHEAD_BYTES: usize = 260;
@@ -80,6 +84,7 @@ pub(crate) async fn expire(catalog: &dyn Catalog, table: &Table, now_ms: i64) ->
 fn expired_snapshots(metadata: &TableMetadataRef, references: &References, now_ms: i64) -> Result<Vec<SnapshotRef>> {
     let table_age_ms = configured_age_ms(metadata)?;
     let table_count_min = metadata.table_properties().min_snapshots_to_keep()?;
+    let table_bytes_max = configured_bytes(metadata).unwrap_or(usize::MAX);
     let is_recent = |time_ms: i64, age_ms: Option<i64>| now_ms - time_ms <= age_ms.unwrap_or(DAY_MS);
 
     let mut retained: HashSet<i64> = metadata.current_snapshot_id().into_iter().collect();
@@ -92,7 +97,6 @@ fn expired_snapshots(metadata: &TableMetadataRef, references: &References, now_m
         };
         let age_ms = max_snapshot_age_ms.or(table_age_ms);
         let count_min = min_snapshots_to_keep.map_or(table_count_min, |count| count as usize);
-        let bytes_max = if age_ms.is_some() { usize::MAX } else { DEFAULT_HISTORY_BYTES };
 
         let mut replaced_at_ms = now_ms;
         let mut bytes = 0;
@@ -100,7 +104,8 @@ fn expired_snapshots(metadata: &TableMetadataRef, references: &References, now_m
             on_branches.insert(snapshot.snapshot_id());
             bytes += metadata_bytes(&snapshot);
 
-            if depth < count_min || (bytes <= bytes_max && is_recent(replaced_at_ms, age_ms)) {
+            let is_within_limits = age_ms.is_some() || (depth < DEFAULT_SNAPSHOTS_MAX && bytes <= table_bytes_max);
+            if depth < count_min || (is_within_limits && is_recent(replaced_at_ms, age_ms)) {
                 retained.insert(snapshot.snapshot_id());
             }
             replaced_at_ms = snapshot.timestamp_ms();
@@ -126,6 +131,11 @@ fn metadata_bytes(snapshot: &SnapshotRef) -> usize {
     let summary_bytes: usize = summary.map(|(name, value)| name.len() + value.len() + r#""":"","#.len()).sum();
 
     SNAPSHOT_OVERHEAD_BYTES + snapshot.manifest_list().len() + summary_bytes
+}
+
+/// An invalid value sets no limit, so that it deletes nothing.
+fn configured_bytes(metadata: &TableMetadata) -> Option<usize> {
+    metadata.properties().get(HISTORY_BYTES_PROPERTY)?.parse().ok()
 }
 
 fn configured_age_ms(metadata: &TableMetadata) -> Result<Option<i64>> {
