@@ -71,6 +71,8 @@ impl ColumnType {
 
         match (old, self) {
             (Integer { .. }, Decimal { .. }) => false,
+            // Events have a `BIGINT UNSIGNED` as a decimal.
+            (Integer { .. }, Integer { bytes: 8, is_unsigned: true }) => old == self,
             (Decimal { scale: old, .. }, Decimal { scale: new, .. })
             | (Timestamp { precision: old }, Timestamp { precision: new }) => old == new,
             (DateTime { precision: old }, DateTime { precision: new }) => {

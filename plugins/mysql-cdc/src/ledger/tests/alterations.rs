@@ -141,6 +141,20 @@ async fn new_format_needs_a_backfill_in_a_key_and_outside_a_copy() {
 }
 
 #[tokio::test]
+async fn integer_that_becomes_a_decimal_in_events_needs_a_backfill_outside_a_copy() {
+    for (settings, expected) in [(Props::new(), true), (props([("provide.positions", "true")]), false)] {
+        let mut ledger = start_with(&TableReporter::default(), settings).await;
+        let entry = orders(&mut ledger);
+        survey_and_copy(entry, "u int unsigned", "");
+
+        alter(entry, "MODIFY u bigint unsigned");
+        define(entry, "u bigint unsigned", "");
+
+        assert_eq!(entry.awaits_rows(), expected);
+    }
+}
+
+#[tokio::test]
 async fn longer_column_needs_a_backfill_if_it_is_hashed_or_gets_another_rule() {
     for (old_rule, new_rule, expected) in [("mask 3", "mask 3", false), ("hash", "hash", true), ("mask 3", "", true)] {
         let mut ledger = start(&TableReporter::default()).await;
