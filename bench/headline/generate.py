@@ -122,16 +122,20 @@ def summary(results: Results) -> str:
         times = span((speed.median for speed in speeds.values()), 1)
         cpu = span((100 * ratio(results[row.workload], row.cpu).median for row in speeds), 0)
         lines.append(
-            f"* These built-in connectors have {times} times Java's throughput, at {cpu} % of its CPU time per record.\n"
+            f"* The built-in connectors in the chart have {times} times a Java worker's throughput, "
+            f"at {cpu} % of its CPU time per record.\n"
         )
 
     if speeds := speedups(results, SUBSCRIPTION, [*ROWS, TRANSACTIONS_ROW]):
         times = span((speed.median for speed in speeds.values()), 2)
-        lines.append(f"* On Kafka, a copy has {times} times a PostgreSQL subscription's speed.")
+        lines.append(f"* On Kafka, a copy has {times} times the speed of PostgreSQL's own logical replication.")
 
         if run := results.get("delay-near"):
-            seconds = statistics.median(values(run, NODE, DELAY)) / 1000
-            lines.append(f" At 500 transactions a second, 99 % reach a local target within {seconds:.2f} s.")
+            ours, theirs = (statistics.median(values(run, side, DELAY)) for side in (NODE, SUBSCRIPTION))
+            lines.append(
+                f" At 500 transactions a second, 99 % reach a local target within {ours:.0f} ms, "
+                f"where PostgreSQL needs {theirs:.0f} ms."
+            )
         lines.append("\n")
 
     if speedups(results, JAVA, [JAR_ROW]):

@@ -25,7 +25,7 @@ class ResultsTest(unittest.TestCase):
         measured = {"file-sink": run("rate", node=[4000, 9004, 3000], java=[2000, 1000, 500])}
 
         self.assertIn("| 4,000 (3,000–9,000) | 1,000 (500–2,000) | 4.00 |", generate.tables(measured))
-        self.assertIn("4.0 times Java's throughput, at 25 %", generate.summary(measured))
+        self.assertIn("4.0 times a Java worker's throughput, at 25 %", generate.summary(measured))
         self.assertLessEqual({"4.0×", "25 %"}, set(ElementTree.fromstring(chart.draw(measured)).itertext()))
 
     def test_lower_rate_and_longer_start_are_regressions(self):
