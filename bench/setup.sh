@@ -7,9 +7,9 @@ source .ci/setup.sh
 readonly CONFLUENT_KAFKA_VERSION=2.12.2
 readonly KAFKA_CLIENT_VENV=$TOOL_CACHE/confluent-kafka-$CONFLUENT_KAFKA_VERSION
 
-# Downloads Kafka's JARs, and makes a release build unless the arguments name a binary with --node.
+# Downloads Kafka's JARs, and makes a release build unless the arguments have --node or --help.
 prepare_worker() {
-    if [[ " $* " == *" --node"[\ =]* ]]; then
+    if [[ " $* " == *" --node"[\ =]* || " $* " == *" --help "* ]]; then
         fetch_jars tests/kafka/pom.xml kafka
     else
         bench/prepare
