@@ -52,7 +52,8 @@ impl Claim {
     /// Returns whether a table with these claims belongs to this copy.
     ///
     /// A new store or topic gives a copy another ID, and so does a new name of its sink. It then continues the table
-    /// unless that is known to come from another database.
+    /// unless that is known to come from another database. A copy with another name continues it only if it is known to
+    /// come from the same source table.
     pub fn is_among(&self, claims: &[Claim]) -> bool {
         if claims.iter().any(|claim| claim.id == self.id) {
             return true;
@@ -74,7 +75,15 @@ impl Claim {
         let has_same_log = log_of(&self.id).is_some_and(|log| log_of(&earlier.id) == Some(log));
         let sources = self.source.as_ref().zip(earlier.source.as_ref());
 
-        (has_same_names || has_same_log) && sources.is_none_or(|(own, other)| own.may_be(other))
+        let has_same_table =
+            self.identifies_source() && earlier.identifies_source() && self.table_name() == earlier.table_name();
+
+        (has_same_names || has_same_log || has_same_table) && sources.is_none_or(|(own, other)| own.may_be(other))
+    }
+
+    /// Returns the source table's name and its schema's, with which the topic ends.
+    fn table_name(&self) -> Vec<&str> {
+        self.topic.rsplit('.').take(2).collect()
     }
 }
 
@@ -97,6 +106,7 @@ mod tests {
     #[test]
     fn table_is_continued_only_from_the_same_database() {
         let owner = [claim("sink", 1, "shop", Some(7))];
+        let other_copy = |topic: &str, server| Claim { topic: topic.to_owned(), ..claim("other", 2, "shop", server) };
 
         for (case, candidate, expected) in [
             ("an upgraded server", claim("sink", 1, "shop", Some(8)), true),
@@ -105,7 +115,10 @@ mod tests {
             ("a renamed sink", claim("renamed", 1, "shop", Some(7)), true),
             ("another server", claim("sink", 2, "shop", Some(8)), false),
             ("another database", claim("sink", 2, "crm", Some(7)), false),
-            ("another copy", claim("other", 2, "shop", Some(7)), false),
+            ("a renamed copy", other_copy("other.public.orders", Some(7)), true),
+            ("a copy of another schema", other_copy("other.archive.orders", Some(7)), false),
+            ("a copy of another server", other_copy("other.public.orders", Some(8)), false),
+            ("a copy of an unknown server", other_copy("other.public.orders", None), false),
         ] {
             assert_eq!(candidate.is_among(&owner), expected, "{case}");
         }

@@ -78,6 +78,22 @@ async fn table_of_an_ended_copy_of_another_database_waits_until_it_is_dropped() 
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
+async fn copy_continues_the_tables_of_an_ended_copy_with_another_name() {
+    let pipeline = Pipeline::new(&[ORDERS]).await;
+    let Pipeline { copy, lake, .. } = &pipeline;
+
+    let command = ["replicate", &pipeline.source_url(), &lake.url(), "--name=first", "--yes", FREQUENT_COMMITS];
+    copy.run(&command).await.expect(0, &["has caught up"]);
+    copy.run(&["delete", "first", "--yes", "--drop-resources"]).await.expect(0, &[]);
+    pipeline.source.run("INSERT INTO orders (id) VALUES (100)");
+
+    pipeline.replicate(&[]).await;
+
+    pipeline.await_equal().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
 async fn sink_that_merges_rows_does_not_wait() {
     let pipeline = Pipeline::new(&[ORDERS]).await;
     copy_other_database(&pipeline, "other").await;
