@@ -178,7 +178,7 @@ async fn settings_are_copied_to_the_target_database_once_nothing_prevents_that()
              WHERE d.oid = setdatabase AND datname = current_database() AND setting !~ 'read_only' ORDER BY 1, 2",
         )
     };
-    shop.replicate(&[]).await.expect(0, &[]);
+    shop.copy(&["--prepare-schema"]).await.expect(0, &[]);
 
     let [old, new] = [&source.name, &target.name];
     source.run(&format!(
@@ -211,6 +211,26 @@ async fn settings_are_copied_to_the_target_database_once_nothing_prevents_that()
     assert_eq!(target.run("SHOW default_transaction_read_only"), "off");
 
     target.run(&format!("ALTER DATABASE {old} RESET default_transaction_read_only"));
+    shop.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn settings_of_a_copy_from_replicate_are_only_noted() {
+    let shop = Move::new(ORDERS, &[]).await;
+    let Move { source, target, .. } = &shop;
+    shop.replicate(&[]).await.expect(0, &[]);
+
+    let [old, new] = [&source.name, &target.name];
+    source.run(&format!(
+        "ALTER DATABASE {old} SET timezone = 'Asia/Tokyo'; ALTER DATABASE {new} SET timezone = 'UTC'; \
+         ALTER DATABASE {old} SET temp_file_limit = '1GB'; ALTER DATABASE {old} SET lock_timeout = '77s'"
+    ));
+
+    let notes = ["timezone of the database: the target has another value", "lock_timeout of the database: missing"];
+    shop.promote("--yes").await.expect(0, &notes);
+
+    assert_eq!(target.run("SHOW lock_timeout"), "0");
     shop.end().await;
 }
 

@@ -125,6 +125,11 @@ impl PostgresMover {
         Ok(comparison)
     }
 
+    /// Scripts rely on a copy from `replicate` being promoted whatever settings its databases have.
+    fn copies_settings(&self) -> bool {
+        self.settings.writes_blocks
+    }
+
     fn heartbeat_statement(&self) -> Option<&str> {
         self.settings.heartbeat.as_ref()?.statement.as_deref()
     }
@@ -168,7 +173,10 @@ impl Mover for PostgresMover {
         }
 
         let rows = relations::compare(&source, &target, &copied).await?;
-        let settings = parameters::copy(&source, &target).await?;
+        let settings = match self.copies_settings() {
+            true => parameters::copy(&source, &target).await?,
+            false => parameters::note_differences(&source, &target).await?,
+        };
         source.end_check().await;
         target.end_check().await;
 
@@ -209,6 +217,10 @@ impl Mover for PostgresMover {
     }
 
     async fn copy_settings(&self) -> Result<Vec<Finding>> {
+        if !self.copies_settings() {
+            return Ok(Vec::new());
+        }
+
         let (source, target) = try_join!(self.open_source(), self.open_target())?;
 
         let Comparison { findings, .. } = parameters::copy(&source, &target).await?;

@@ -14,7 +14,7 @@ const OBSTACLES: &str = "SELECT (SELECT count(*) FROM pg_constraint WHERE contyp
     + (SELECT count(*) FROM pg_trigger) + (SELECT count(*) FROM pg_policy)";
 
 impl Move<'_> {
-    async fn copy(&self, options: &[&str]) -> Finished {
+    pub(super) async fn copy(&self, options: &[&str]) -> Finished {
         let [source, target] = self.urls();
 
         run(&self.url, &[&["copy", &source, &target, "--name=shop", "--yes"], options].concat()).await
