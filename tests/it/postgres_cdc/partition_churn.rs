@@ -62,7 +62,10 @@ async fn copy_during_churn(is_managed: bool) {
     };
 
     let copy = ManagedCopy::new(&TABLES.map(create).concat()).await;
-    copy.replicate_with(&copy.url("target"), if is_managed { &["--managed"] } else { &[] }).await;
+    let mut options = vec!["--source-setting=publication.split.keyed.tables=true"];
+    options.extend(is_managed.then_some("--managed"));
+
+    copy.replicate_with(&copy.url("target"), &options).await;
     copy.await_equal(ROWS).await;
 
     let application = CdcDatabase::connect(copy.postgres.port, "source".to_owned());

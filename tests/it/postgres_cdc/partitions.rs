@@ -119,6 +119,22 @@ async fn new_partition_of_a_table_with_a_key_is_read_alone_from_postgres_13() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_partition_of_a_table_with_a_key_keeps_its_changes_by_default_from_postgres_13() {
+    let db = CdcDatabase::new(&[KEYED, FIRST_DAY]).await;
+    let mut settings = db.copy_settings(&[VIA_ROOT]);
+    settings.retain(|(name, _)| *name != "publication.split.keyed.tables");
+
+    let mut source = db.start_source(&settings, &MemoryOffsets::default()).await;
+    poll_until(&mut source, is_streaming).await;
+
+    db.run(&[&format!("{SECOND_DAY}; UPDATE events SET n = 1 WHERE day = 2")]).await;
+
+    assert_eq!(row_events(&mut source, 2).await, ["c Struct{day=2,n=0}", "u Struct{day=2,n=1}"]);
+    assert_eq!(db.query_string("SELECT count(*) FROM pg_publication").await, "1");
+    db.tear_down(source).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_partition_of_a_table_without_a_key_is_read_alone_from_postgres_13() {
     only_the_new_partition_is_read(KEYLESS).await;
 }

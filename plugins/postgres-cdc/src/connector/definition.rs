@@ -31,6 +31,7 @@ pub(super) const OFFSET_MISMATCH_STRATEGY: &str = "offset.mismatch.strategy";
 pub(super) const PUBLICATION_NAME: &str = "publication.name";
 pub(super) const PUBLICATION_AUTOCREATE_MODE: &str = "publication.autocreate.mode";
 pub(super) const PUBLICATION_SKIP_KEYLESS_TABLES: &str = "publication.skip.keyless.tables";
+pub(super) const PUBLICATION_SPLIT_KEYED_TABLES: &str = "publication.split.keyed.tables";
 pub(super) const PUBLISH_VIA_PARTITION_ROOT: &str = "publish.via.partition.root";
 pub(super) const REPLICA_IDENTITY_AUTOMATIC: &str = "replica.identity.automatic";
 pub(super) const REPLICA_IDENTITY_PREFER_KEY: &str = "replica.identity.prefer.key";
@@ -234,6 +235,14 @@ fn slot() -> Vec<ConfigKey> {
             Medium,
             "Whether a new filtered publication omits tables without a primary key or replica identity. The \
              server rejects every UPDATE and DELETE on such a table once it is published.",
+        )
+        .default_value(false),
+        key(
+            PUBLICATION_SPLIT_KEYED_TABLES,
+            Type::Boolean,
+            Low,
+            "Whether a copy also publishes the partitions of a table with a primary key one by one. Attaching one \
+             then reads only its rows, but the first changes to a new partition arrive as read events.",
         )
         .default_value(false),
         key(

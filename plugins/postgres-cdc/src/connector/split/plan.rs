@@ -37,8 +37,11 @@ pub(in crate::connector) fn can_split(
     let repairs_itself =
         settings.snapshot.is_automatic && !settings.snapshot.queries.contains_key(&table.qualified_name());
 
+    // Other readers of the topic lose the first changes to a new partition, so a safe table is split only on request.
+    let is_requested = settings.splits_keyed_tables && repairs_itself;
+
     table.is_partitioned
-        && (repairs_itself || !table.has_safe_new_partitions())
+        && (is_requested || !table.has_safe_new_partitions())
         && lasting_obstacle(settings, existing, table).is_none()
 }
 
