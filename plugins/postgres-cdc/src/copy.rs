@@ -14,7 +14,7 @@ use connect_copy::{
 use connect_database_url::{DatabaseUrl, Product, TlsMode};
 
 use crate::connector::{NULL_REMEDY, PLUGIN, open_mover, split_publication_names, verification_source};
-use crate::records::EXACT_VALUES;
+use crate::records::{EXACT_VALUES, PROVIDE_COLLATIONS};
 
 const SOCKET: &str = "database.unix.socket";
 const AUTOMATIC_IDENTITIES: &str = "replica.identity.automatic";
@@ -59,7 +59,7 @@ impl CopyConnector for PostgresSource {
     fn preset(&self) -> Option<Preset> {
         // The task converts rows about as fast as one session sends them, and each session has its buffers.
         let sessions = ("snapshot.max.threads", "2");
-        let enabled = [PREFER_KEYS, SPLIT_KEYED_TABLES].map(|setting| (setting, "true"));
+        let enabled = [PREFER_KEYS, SPLIT_KEYED_TABLES, PROVIDE_COLLATIONS].map(|setting| (setting, "true"));
 
         Some(Preset::source().with_defaults(&[sessions]).with_defaults(&enabled))
     }

@@ -63,8 +63,8 @@ use source::{CONNECTOR, SourceBlockBuilder};
 pub use connect_capture::NamePatterns;
 pub use context::{RecordContext, TransactionPosition};
 pub(crate) use defaults::TYPES_WITH_DEFAULTS;
-pub(crate) use definition::EXACT_VALUES;
 pub use definition::config_keys;
+pub(crate) use definition::{EXACT_VALUES, PROVIDE_COLLATIONS};
 pub use settings::RecordSettings;
 pub use source::{SnapshotMarker, SourcePosition};
 pub use table::{RowChange, TableRecordBuilder};
@@ -130,6 +130,10 @@ impl RecordFactory {
 
     pub(crate) fn skips_nullable_indexes(&self) -> bool {
         self.0.settings.skips_nullable_indexes
+    }
+
+    pub(crate) fn provides_collations(&self) -> bool {
+        self.0.settings.provides_collations
     }
 
     pub(crate) fn history(&self) -> MutexGuard<'_, NameHistory> {

@@ -9,6 +9,8 @@ const PRICES: &str = "\
     CREATE TABLE prices (id int PRIMARY KEY, net int, gross numeric GENERATED ALWAYS AS (with_tax(net)) STORED, \
     hidden int GENERATED ALWAYS AS (with_tax(net)) STORED)";
 
+const PROVIDE_COLLATIONS: &str = "--source-setting=provide.collations=true";
+
 const COLLATIONS: &str = "\
     SELECT string_agg(attname || ' ' || collname, ',' ORDER BY attname) FROM pg_attribute \
     JOIN pg_collation l ON l.oid = attcollation WHERE attrelid = 'words'::regclass AND NOT attisdropped";
@@ -75,7 +77,7 @@ async fn columns_get_their_collations_unless_the_target_prevents_it() {
     );
 
     let node = Setup::memory().start().await;
-    source.replicate(&node.url, &target.url(), &["--managed"]).await;
+    source.replicate(&node.url, &target.url(), &["--managed", PROVIDE_COLLATIONS]).await;
     node.wait_until_running("shop-sink", 1).await;
     verify(&node.url, &[]).await.expect(0, &["The copy of 3 tables is equal"]);
 
@@ -90,6 +92,23 @@ async fn columns_get_their_collations_unless_the_target_prevents_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
+async fn replicate_states_no_collation_by_default() {
+    let source = Database::create(
+        postgres(),
+        r#"CREATE TABLE words (id int PRIMARY KEY, word text COLLATE "C"); INSERT INTO words VALUES (1, 'a')"#,
+    );
+    let target = Database::create(postgres(), "CREATE TABLE words (id int PRIMARY KEY, word text)");
+
+    let node = Setup::memory().start().await;
+    source.replicate(&node.url, &target.url(), &["--managed"]).await;
+    node.until("the row has arrived", async || target.run("SELECT count(*) FROM words") == "1").await;
+
+    assert_eq!(target.run(COLLATIONS), "word default");
+    delete_connectors(&node.url).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
 async fn key_that_stops_ignoring_case_keeps_its_rows_apart_from_postgres_12() {
     let source = Database::create(
         postgres(),
@@ -99,7 +118,7 @@ async fn key_that_stops_ignoring_case_keeps_its_rows_apart_from_postgres_12() {
     let target = Database::create(postgres(), "SELECT");
 
     let node = Setup::memory().start().await;
-    source.replicate(&node.url, &target.url(), &["--managed"]).await;
+    source.replicate(&node.url, &target.url(), &["--managed", PROVIDE_COLLATIONS]).await;
     node.wait_until_running("shop-sink", 1).await;
     verify(&node.url, &[]).await.expect(0, &[]);
     assert_eq!(target.run(COLLATIONS), "word loose");
@@ -126,7 +145,7 @@ async fn collation_stays_if_the_source_has_never_stated_one_from_postgres_12() {
     );
 
     let node = Setup::memory().start().await;
-    source.replicate(&node.url, &target.url(), &["--managed"]).await;
+    source.replicate(&node.url, &target.url(), &["--managed", PROVIDE_COLLATIONS]).await;
     node.until("the row has arrived", async || target.run("SELECT count(*) FROM words") == "1").await;
 
     assert_eq!(target.run(COLLATIONS), "word loose");
