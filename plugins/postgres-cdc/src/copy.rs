@@ -20,6 +20,7 @@ const SOCKET: &str = "database.unix.socket";
 const AUTOMATIC_IDENTITIES: &str = "replica.identity.automatic";
 const PREFER_KEYS: &str = "replica.identity.prefer.key";
 const SPLIT_KEYED_TABLES: &str = "publication.split.keyed.tables";
+const VERIFY_GENERATED: &str = "verify.generated.columns";
 const REPLACE_SLOT: &str = "slot.replace.automatic";
 pub(crate) const SKIP_NULLABLE_KEYS: &str = "message.key.skip.nullable.indexes";
 
@@ -59,7 +60,8 @@ impl CopyConnector for PostgresSource {
     fn preset(&self) -> Option<Preset> {
         // The task converts rows about as fast as one session sends them, and each session has its buffers.
         let sessions = ("snapshot.max.threads", "2");
-        let enabled = [PREFER_KEYS, SPLIT_KEYED_TABLES, PROVIDE_COLLATIONS].map(|setting| (setting, "true"));
+        let enabled =
+            [PREFER_KEYS, SPLIT_KEYED_TABLES, PROVIDE_COLLATIONS, VERIFY_GENERATED].map(|setting| (setting, "true"));
 
         Some(Preset::source().with_defaults(&[sessions]).with_defaults(&enabled))
     }

@@ -54,6 +54,7 @@ pub(super) const SCHEMA_INCLUDE_LIST: &str = "schema.include.list";
 pub(super) const SCHEMA_EXCLUDE_LIST: &str = "schema.exclude.list";
 pub(super) const MESSAGE_PREFIX_INCLUDE_LIST: &str = "message.prefix.include.list";
 pub(super) const MESSAGE_PREFIX_EXCLUDE_LIST: &str = "message.prefix.exclude.list";
+pub(super) const VERIFY_GENERATED_COLUMNS: &str = "verify.generated.columns";
 pub(super) const PROVIDE_TRANSACTION_METADATA: &str = "provide.transaction.metadata";
 
 pub(super) const SIGNAL_DATA_COLLECTION: &str = "signal.data.collection";
@@ -407,6 +408,14 @@ fn tables() -> Vec<ConfigKey> {
         shared::provide_table_shapes(),
         shared::provide_positions(),
         shared::record_format(),
+        key(
+            VERIFY_GENERATED_COLUMNS,
+            Type::Boolean,
+            Low,
+            "Whether a verification compares the generated columns that the server does not publish, if the target \
+             has them.",
+        )
+        .default_value(false),
         key(
             POST_PROCESSORS,
             Type::String,

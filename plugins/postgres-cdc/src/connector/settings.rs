@@ -22,7 +22,8 @@ use super::definition::{
     SLOT_DROP_ON_STOP, SLOT_FAILOVER, SLOT_FAILOVER_AUTOMATIC, SLOT_NAME, SLOT_REPLACE_AUTOMATIC, SLOT_RETRY_DELAY_MS,
     SLOT_STREAM_PARAMS, SNAPSHOT_AUTOMATIC, SNAPSHOT_DELAY_MS, SNAPSHOT_INCLUDE_COLLECTION_LIST,
     SNAPSHOT_LOCK_TIMEOUT_MS, SNAPSHOT_LOCKING_MODE, SNAPSHOT_MAX_THREADS, SNAPSHOT_MODE,
-    SNAPSHOT_SELECT_STATEMENT_OVERRIDES, SOURCE_CHANNEL, STATUS_UPDATE_INTERVAL_MS, STREAMING_DELAY_MS, definition,
+    SNAPSHOT_SELECT_STATEMENT_OVERRIDES, SOURCE_CHANNEL, STATUS_UPDATE_INTERVAL_MS, STREAMING_DELAY_MS,
+    VERIFY_GENERATED_COLUMNS, definition,
 };
 use super::failover::FailoverSettings;
 use super::filter::{TableFilter, message_filter};
@@ -78,6 +79,7 @@ pub(super) struct ConnectorSettings {
     pub provides_positions: bool,
     pub provides_shapes: bool,
     pub writes_blocks: bool,
+    pub verifies_generated_columns: bool,
     /// Whether sinks can empty one partition. Exact values are for a PostgreSQL target, and blocks rule out a sink of
     /// version 0.5.0.
     pub sinks_empty_partitions: bool,
@@ -252,6 +254,7 @@ impl ConnectorSettings {
             // The rows of an incremental snapshot would not match the shapes.
             provides_shapes,
             writes_blocks,
+            verifies_generated_columns: config.bool(VERIFY_GENERATED_COLUMNS),
             sinks_empty_partitions: writes_blocks && config.bool(EXACT_VALUES),
             is_filtered: may_drop_records(props),
             reselection: Reselection::new(config, props)?,
