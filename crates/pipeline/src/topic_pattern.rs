@@ -17,7 +17,7 @@ pub struct TopicPattern(Engine);
 enum Engine {
     Linear(regex::Regex),
     /// For look-around, backreferences and atomic groups.
-    Backtracking(Box<fancy_regex::Regex>),
+    Backtracking(Box<lookbehind_regex::Regex>),
 }
 
 impl TopicPattern {
@@ -36,7 +36,7 @@ impl TopicPattern {
         let engine = match regex::Regex::new(&translated).and_then(|_| regex::Regex::new(&whole)) {
             Ok(linear) => Engine::Linear(linear),
             Err(regex::Error::Syntax(_)) => {
-                let compile = |text| fancy_regex::RegexBuilder::new(text).backtrack_limit(BACKTRACK_LIMIT).build();
+                let compile = |text| lookbehind_regex::RegexBuilder::new(text).backtrack_limit(BACKTRACK_LIMIT).build();
                 let compiled = compile(&translated).and_then(|_| compile(&whole));
                 Engine::Backtracking(Box::new(compiled.map_err(|error| invalid(&error.to_string()))?))
             }

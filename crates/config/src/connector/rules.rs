@@ -6,7 +6,7 @@ use std::collections::HashSet;
 use connect_api::config_def::{HIDDEN, parse_type};
 use connect_api::java_text::rust_pattern;
 use connect_api::{ConfigDef, ConfigKey, ConfigValue, ExactlyOnceSupport, ParsedValue, Props, Type};
-use fancy_regex::Regex;
+use lookbehind_regex::Regex;
 
 use super::{ConfigInfo, ConnectorKind, ValidationResults, WorkerDefaults, enables_exactly_once};
 use crate::client_settings::{
