@@ -80,17 +80,13 @@ impl Finding {
         Finding { error: Some(error), is_from_connector: true, ..Finding::problem(health, message, Some(*since_ms)) }
     }
 
-    /// A single failure is not a problem yet.
-    fn of_failed_run(run: FailedRun, has_evidence: bool) -> Self {
-        let (health, failures) = match (run.is_repeated, has_evidence) {
-            (false, _) => (Health::Quiet, "a failure"),
-            (true, true) => (Health::AtRisk, "repeated failures"),
-            (true, false) => (Health::Stalled, "repeated failures"),
-        };
+    /// The unit may have recovered, so this is not a problem.
+    fn of_failed_run(run: FailedRun) -> Self {
+        let failures = if run.is_repeated { "repeated failures" } else { "a failure" };
 
         let length = describe_duration(run.length_ms);
         let reason = format!("restarted after {failures}, and may fail again: its last run failed after {length}");
-        Finding::problem(health, &reason, Some(run.ended_ms))
+        Finding::problem(Health::Quiet, &reason, Some(run.ended_ms))
     }
 
     fn of_stall(stall: &StallFacts, since_ms: Option<i64>) -> Self {
@@ -352,7 +348,7 @@ fn assess_progress(
                 Finding::problem(Health::Quiet, "its worker has not reported whether records flow", None)
             }
             Some(UsageGap::NotStarted) => Finding::problem(Health::Stalled, "about to start", unit.since_ms),
-            None => failed_run.map_or(Finding::plain(Health::Healthy), |run| Finding::of_failed_run(run, true)),
+            None => failed_run.map_or(Finding::plain(Health::Healthy), Finding::of_failed_run),
         };
     };
 
@@ -366,8 +362,8 @@ fn assess_progress(
 
     // A lag takes precedence over a health that is not a problem.
     let is_behind = usage.lag_ms > Some(criteria.lag_max_ms);
-    if let Some(run) = failed_run.filter(|run| run.is_repeated || !is_behind) {
-        return Finding::of_failed_run(run, usage.quiet_ms.is_none());
+    if let Some(run) = failed_run.filter(|_| !is_behind) {
+        return Finding::of_failed_run(run);
     }
 
     let quiet_reason = describe_flush_failure(std::slice::from_ref(unit)).or(usage.quiet_ms.map(describe_quiet));

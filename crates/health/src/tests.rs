@@ -306,9 +306,9 @@ fn restarted_task_stays_a_problem_until_it_shows_that_it_works() {
 fn task_that_fails_slowly_is_not_healthy_until_it_has_outlasted_its_failed_run() {
     for (attempt, failed_run_ms, running_ms, quiet_ms, health) in [
         (1, 40_000, 35_000, None, Health::Quiet),
-        (2, 40_000, 35_000, None, Health::AtRisk),
-        (2, 40_000, 35_000, Some(35_000), Health::Stalled),
-        (2, 40_000, 79_000, None, Health::AtRisk),
+        (2, 40_000, 35_000, None, Health::Quiet),
+        (2, 40_000, 35_000, Some(35_000), Health::Quiet),
+        (2, 40_000, 79_000, None, Health::Quiet),
         (2, 40_000, 81_000, None, Health::Healthy),
         (2, 300_000, 361_000, None, Health::Healthy),
         (2, 3_000_000, 6000, None, Health::Healthy),

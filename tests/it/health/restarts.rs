@@ -87,12 +87,12 @@ async fn task_that_keeps_failing_slowly_is_healthy_only_after_it_is_fixed() {
     node.wait_for_state("slow", Some(0), "FAILED").await;
 
     let health = async || node_overview(&node).await.connectors.remove(0).health;
-    let is_at_risk = async || {
-        let health = health().await;
-        assert_ne!(health, Health::Healthy);
-        health == Health::AtRisk
+    let has_failed_repeatedly = async || {
+        let summary = node_overview(&node).await.connectors.remove(0);
+        assert_ne!(summary.health, Health::Healthy);
+        summary.health == Health::Quiet && summary.reason.is_some_and(|reason| reason.contains("repeated failures"))
     };
-    assert!(holds_within(Duration::from_secs(90), is_at_risk).await);
+    assert!(holds_within(Duration::from_secs(90), has_failed_repeatedly).await);
 
     IS_FIXED.store(true, Ordering::Relaxed);
     assert!(holds_within(Duration::from_secs(90), async || health().await == Health::Healthy).await);
