@@ -9,7 +9,7 @@ pub(crate) mod testing;
 
 use bytes::Bytes;
 use connect_api::{Record, Value};
-use connect_backend::{ConsumerRecord, ReadBatch, WeightLimit};
+use connect_backend::{ConsumerRecord, Header, ProducerRecord, ReadBatch, WeightLimit};
 use connect_change_events::block::{self, BlockDecoder};
 
 pub(crate) use self::batch_size::BatchSize;
@@ -29,6 +29,9 @@ const CELL_WEIGHT: usize = BATCH_BYTES / BATCH_CELLS;
 /// The schema in a block of this many rows outweighs their cells, so they need not be counted.
 const FEW_ROWS: usize = 3;
 
+/// The header that every block has.
+const STAMP_HEADER: &str = "__position";
+
 /// Explains why an error is not tolerated.
 pub(crate) const NOT_SKIPPED: &str = "the record is a block of many rows, which is never skipped as a whole";
 
@@ -37,13 +40,22 @@ pub(crate) fn not_skipped(failure: Failure) -> Failure {
     Failure { message: format!("{}\n{NOT_SKIPPED}", failure.message), ..failure }
 }
 
-/// Returns whether a serialized value is a block.
+/// Returns whether a serialized record is a block. Another program's value may start like one, but has no stamp.
 #[inline]
-pub(crate) fn is_block(value: Option<&Bytes>) -> bool {
+pub(crate) fn is_block(value: Option<&Bytes>, headers: &[Header]) -> bool {
     value.is_some_and(|value| block::row_count(value).is_some())
+        && headers.iter().any(|(key, _)| &**key == STAMP_HEADER)
 }
 
-/// Returns the number of rows in a serialized value, which is 1 unless it is a block.
+/// Returns the number of rows in a record that was sent, which is 1 unless it is a block.
+#[inline]
+pub(crate) fn rows_in_sent(record: &ProducerRecord) -> usize {
+    let value = record.value.as_ref();
+
+    if is_block(value, &record.headers) { rows_in_value(value) } else { 1 }
+}
+
+/// Returns the number of rows in a serialized value, which is 1 unless it starts like a block.
 #[inline]
 pub(crate) fn rows_in_value(value: Option<&Bytes>) -> usize {
     value.and_then(|value| block::row_count(value)).map_or(1, |rows| rows.clamp(1, block::ROWS_MAX))
@@ -53,7 +65,9 @@ pub(crate) fn rows_in_value(value: Option<&Bytes>) -> usize {
 #[inline]
 pub(crate) fn rows_in_record(record: &Record) -> usize {
     match &record.value.value {
-        Value::Bytes(bytes) => rows_in_value(Some(bytes)),
+        Value::Bytes(bytes) if record.headers.iter().any(|header| &*header.key == STAMP_HEADER) => {
+            rows_in_value(Some(bytes))
+        }
         _ => 1,
     }
 }
@@ -101,6 +115,17 @@ mod tests {
         assert_eq!(weight(vec![b'x'; 5000].into()), 5000);
         assert_eq!(weight(block_of(1000, 1)), 1000 * ROW_WEIGHT);
         assert_eq!(weight(block_of(1000, 199)), 1000 * 201 * CELL_WEIGHT);
+    }
+
+    #[test]
+    fn value_without_a_stamp_is_not_a_block() {
+        let ConsumerRecord { value, headers, .. } = consumed(block_of(10, 0));
+        let plain = ProducerRecord::keyed("t", "", value);
+        let stamped = ProducerRecord { headers, ..plain.clone() };
+
+        assert!(is_block(stamped.value.as_ref(), &stamped.headers));
+        assert!(!is_block(plain.value.as_ref(), &plain.headers));
+        assert_eq!([rows_in_sent(&stamped), rows_in_sent(&plain)], [10, 1]);
     }
 
     #[test]

@@ -271,7 +271,7 @@ impl Inner {
     /// Handles a record that exceeds the topic's size limit even in a batch of its own.
     fn handle_oversized(&mut self, sequence: u64, error: BackendError) {
         let (submission_id, record) = self.outbox.record(sequence);
-        if crate::blocks::is_block(record.value.as_ref()) {
+        if crate::blocks::is_block(record.value.as_ref(), &record.headers) {
             self.permanent_error.get_or_insert(error);
             return;
         }

@@ -211,7 +211,7 @@ impl Outbox {
                         let state = &mut self.send_states[index];
                         state.stored = true;
                         state.partition = Some(*partition);
-                        summary.rows += blocks::rows_in_value(self.records[index].value.as_ref()) as u64;
+                        summary.rows += blocks::rows_in_sent(&self.records[index]) as u64;
                         summary.bytes += self.records[index].size() as u64;
                         if !std::mem::replace(&mut state.acknowledged, true) {
                             let metadata = RecordMetadata { partition: *partition, offset: offset + nth as i64 };

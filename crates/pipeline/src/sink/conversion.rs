@@ -48,7 +48,7 @@ impl TolerantConversion {
             let record = &read.records[0];
             let record_id = (record.partition_index, record.offset);
             let partition = &read.partitions[record.partition_index as usize];
-            let is_block = blocks::is_block(record.value.as_ref());
+            let is_block = blocks::is_block(record.value.as_ref(), &record.headers);
             match errors.decide(&mut self.attempts, record_id, &record_error, is_block) {
                 ErrorAction::Retry(wait) => {
                     phase.stall_reasons.record_retry(record_error.phase(), &record_error.error);

@@ -136,6 +136,25 @@ async fn no_tolerance_skips_a_whole_block() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn bad_record_that_only_starts_like_a_block_is_skipped() {
+    let mut fixture = SinkFixture::new(&["t"]);
+    let value = Box::new(HookConverter(|| Err(ConnectError::data("it is not JSON"))));
+    fixture.converters = Some(crate::convert::Converters { value, ..testing::converters() });
+    fixture.errors.tolerates = true;
+    fixture.create_topic("t", 1).await;
+
+    let record = ProducerRecord { key: None, ..ProducerRecord::keyed("t", "", Some("\0CNB is not a block".into())) };
+    let writer = fixture.backend.writer(&ClientSettings::new(), usize::MAX).unwrap();
+    assert_eq!(writer.send(&[record]).unwrap(), 1);
+    fixture.start();
+
+    fixture.commit_until("t", 0, 1).await;
+
+    assert_eq!(counter(&fixture, "task_error_records_skipped_total"), "1");
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn block_is_not_isolated_as_a_bad_record() {
     let mut fixture = with_blocks(1, 5).await;
     fixture.isolation = Some(60 * SECOND);
