@@ -266,8 +266,8 @@ pub(super) fn warn_if_unrestricted(control: &AccessControl, listeners: &[BoundLi
     {
         tracing::warn!(
             %address,
-            "access.file is not set, so every client of the REST API can read the connectors' secrets and change or \
-             delete any connector; set it to assign roles (docs/guides/access.md)"
+            "access.file is not set, so every client that the REST API accepts can read the connectors' secrets and \
+             change or delete any connector; set it to assign roles (docs/guides/access.md)"
         );
     }
 }
