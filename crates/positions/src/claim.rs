@@ -52,8 +52,7 @@ impl Claim {
     /// Returns whether a table with these claims belongs to this copy.
     ///
     /// A new store or topic gives a copy another ID, and so does a new name of its sink. It then continues the table
-    /// unless that is known to come from another database. A copy with another name continues it only if it is known to
-    /// come from the same source table.
+    /// unless that is known to come from another database.
     pub fn is_among(&self, claims: &[Claim]) -> bool {
         if claims.iter().any(|claim| claim.id == self.id) {
             return true;
@@ -66,6 +65,23 @@ impl Claim {
         candidates.any(|claim| self.continues(claim))
     }
 
+    /// Returns whether one of the claims is known to be for the same source table, whatever the name of its copy.
+    pub fn shares_source_with(&self, claims: &[Claim]) -> bool {
+        let is_same_table = |other: &Claim| {
+            let sources = self.source.as_ref().zip(other.source.as_ref());
+            let has_same_database = sources.is_some_and(|(own, other)| own.may_be(other));
+
+            other.identifies_source() && has_same_database && self.table_name() == other.table_name()
+        };
+
+        self.identifies_source() && claims.iter().any(is_same_table)
+    }
+
+    /// Returns the source table's name and its schema's, with which the topic ends.
+    fn table_name(&self) -> Vec<&str> {
+        self.topic.rsplit('.').take(2).collect()
+    }
+
     fn identifies_source(&self) -> bool {
         self.source.as_ref().is_some_and(|source| source.id.is_some())
     }
@@ -75,15 +91,7 @@ impl Claim {
         let has_same_log = log_of(&self.id).is_some_and(|log| log_of(&earlier.id) == Some(log));
         let sources = self.source.as_ref().zip(earlier.source.as_ref());
 
-        let has_same_table =
-            self.identifies_source() && earlier.identifies_source() && self.table_name() == earlier.table_name();
-
-        (has_same_names || has_same_log || has_same_table) && sources.is_none_or(|(own, other)| own.may_be(other))
-    }
-
-    /// Returns the source table's name and its schema's, with which the topic ends.
-    fn table_name(&self) -> Vec<&str> {
-        self.topic.rsplit('.').take(2).collect()
+        (has_same_names || has_same_log) && sources.is_none_or(|(own, other)| own.may_be(other))
     }
 }
 
@@ -106,7 +114,6 @@ mod tests {
     #[test]
     fn table_is_continued_only_from_the_same_database() {
         let owner = [claim("sink", 1, "shop", Some(7))];
-        let other_copy = |topic: &str, server| Claim { topic: topic.to_owned(), ..claim("other", 2, "shop", server) };
 
         for (case, candidate, expected) in [
             ("an upgraded server", claim("sink", 1, "shop", Some(8)), true),
@@ -115,12 +122,27 @@ mod tests {
             ("a renamed sink", claim("renamed", 1, "shop", Some(7)), true),
             ("another server", claim("sink", 2, "shop", Some(8)), false),
             ("another database", claim("sink", 2, "crm", Some(7)), false),
-            ("a renamed copy", other_copy("other.public.orders", Some(7)), true),
-            ("a copy of another schema", other_copy("other.archive.orders", Some(7)), false),
-            ("a copy of another server", other_copy("other.public.orders", Some(8)), false),
-            ("a copy of an unknown server", other_copy("other.public.orders", None), false),
+            ("another copy", claim("other", 2, "shop", Some(7)), false),
         ] {
             assert_eq!(candidate.is_among(&owner), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn copies_share_a_source_only_if_both_identify_the_same_table() {
+        let owner = claim("sink", 1, "shop", Some(7));
+
+        for (case, topic, database, server, expected) in [
+            ("a renamed copy", "other.public.orders", "shop", Some(7), true),
+            ("another schema", "other.archive.orders", "shop", Some(7), false),
+            ("another database", "other.public.orders", "crm", Some(7), false),
+            ("another server", "other.public.orders", "shop", Some(8), false),
+            ("an unknown server", "other.public.orders", "shop", None, false),
+        ] {
+            let other = Claim { topic: topic.to_owned(), ..claim("other", 2, database, server) };
+
+            assert_eq!(other.shares_source_with(std::slice::from_ref(&owner)), expected, "{case}");
+            assert_eq!(owner.shares_source_with(&[other]), expected, "{case}");
         }
     }
 

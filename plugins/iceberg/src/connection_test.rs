@@ -282,8 +282,8 @@ impl SinkTest<'_> {
                 let value = if names.len() <= NAMES_MAX { names.join(",") } else { "TABLES".to_owned() };
                 format!(
                     "they stay untouched and wait, until you hand them over with the sink's setting \
-                     {TAKE_OVER}={value}, which replaces their rows and columns. A copy of the same source table \
-                     needs no handover."
+                     {TAKE_OVER}={value}, which replaces their rows and columns. A table that version 0.6.0 or \
+                     later has filled from the same source table needs no handover."
                 )
             }
             Ownership::HandedOver => format!("their rows and columns are replaced, as {TAKE_OVER} permits."),

@@ -1,6 +1,6 @@
 //! Decides whether the sink may write a table that exists. Catalogs are shared, and names such as `public.users` repeat.
 
-use connect_positions::Claim;
+use connect_positions::{Claim, TargetName};
 use iceberg::spec::TableMetadata;
 
 use crate::catalog::Table;
@@ -13,7 +13,7 @@ const ALL_TABLES: &str = "*";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Ownership {
-    /// It has a position of this copy, or the temporary name that the sink has given it.
+    /// The copy [`continues`] it, or it has the temporary name that the sink has given it.
     Own,
     /// It has neither rows nor a position.
     Vacant,
@@ -28,7 +28,6 @@ pub(crate) enum Ownership {
 impl Ownership {
     pub fn of(table: &Table, settings: &Settings, is_own: impl Fn(&[Claim]) -> bool) -> Ownership {
         let claims = position::claims(&table.metadata);
-        let name = table.name.to_string();
 
         if is_own(&claims) || table.name.is_parked() {
             Ownership::Own
@@ -36,12 +35,23 @@ impl Ownership {
             Ownership::Vacant
         } else if !settings.replica.deletes_stale_rows {
             Ownership::Merged
-        } else if settings.taken_over.iter().any(|listed| *listed == name || listed == ALL_TABLES) {
+        } else if is_taken_over(&table.name, settings) {
             Ownership::HandedOver
         } else {
             Ownership::Foreign
         }
     }
+}
+
+/// Returns whether a copy writes to a table with these claims, and keeps its rows.
+pub(crate) fn continues(claim: &Claim, table: &TargetName, claims: &[Claim], settings: &Settings) -> bool {
+    claim.is_among(claims) || (claim.shares_source_with(claims) && !is_taken_over(table, settings))
+}
+
+fn is_taken_over(table: &TargetName, settings: &Settings) -> bool {
+    let name = table.to_string();
+
+    settings.taken_over.iter().any(|listed| *listed == name || listed == ALL_TABLES)
 }
 
 pub(crate) fn has_rows(metadata: &TableMetadata) -> bool {

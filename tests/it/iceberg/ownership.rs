@@ -76,18 +76,36 @@ async fn table_of_an_ended_copy_of_another_database_waits_until_it_is_dropped() 
     pipeline.await_equal().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: runs in .ci/full"]
-async fn copy_continues_the_tables_of_an_ended_copy_with_another_name() {
+/// Copies the orders under another name, ends that copy, and then replaces an order in the source.
+async fn pipeline_after_an_ended_copy() -> Pipeline {
     let pipeline = Pipeline::new(&[ORDERS]).await;
     let Pipeline { copy, lake, .. } = &pipeline;
 
     let command = ["replicate", &pipeline.source_url(), &lake.url(), "--name=first", "--yes", FREQUENT_COMMITS];
     copy.run(&command).await.expect(0, &["has caught up"]);
     copy.run(&["delete", "first", "--yes", "--drop-resources"]).await.expect(0, &[]);
-    pipeline.source.run("INSERT INTO orders (id) VALUES (100)");
+
+    pipeline.source.run("UPDATE orders SET id = 100 WHERE id = 1");
+    pipeline
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn copy_continues_the_tables_of_an_ended_copy_with_another_name() {
+    let pipeline = pipeline_after_an_ended_copy().await;
 
     pipeline.replicate(&[]).await;
+
+    pipeline.await_target("SELECT count(*) FROM orders", "10").await;
+    pipeline.await_report("orders", "it had rows before this copy began").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn handover_replaces_the_rows_of_a_copy_of_the_same_table() {
+    let pipeline = pipeline_after_an_ended_copy().await;
+
+    pipeline.replicate(&[&format!("--sink-setting={TAKE_OVER}=public.orders")]).await;
 
     pipeline.await_equal().await;
 }

@@ -127,7 +127,7 @@ fn table_keys() -> Vec<ConfigKey> {
     let upkeep = "Whether the sink compacts files, expires snapshots and deletes its unused files. Turn this off if \
                   the catalog does so, as S3 Tables does.";
     let take_over = "The existing tables, as NAMESPACE.TABLE or * for all, whose rows and columns the sink may replace. \
-                     Any other table waits if it has rows from elsewhere, or belongs to another copy.";
+                     Any other table waits if it has rows from elsewhere, or belongs to a copy of another source.";
     let placeholder = "What the source sends instead of a large value that an update did not change.";
 
     vec![

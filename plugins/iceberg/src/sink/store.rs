@@ -19,6 +19,7 @@ use super::reports::Reports;
 use super::slot::{PATIENCE, Slot};
 use super::writer::{Job, Shared, TableSummary, Writer, memo_key};
 use crate::catalog;
+use crate::ownership::continues;
 use crate::settings::Settings;
 
 const CONCURRENT_JOBS: usize = 4;
@@ -181,7 +182,9 @@ impl Store for IcebergStore {
         let Some(Some(table)) = tables.get(name) else { return true };
 
         let has_writer = table.claims.iter().any(|other| self.slots.contains_key(&other.id));
-        has_writer || claim.is_among(&table.claims) || !self.shared.settings.replica.deletes_stale_rows
+        let settings = &self.shared.settings;
+
+        has_writer || continues(claim, name, &table.claims, settings) || !settings.replica.deletes_stale_rows
     }
 
     async fn commit(&mut self, works: &[Work<'_>]) -> Result<(), Failure> {

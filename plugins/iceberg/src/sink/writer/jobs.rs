@@ -11,7 +11,7 @@ use crate::catalog::{Table, TableVersion};
 use crate::columns::{Evolution, Fit, SourceColumns, evolve};
 use crate::error::{Error, ErrorKind, Result};
 use crate::files::Files;
-use crate::ownership::{Ownership, foreign_table, has_rows};
+use crate::ownership::{Ownership, continues, foreign_table, has_rows};
 use crate::position::{self, Memo};
 use crate::settings::LOWERCASE_NAMES;
 use crate::sink::changes::Changes;
@@ -150,7 +150,9 @@ impl Writer {
     }
 
     pub(super) fn ownership(&self, table: &Table) -> Ownership {
-        Ownership::of(table, &self.shared.settings, |claims| self.claim.is_among(claims))
+        let settings = &self.shared.settings;
+
+        Ownership::of(table, settings, |claims| continues(&self.claim, &table.name, claims, settings))
     }
 
     /// Fails if another topic of this sink has taken the table first.
