@@ -150,6 +150,12 @@ impl RunningPipeline {
         result
     }
 
+    fn record_wait(&self, started: Instant) {
+        if let Some(round) = &self.round {
+            round.add_wait(started.elapsed());
+        }
+    }
+
     /// Returns both connectors, each with its name for the table.
     fn sides<'a>(&'a self, table: &'a VerifiedTable) -> [(&'a str, Option<&'a str>); 2] {
         [(&self.source, Some(&table.name)), (&self.sink, table.target.as_deref())]
@@ -255,7 +261,10 @@ impl Pipeline for RunningPipeline {
     }
 
     async fn await_schema_changes(&self) {
+        let started = Instant::now();
         _ = timeout(CONFIRMATION_TIMEOUT, self.context.await_confirmation(&self.sink)).await;
+
+        self.record_wait(started);
     }
 
     fn begin(&mut self, table: &VerifiedTable) -> bool {
@@ -299,6 +308,7 @@ impl Pipeline for RunningPipeline {
     }
 
     async fn catch_up(&self, source: &dyn Source, table: &VerifiedTable, topic: &str) -> Result<()> {
+        let started = Instant::now();
         let started_ms = wall_clock_ms();
         self.await_source(source, &table.name).await?;
 
@@ -307,6 +317,7 @@ impl Pipeline for RunningPipeline {
             self.await_sink(table.target.as_deref().unwrap_or_default(), topic).await?;
 
             if !self.await_repairs(&table.name, started_ms).await? {
+                self.record_wait(started);
                 return Ok(());
             }
         }

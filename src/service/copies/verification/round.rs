@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
 
 use anyhow::{Result, bail};
 use connect_config::providers::hide;
@@ -32,11 +33,20 @@ pub(in crate::service) struct Round {
     may_repair: bool,
     next_ms: AtomicI64,
     repaired: Mutex<BTreeSet<String>>,
+    waited: Mutex<Duration>,
 }
 
 impl Round {
     pub(in crate::service) fn new(source: String, sink: String, purpose: Purpose, may_repair: bool) -> Arc<Round> {
-        Arc::new(Round { source, sink, purpose, may_repair, next_ms: i64::MAX.into(), repaired: Mutex::default() })
+        Arc::new(Round {
+            source,
+            sink,
+            purpose,
+            may_repair,
+            next_ms: i64::MAX.into(),
+            repaired: Mutex::default(),
+            waited: Mutex::default(),
+        })
     }
 
     pub(in crate::service) async fn run(self: Arc<Self>, context: CopyContext) -> Result<Vec<VerifiedTable>> {
@@ -55,6 +65,15 @@ impl Round {
     /// Returns the tables whose repair it has requested.
     pub(in crate::service) fn take_repaired(&self) -> BTreeSet<String> {
         std::mem::take(&mut self.repaired.lock())
+    }
+
+    /// Returns how long it has waited for the connectors.
+    pub(in crate::service) fn waited(&self) -> Duration {
+        *self.waited.lock()
+    }
+
+    pub(super) fn add_wait(&self, duration: Duration) {
+        *self.waited.lock() += duration;
     }
 
     /// Returns whether a table with this result belongs to the round. Otherwise it is planned for a later one.

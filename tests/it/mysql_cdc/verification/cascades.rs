@@ -100,6 +100,23 @@ async fn constant_cascades_get_their_repairs_and_keep_the_mark() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
+async fn wait_for_a_slow_sink_does_not_delay_the_next_check_tenfold() {
+    // Ten times this wait exceeds the test's patience.
+    const SLOW_ROW: &str = "ALTER TABLE child ADD CHECK (CASE WHEN id = 0 THEN pg_sleep(35)::text = '' END)";
+
+    let pipeline = Pipeline::new(&[]).await;
+    copy_family(&pipeline, AS_LARGE).await;
+    pipeline.on_target(SLOW_ROW).unwrap();
+
+    pipeline.shop.run("INSERT INTO child VALUES (0, 200); DELETE FROM parent WHERE id = 1");
+    await_children(&pipeline, CHILDREN - 4).await;
+
+    pipeline.shop.run("DELETE FROM parent WHERE id = 2");
+    await_children(&pipeline, CHILDREN - 9).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
 async fn small_child_rests_between_its_copies() {
     let pipeline = Pipeline::new(&[]).await;
     let sent = copy_family(&pipeline, &[]).await;

@@ -20,7 +20,7 @@ use crate::service::copies::progress::warning::FailureWarning;
 use crate::service::copies::progress::{FAILURE_TOLERANCE, SCAN_INTERVAL};
 use crate::service::copies::verification::{Purpose, Round, SinkTopics, WantedChecks, require_compared};
 
-/// A sink rests this many times as long as its check has taken.
+/// A sink rests this many times as long as its check has read. A wait for the connectors counts only once.
 const REST_FACTOR: u32 = 10;
 
 /// The last round of a check only confirms the repairs of the earlier ones.
@@ -105,33 +105,36 @@ impl Checker {
 
         let _permit = self.permits.0.acquire().await?;
         let started = Instant::now();
-        let results = self.repair_tables(context, source, &wanted).await?;
+        let (results, waited) = self.repair_tables(context, source, &wanted).await?;
 
         for table in results.iter().filter(|table| table.reason.is_some()) {
             wanted.remove(&table.name);
         }
 
-        let rests_until_ms = wall_clock_ms() + (started.elapsed() * REST_FACTOR).as_millis() as i64;
+        let rest = started.elapsed().saturating_sub(waited) * REST_FACTOR + waited;
+        let rests_until_ms = wall_clock_ms() + rest.as_millis() as i64;
         let covered = wanted.into_iter().map(|(table, id)| (table, Coverage { id, rests_until_ms })).collect();
         store::put_covered_checks(context, sink, &covered).await?;
 
         require_compared(&results)
     }
 
-    /// Returns the results of all rounds.
+    /// Returns the results of all rounds, and how long they have waited for the connectors.
     async fn repair_tables(
         &self,
         context: &CopyContext,
         source: &str,
         wanted: &WantedChecks,
-    ) -> Result<Vec<VerifiedTable>> {
+    ) -> Result<(Vec<VerifiedTable>, Duration)> {
         let mut tables: BTreeSet<String> = wanted.keys().cloned().collect();
         let mut results = Vec::new();
+        let mut waited = Duration::ZERO;
 
         for number in 1..=ROUNDS_PER_CHECK {
             let may_repair = number < ROUNDS_PER_CHECK && may_repair(context, source);
             let round = Round::new(source.to_owned(), self.task.key.0.clone(), Purpose::Wanted(tables), may_repair);
             results.extend(self.execute(context.clone(), round.clone()).await?);
+            waited += round.waited();
 
             // A table with a new ID would keep its mark even if it were equal, so its next check confirms the repair.
             let latest = context.wanted_checks(source);
@@ -143,7 +146,7 @@ impl Checker {
             }
         }
 
-        Ok(results)
+        Ok((results, waited))
     }
 
     /// A sink without positions may not be meant as a copy. The source's mark names the table in any case.
