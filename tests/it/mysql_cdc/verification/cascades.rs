@@ -101,7 +101,7 @@ async fn constant_cascades_get_their_repairs_and_keep_the_mark() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn wait_for_a_slow_sink_does_not_delay_the_next_check_tenfold() {
-    // Ten times this wait exceeds the test's patience.
+    // Ten times this wait exceeds the test's timeout.
     const SLOW_ROW: &str = "ALTER TABLE child ADD CHECK (CASE WHEN id = 0 THEN pg_sleep(35)::text = '' END)";
 
     let pipeline = Pipeline::new(&[]).await;
