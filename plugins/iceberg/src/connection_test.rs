@@ -280,10 +280,14 @@ impl SinkTest<'_> {
         let consequence = match ownership {
             Ownership::Foreign => {
                 let value = if names.len() <= NAMES_MAX { names.join(",") } else { "TABLES".to_owned() };
+                let exception = match self.settings.shares_tables {
+                    true => " A table from another copy of the same source table may be written at once.",
+                    false => "",
+                };
+
                 format!(
                     "they stay untouched and wait, until you hand them over with the sink's setting \
-                     {TAKE_OVER}={value}, which replaces their rows and columns. A table that version 0.6.0 or \
-                     later has filled from the same source table needs no handover."
+                     {TAKE_OVER}={value}, which replaces their rows and columns.{exception}"
                 )
             }
             Ownership::HandedOver => format!("their rows and columns are replaced, as {TAKE_OVER} permits."),

@@ -15,8 +15,8 @@ use connect_copy::{
 use crate::columns::FINITE_TIMES_PROPERTY;
 use crate::connector::PLUGIN;
 use crate::settings::{
-    COMMIT_INTERVAL, DEFAULT_COMMIT_INTERVAL_MS, LOWERCASE_NAMES, PREFIX, TABLE_PROPERTY_PREFIX, TOKEN, URI, WAREHOUSE,
-    value,
+    COMMIT_INTERVAL, DEFAULT_COMMIT_INTERVAL_MS, LOWERCASE_NAMES, PREFIX, SHARE_TABLES, TABLE_PROPERTY_PREFIX, TOKEN,
+    URI, WAREHOUSE, value,
 };
 use crate::upkeep::HISTORY_BYTES_PROPERTY;
 use crate::verification;
@@ -58,7 +58,7 @@ impl CopyConnector for IcebergTarget {
         let history_bytes = format!("{TABLE_PROPERTY_PREFIX}{HISTORY_BYTES_PROPERTY}");
 
         let initial = [(LOWERCASE_NAMES, "true"), (finite_times.as_str(), "true"), (history_bytes.as_str(), "262144")];
-        Some(Preset::sink().with_initial(&initial))
+        Some(Preset::sink().with_defaults(&[(SHARE_TABLES, "false")]).with_initial(&initial))
     }
 
     fn is_managed(&self, config: &Props) -> bool {

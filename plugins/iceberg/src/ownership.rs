@@ -45,7 +45,9 @@ impl Ownership {
 
 /// Returns whether a copy writes to a table with these claims, and keeps its rows.
 pub(crate) fn continues(claim: &Claim, table: &TargetName, claims: &[Claim], settings: &Settings) -> bool {
-    claim.is_among(claims) || (claim.shares_source_with(claims) && !is_taken_over(table, settings))
+    let may_share = settings.shares_tables && !is_taken_over(table, settings);
+
+    claim.is_among(claims) || (may_share && claim.shares_source_with(claims))
 }
 
 fn is_taken_over(table: &TargetName, settings: &Settings) -> bool {

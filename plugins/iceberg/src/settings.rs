@@ -37,6 +37,8 @@ pub(crate) struct Settings {
     pub has_one_task: bool,
     /// The foreign tables that the user has handed over.
     pub taken_over: Vec<String>,
+    /// Whether the sink writes to the tables of other copies of the same source tables.
+    pub shares_tables: bool,
     pub names: Names,
     pub replica: connect_positions::Settings,
 }
@@ -105,6 +107,7 @@ impl Settings {
             does_upkeep: config.bool(UPKEEP),
             has_one_task: value(props, "tasks.max").is_none_or(|count| count == "1"),
             taken_over: config.list(TAKE_OVER).to_vec(),
+            shares_tables: config.bool(SHARE_TABLES),
             names,
             replica: replica(config, props),
         })

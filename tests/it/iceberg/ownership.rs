@@ -112,6 +112,22 @@ async fn handover_replaces_the_rows_of_a_copy_of_the_same_table() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
+async fn copy_command_leaves_the_tables_of_a_copy_of_the_same_source_untouched() {
+    let mut pipeline = pipeline_after_an_ended_copy().await;
+    let before = pipeline.metadata("orders");
+
+    pipeline.copy.use_blocks();
+    pipeline.replicate(&[]).await;
+
+    pipeline.await_report("orders", "it belongs to another copy, with the sink first-sink").await;
+    assert_eq!(pipeline.metadata("orders"), before);
+
+    pipeline.copy.send("PATCH", &format!("{SINK}/config"), json!({ TAKE_OVER: "public.orders" })).await;
+    pipeline.await_equal().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
 async fn sink_that_merges_rows_does_not_wait() {
     let pipeline = Pipeline::new(&[ORDERS]).await;
     copy_other_database(&pipeline, "other").await;

@@ -33,6 +33,7 @@ pub(crate) const SIGNING_REGION: &str = "iceberg.catalog.rest.signing-region";
 pub(crate) const COMMIT_INTERVAL: &str = "iceberg.control.commit.interval-ms";
 pub(crate) const UPKEEP: &str = "iceberg.tables.upkeep-enabled";
 pub(crate) const TAKE_OVER: &str = "iceberg.tables.take-over";
+pub(crate) const SHARE_TABLES: &str = "iceberg.tables.share-with-same-source";
 pub(crate) const LOWERCASE_NAMES: &str = "iceberg.tables.lowercase-names";
 pub(crate) const PLACEHOLDER: &str = "unavailable.value.placeholder";
 pub(crate) const RETRY_BACKOFF: &str = "retry.backoff.ms";
@@ -128,6 +129,8 @@ fn table_keys() -> Vec<ConfigKey> {
                   the catalog does so, as S3 Tables does.";
     let take_over = "The existing tables, as NAMESPACE.TABLE or * for all, whose rows and columns the sink may replace. \
                      Any other table waits if it has rows from elsewhere, or belongs to a copy of another source.";
+    let share = "Whether the sink needs no handover for a table that a copy with another name has filled from the same \
+                 source table. connect-node copy turns this off.";
     let placeholder = "What the source sends instead of a large value that an update did not change.";
 
     vec![
@@ -137,6 +140,7 @@ fn table_keys() -> Vec<ConfigKey> {
         flag(FOLLOW_SCHEMA, false, Medium, follow),
         flag(DELETE_STALE_ROWS, true, Low, stale_rows),
         ConfigKey::new(TAKE_OVER, Type::List, Medium, take_over).default_value(""),
+        flag(SHARE_TABLES, true, Low, share),
         flag(UPKEEP, true, Medium, upkeep),
         string(PLACEHOLDER, Low, placeholder).default_value(Placeholder::DEFAULT).validator(Validator::non_empty()),
         duration(RETRY_BACKOFF, 1000, Low, "The shortest delay before a retry, in milliseconds."),
