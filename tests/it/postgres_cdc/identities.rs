@@ -13,6 +13,7 @@ use super::{CdcDatabase, ORDERS, Runner, next_events};
 use crate::support::node::WAIT_TIMEOUT;
 
 const AUTOMATIC: &[(&str, &str)] = &[("replica.identity.automatic", "true"), ("publish.via.partition.root", "true")];
+const PREFER_KEY: &[(&str, &str)] = &[("replica.identity.prefer.key", "true")];
 
 const IDENTITIES: &str = "\
     SELECT string_agg(concat(relname, ':', relreplident), ' ' ORDER BY relname) FROM pg_class \
@@ -93,12 +94,13 @@ async fn identities_follow_migrations_from_postgres_18() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn table_with_a_key_is_copied_while_a_reader_delays_its_identity() {
+async fn table_with_a_preferred_key_is_copied_while_a_reader_delays_its_identity() {
     let db = CdcDatabase::new(&[ORDERS, "INSERT INTO orders VALUES (1, 'a')"]).await;
     let reader = db.new_session();
     reader.run(&["BEGIN", "SELECT FROM orders"]).await;
 
-    let mut source = db.start_source(&db.copy_settings(AUTOMATIC), &MemoryOffsets::default()).await;
+    let settings = [AUTOMATIC, PREFER_KEY].concat();
+    let mut source = db.start_source(&db.copy_settings(&settings), &MemoryOffsets::default()).await;
     assert_eq!(next_events(&mut source, 2).await[..2].iter().filter(|event| event.starts_with("r ")).count(), 1);
     await_state(&mut source, "public.orders", TableState::Streaming).await;
 
@@ -129,7 +131,7 @@ async fn table_with_a_key_is_copied_while_a_reader_delays_its_identity() {
 
 /// Starts a source that prefers keys.
 async fn start_with_keys(db: &CdcDatabase) -> Runner {
-    let settings = [AUTOMATIC, &[("replica.identity.prefer.key", "true")]].concat();
+    let settings = [AUTOMATIC, PREFER_KEY].concat();
     let mut source = db.start_source(&db.copy_settings(&settings), &MemoryOffsets::default()).await;
 
     poll_until(&mut source, is_streaming).await;
@@ -193,6 +195,23 @@ async fn full_is_taken_back_after_a_large_value_unless_needed_from_postgres_15()
 #[cfg(feature = "slow-tests")]
 mod slow {
     use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "slow: runs in .ci/full"]
+    async fn locked_table_with_a_key_is_not_published_before_it_has_a_full_identity() {
+        let db = CdcDatabase::new(&[ORDERS, "CREATE TABLE busy (id int PRIMARY KEY)"]).await;
+        let reader = db.new_session();
+        reader.run(&["BEGIN", "LOCK TABLE busy IN ACCESS SHARE MODE"]).await;
+
+        let mut source = start(&db).await;
+        await_state(&mut source, "public.busy", TableState::NotCaptured).await;
+        assert_eq!(db.query_string(MEMBERS).await, "orders");
+
+        reader.run(&["COMMIT"]).await;
+        await_state(&mut source, "public.busy", TableState::Streaming).await;
+        assert_eq!(db.query_string(IDENTITIES).await, "busy:f orders:f");
+        db.tear_down(source).await;
+    }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     #[ignore = "slow: runs in .ci/full"]

@@ -267,7 +267,7 @@ fn slot() -> Vec<ConfigKey> {
             Type::Boolean,
             Medium,
             "Whether replica.identity.automatic leaves a key as the identity of a table that has large values or \
-             another owner. With FULL, each update would write those values to the WAL.",
+             another owner, or while it is locked. With FULL, each update would write those values to the WAL.",
         )
         .default_value(false),
         list(

@@ -455,7 +455,7 @@ async fn set_identities(
     changes.extend(returns_to_keys(session, &reporter, &opener.settings, tables).await?);
     changes.retain(|change| opener.excluded_as(change.table).is_none());
 
-    setter.apply(session, &reporter, &changes).await
+    setter.apply(session, &reporter, &opener.settings.publication, &changes).await
 }
 
 fn awaited_identities(
@@ -469,6 +469,7 @@ fn awaited_identities(
 
     for change in changes.iter().filter(|change| opener.excluded_as(change.table).is_none()) {
         let status = setter.status(change);
+        let can_wait = change.can_wait(&opener.settings.publication);
 
         for oid in change.table.with_ancestors() {
             if status.problem.is_some() {
@@ -476,7 +477,7 @@ fn awaited_identities(
                 published.state = TableState::Streaming;
                 awaited.problems.insert(oid, published);
             }
-            if !change.can_wait() && (status.problem.is_some() || !awaited.required.contains_key(&oid)) {
+            if !can_wait && (status.problem.is_some() || !awaited.required.contains_key(&oid)) {
                 awaited.required.insert(oid, status.clone());
             }
         }

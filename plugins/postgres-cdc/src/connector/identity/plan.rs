@@ -6,7 +6,7 @@
 use std::collections::HashSet;
 
 use super::Identity;
-use crate::connector::publication::{AutocreateMode, ExistingPublication};
+use crate::connector::publication::{AutocreateMode, ExistingPublication, Publication};
 use crate::connector::settings::ConnectorSettings;
 use crate::connector::watch::SelectedTable;
 
@@ -22,8 +22,8 @@ impl IdentityChange<'_> {
     }
 
     /// Returns whether the table can be copied before the change.
-    pub fn can_wait(&self) -> bool {
-        self.table.has_usable_key
+    pub fn can_wait(&self, publication: &Publication) -> bool {
+        publication.prefers_keys && self.table.has_usable_key
     }
 }
 

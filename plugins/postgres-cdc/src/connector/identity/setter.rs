@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use super::originals;
 use super::plan::IdentityChange;
 use crate::connector::incremental::qualified;
+use crate::connector::publication::Publication;
 use crate::connector::session::SqlSession;
 
 /// All other users of a table queue up behind a waiting `ALTER TABLE`. This is also well below `deadlock_timeout`, so
@@ -49,6 +50,7 @@ impl IdentitySetter {
         &mut self,
         session: &SqlSession,
         reporter: &TableReporter,
+        publication: &Publication,
         changes: &[IdentityChange<'_>],
     ) -> Result<bool> {
         self.attempts = changes.iter().filter_map(|change| self.attempts.remove_entry(&change.table.oid)).collect();
@@ -68,18 +70,18 @@ impl IdentitySetter {
         let mut failures = 0;
         for change in &due {
             // A table that is copied anyway is worth only one wait.
+            let can_wait = change.can_wait(publication);
             let is_retry = self.attempts.contains_key(&change.table.oid);
-            let result = alter(session, change, if change.can_wait() && is_retry { WAITS_MAX } else { failures }).await;
+            let result = alter(session, change, if can_wait && is_retry { WAITS_MAX } else { failures }).await;
 
             failures += usize::from(result.is_err());
-            self.record(change, result);
+            self.record(change.table.oid, can_wait, result);
         }
         Ok(failures < due.len())
     }
 
     /// A success also backs off, in case an event trigger or another connector reverts it.
-    fn record(&mut self, change: &IdentityChange<'_>, result: connect_sql::Result<()>) {
-        let oid = change.table.oid;
+    fn record(&mut self, oid: u32, can_wait: bool, result: connect_sql::Result<()>) {
         let earlier = self.attempts.get(&oid).map_or(0, |attempt| attempt.number);
         let number = earlier.saturating_add(1);
         let retry_at = Instant::now() + connect_backoff::exponential(RETRY_DELAY_MIN, earlier, RETRY_DELAY_MAX);
@@ -87,7 +89,7 @@ impl IdentitySetter {
         let problem = match result {
             Err(error) if error.reason() != ErrorReason::Contention => Some(error.to_string()),
             _ if number < REPORTED_ATTEMPT => None,
-            Err(_) if change.can_wait() => None,
+            Err(_) if can_wait => None,
             Err(_) => Some("another session holds a lock on it, and the connector keeps trying".to_owned()),
             Ok(()) => Some("another client keeps changing it".to_owned()),
         };
