@@ -6,6 +6,7 @@ use crate::support::copy_worker::{CopyWorker, SOURCE};
 use crate::support::postgres::dedicated_postgres;
 
 const EXACTLY_ONCE: (&str, &str) = ("exactly.once.source.support", "enabled");
+const SKIP_ROWS: &str = "--source-setting=skip.oversized.rows=true";
 
 const REQUEST_BYTES: usize = 100_000;
 const REQUEST_LIMIT: &str = "--source-setting=producer.override.max.request.size=100000";
@@ -49,7 +50,7 @@ async fn copy_large_rows(copy: CopyWorker, limit: usize, options: &[&str]) {
     write(&format!("INSERT INTO keyless VALUES (9, 0, {fits_once})"));
 
     copy.worker.ready().await;
-    copy.create_copy(&url(&source), &url(&target), options).await;
+    copy.create_copy(&url(&source), &url(&target), &[options, &[SKIP_ROWS]].concat()).await;
     await_rows("1:0 3:0 9:0").await;
 
     let names_table = |problem: String| problem.contains("public.pages") && problem.contains("too large for Kafka");

@@ -18,9 +18,9 @@ use super::definition::{
     MAX_QUEUE_SIZE, MAX_QUEUE_SIZE_IN_BYTES, OFFSET_MISMATCH_STRATEGY, PROVIDE_TABLE_DEFINITIONS,
     PROVIDE_TRANSACTION_METADATA, PUBLICATION_AUTOCREATE_MODE, PUBLICATION_NAME, PUBLICATION_SKIP_KEYLESS_TABLES,
     PUBLICATION_SPLIT_KEYED_TABLES, PUBLISH_VIA_PARTITION_ROOT, REPLICA_IDENTITY_AUTOMATIC,
-    REPLICA_IDENTITY_PREFER_KEY, SIGNAL_DATA_COLLECTION, SIGNAL_ENABLED_CHANNELS, SKIPPED_OPERATIONS,
-    SLOT_DROP_ON_STOP, SLOT_FAILOVER, SLOT_FAILOVER_AUTOMATIC, SLOT_NAME, SLOT_REPLACE_AUTOMATIC, SLOT_RETRY_DELAY_MS,
-    SLOT_STREAM_PARAMS, SNAPSHOT_AUTOMATIC, SNAPSHOT_DELAY_MS, SNAPSHOT_INCLUDE_COLLECTION_LIST,
+    REPLICA_IDENTITY_PREFER_KEY, SIGNAL_DATA_COLLECTION, SIGNAL_ENABLED_CHANNELS, SKIP_OVERSIZED_ROWS,
+    SKIPPED_OPERATIONS, SLOT_DROP_ON_STOP, SLOT_FAILOVER, SLOT_FAILOVER_AUTOMATIC, SLOT_NAME, SLOT_REPLACE_AUTOMATIC,
+    SLOT_RETRY_DELAY_MS, SLOT_STREAM_PARAMS, SNAPSHOT_AUTOMATIC, SNAPSHOT_DELAY_MS, SNAPSHOT_INCLUDE_COLLECTION_LIST,
     SNAPSHOT_LOCK_TIMEOUT_MS, SNAPSHOT_LOCKING_MODE, SNAPSHOT_MAX_THREADS, SNAPSHOT_MODE,
     SNAPSHOT_SELECT_STATEMENT_OVERRIDES, SOURCE_CHANNEL, STATUS_UPDATE_INTERVAL_MS, STREAMING_DELAY_MS,
     VERIFY_GENERATED_COLUMNS, definition,
@@ -92,8 +92,8 @@ pub(super) struct ConnectorSettings {
     pub reselection: Reselection,
     /// See [`NULL_REMEDY`].
     pub null_remedy: Option<String>,
-    /// Set only for a copy that writes blocks or does not tolerate errors. Otherwise the worker skips any record that
-    /// is too large, including a logical message, which the task cannot withhold.
+    /// Set for a copy that writes blocks or has `skip.oversized.rows`. If the latter tolerates errors, the worker instead
+    /// skips any record that is too large, including a logical message, which the task cannot withhold.
     pub avoids_oversized_events: bool,
     /// Streaming options, except for the start LSN.
     pub stream_options: StreamOptions,
@@ -260,7 +260,9 @@ impl ConnectorSettings {
             reselection: Reselection::new(config, props)?,
             null_remedy: props.get(NULL_REMEDY).cloned(),
             avoids_oversized_events: writes_blocks
-                || (config.bool(PROVIDE_TABLE_DEFINITIONS) && !tolerates_errors(props)),
+                || (config.bool(SKIP_OVERSIZED_ROWS)
+                    && config.bool(PROVIDE_TABLE_DEFINITIONS)
+                    && !tolerates_errors(props)),
             has_copy_markers,
             sends_all_updates: !skips_updates,
             stream_options,
@@ -414,13 +416,15 @@ mod tests {
     }
 
     #[test]
-    fn copy_that_tolerates_errors_leaves_large_events_to_the_worker() {
-        let avoids = |tolerance: &str| {
-            parsed(&[(PROVIDE_TABLE_DEFINITIONS, "true"), ("errors.tolerance", tolerance)]).avoids_oversized_events
+    fn copy_avoids_large_events_only_on_request_and_if_it_tolerates_no_errors() {
+        let avoids = |settings: &[(&str, &str)]| {
+            parsed(&[&[(PROVIDE_TABLE_DEFINITIONS, "true")], settings].concat()).avoids_oversized_events
         };
+        let skip = (SKIP_OVERSIZED_ROWS, "true");
 
-        assert!(avoids("none"));
-        assert!(!avoids("all"));
+        assert!(!avoids(&[]));
+        assert!(avoids(&[skip]));
+        assert!(!avoids(&[skip, ("errors.tolerance", "all")]));
     }
 
     #[test]
