@@ -11,12 +11,14 @@ use connect_java_host::KillHandle;
 use super::Worker;
 use crate::plugins::{InstalledPlugin, LookupError, PluginCategory};
 use crate::runtime::chain_plugins::ChainPlugin;
+use crate::runtime::differences::Difference;
 use crate::runtime::dry_start::DryStart;
 use crate::runtime::{connector_runner, differences, panics};
 use crate::service::checks::plugins::{referenced, usable};
 use crate::service::validation::{JarValidation, SettingError, ValidatingWorker, check_write};
 
 const INSTALL_PLUGINS: &str = "Put the JARs in plugin.path, and check them with `connect-node plugins`";
+const CORRECT_SETTING: &str = "Correct the setting. A worker rejects this configuration when it is written again";
 pub const CHANGE_SETTINGS: &str =
     "Change the setting, install the plugin's JAR, or keep this connector on Java workers";
 
@@ -28,6 +30,8 @@ pub struct Runnable {
     pub reason: Option<String>,
     /// Connectors with the same key share a JVM.
     pub jvm: Option<String>,
+    /// The invalid settings with which a connector from a JAR starts nevertheless.
+    pub warnings: Vec<Difference>,
 }
 
 /// Why a connector would not run.
@@ -66,8 +70,18 @@ fn examine_unguarded(worker: &Worker, name: &str, resolved: &ResolvedConfig) -> 
     });
     add_new(&mut errors, start_errors);
 
+    let mut warnings = Vec::new();
+
     if let Some(plugin) = selected.as_ref().map(|selected| selected.plugin).filter(|plugin| plugin.can_run()) {
-        add_new(&mut errors, write_errors(worker, resolved));
+        let invalid = write_errors(worker, resolved);
+
+        if plugin.java.is_some() && errors.is_empty() {
+            let warning = |error: SettingError| Difference { message: error.message, remedy: CORRECT_SETTING };
+            warnings.extend(invalid.into_iter().map(warning));
+        } else {
+            add_new(&mut errors, invalid);
+        }
+
         let missing_member = differences::missing_group_member(plugin, settings);
         errors.extend(missing_member.map(|message| SettingError { setting: None, message }));
     }
@@ -83,7 +97,7 @@ fn examine_unguarded(worker: &Worker, name: &str, resolved: &ResolvedConfig) -> 
         (None, None) => (Runs::BuiltIn, None),
     };
     let jvm = (runs != Runs::BuiltIn).then(|| jvm_key(worker, name, selected.plugin, settings));
-    Ok(Runnable { kind, runs, reason, jvm })
+    Ok(Runnable { kind, runs, reason, jvm, warnings })
 }
 
 /// Adds the errors of a later step, unless an earlier step has reported the same problem in its own words.

@@ -147,10 +147,12 @@ pub fn check_connectors(
         let mut settings = connector.info.as_ref().map(|info| info.config.clone()).unwrap_or_default();
         settings.entry("name".into()).or_insert_with(|| name.clone());
         let resolved = resolve(worker, name, &settings, runtime);
-        let differences = resolved.as_ref().map(|resolved| differences_of(worker, resolved)).unwrap_or_default();
+        let mut differences = resolved.as_ref().map(|resolved| differences_of(worker, resolved)).unwrap_or_default();
         let checked = resolved.and_then(|resolved| check_connector(worker, name, &resolved, logins.as_mut(), runtime));
         let (runs, reasons, remedy) = match checked {
-            Ok(Runnable { runs, reason, jvm, .. }) => {
+            Ok(Runnable { runs, reason, jvm, warnings, .. }) => {
+                differences.extend(warnings);
+
                 if !is_stopped(connector) {
                     loads.push(Load { tasks: connector.info.as_ref().map_or(0, |info| info.tasks.len()), jvm });
                 }

@@ -26,6 +26,11 @@ const OTHER_BROKERS: (&str, &str) = ("consumer.override.bootstrap.servers", "emb
 const QUEUE: (&str, &str) = ("errors.deadletterqueue.topic.name", "queue");
 const GROUP: &str = "consumer.override.group.id";
 
+const FILE_PROVIDER: Settings = &[
+    ("config.providers", "file"),
+    ("config.providers.file.class", "org.apache.kafka.common.config.provider.FileConfigProvider"),
+];
+
 const SOURCE_CASES: &[Case] = &[
     (&[], &[]),
     (&[("producer.override.interceptor.classes", "a.Tracing")], &[]),
@@ -328,6 +333,26 @@ async fn sink_that_needs_a_group_member_is_blocked_and_gets_a_notice() {
 }
 
 #[tokio::test]
+#[ignore = "slow: starts JVMs"]
+async fn invalid_setting_with_which_a_connector_from_a_jar_starts_is_only_a_warning() {
+    let settings = java_plugins::settings(&[&java_plugins::jars().probe]);
+    let settings: Vec<_> = settings.iter().map(|(name, value)| (*name, value.as_str())).collect();
+    let worker = start_in_memory(&[&settings[..], FILE_PROVIDER].concat()).await;
+
+    let file = worker.directory().join("values.properties");
+    fs::write(&file, "reload=none").unwrap();
+    let reference = format!("${{file:{}:reload}}", file.display());
+    start_sink(&worker, "sink", java_plugins::SINK, &[("topics", "orders"), ("config.action.reload", &reference)])
+        .await;
+
+    fs::write(&file, "reload=Hush7").unwrap();
+    let expected = ["warn  sink: ", "config.action.reload", "0 blocked"];
+    let run = check_file(&worker, &format!("--url {}", worker.url())).await.expect(0, &expected);
+
+    assert!(!run.stdout.contains("Hush7"), "{}", run.stdout);
+}
+
+#[tokio::test]
 async fn unsupported_worker_settings_hide_neither_each_other_nor_the_connectors() {
     let running = start_in_memory(&[]).await;
     start_sink(&running, "sink", "FileStreamSink", &[("topics", "orders")]).await;
@@ -349,11 +374,7 @@ async fn unsupported_worker_settings_hide_neither_each_other_nor_the_connectors(
 
 #[tokio::test]
 async fn missing_plugin_is_named_by_its_reference() {
-    let provider = [
-        ("config.providers", "file"),
-        ("config.providers.file.class", "org.apache.kafka.common.config.provider.FileConfigProvider"),
-    ];
-    let worker = start_in_memory(&provider).await;
+    let worker = start_in_memory(FILE_PROVIDER).await;
 
     let file = worker.directory().join("values.properties");
     fs::write(&file, "class=org.apache.kafka.connect.storage.StringConverter").unwrap();
