@@ -39,8 +39,7 @@ pub use rules::{ColumnName, ColumnRules, ColumnSize, ColumnTransform, Origins, S
 pub use runs::RunTracker;
 pub use server::server_url;
 pub use settings::{
-    add_error, may_drop_records, provides_positions, provides_shapes, tolerates_errors, writes_blocks,
-    writes_dead_letters,
+    add_error, avoids_oversized_events, may_drop_records, provides_positions, provides_shapes, writes_blocks,
 };
 pub use skipped::SkippedOperations;
 pub use unsupported::{UnsupportedSetting, unknown_filters};

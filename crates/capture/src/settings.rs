@@ -4,7 +4,7 @@ use connect_api::{ConfigValue, ConnectError, ParsedConfig, Props};
 
 use crate::definition::{
     BLOCKS, FIELD_NAME_ADJUSTMENT_MODE, PROVIDE_POSITIONS, PROVIDE_TABLE_DEFINITIONS, PROVIDE_TABLE_SHAPES,
-    RECORD_FORMAT,
+    RECORD_FORMAT, SKIP_OVERSIZED_ROWS,
 };
 
 const BLOCK_CONVERTER: &str = "connect.node.BlockConverter";
@@ -87,11 +87,16 @@ pub fn may_drop_records(props: &Props) -> bool {
 }
 
 /// Returns whether the worker skips the records that it cannot send.
-pub fn tolerates_errors(props: &Props) -> bool {
+fn tolerates_errors(props: &Props) -> bool {
     props.get("errors.tolerance").is_some_and(|value| value.trim().eq_ignore_ascii_case("all"))
 }
 
-/// Returns whether the worker writes the records that it cannot send to a dead letter queue.
-pub fn writes_dead_letters(props: &Props) -> bool {
-    tolerates_errors(props) && props.get("errors.deadletterqueue.topic.name").is_some_and(|it| !it.trim().is_empty())
+/// Returns whether the task withholds the events that Kafka has [rejected](crate::OversizedEvents).
+///
+/// A source that tolerates errors leaves them to the worker, unless it writes blocks. The worker can also skip a record
+/// without a row, which the task cannot withhold.
+pub fn avoids_oversized_events(config: &ParsedConfig, props: &Props, writes_blocks: bool) -> bool {
+    let is_wanted = config.bool(PROVIDE_TABLE_SHAPES) || config.bool(SKIP_OVERSIZED_ROWS);
+
+    writes_blocks || (is_wanted && config.bool(PROVIDE_TABLE_DEFINITIONS) && !tolerates_errors(props))
 }

@@ -8,6 +8,7 @@ mod emitter;
 mod output;
 mod run;
 mod scans;
+mod size;
 mod statements;
 mod surveys;
 mod takeover;

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use connect_api::{ConfigValue, ConnectError, ParsedConfig, Props};
 pub(crate) use connect_capture::definition::*;
 use connect_capture::{
-    ColumnRules, NameMode, RuleProblem, SkippedOperations, TopicNames, add_error, may_drop_records, mode, modes,
-    provides_positions, provides_shapes, server_url, unknown_filters, writes_blocks,
+    ColumnRules, NameMode, RuleProblem, SkippedOperations, TopicNames, add_error, avoids_oversized_events,
+    may_drop_records, mode, modes, provides_positions, provides_shapes, server_url, unknown_filters, writes_blocks,
 };
 use connect_sql::binlog_check::TLS_SETTINGS;
 use connect_sql::health::HEALTH_CHECKS_ENABLED;
@@ -26,6 +26,7 @@ pub(crate) use self::unsupported::unsupported_settings;
 use crate::records::{BigintMode, IntegerModes, TinyintMode};
 
 pub(crate) const DATABASE_SERVER_ID: &str = "database.server.id";
+pub(crate) const MAX_REQUEST_SIZE: &str = "producer.override.max.request.size";
 pub(crate) const DATABASE_SSL_MODE: &str = "database.ssl.mode";
 pub(crate) const DATABASE_INCLUDE_LIST: &str = "database.include.list";
 pub(crate) const DATABASE_EXCLUDE_LIST: &str = "database.exclude.list";
@@ -71,6 +72,10 @@ pub(crate) struct Settings {
     pub provides_positions: bool,
     pub provides_shapes: bool,
     pub writes_blocks: bool,
+    /// See [`avoids_oversized_events`].
+    pub avoids_oversized_events: bool,
+    /// The estimated size above which any other copy skips an event.
+    pub event_bytes_max: Option<usize>,
     /// See [`may_drop_records`].
     pub is_filtered: bool,
     /// Whether repeated copies have markers. A sink would delete the rows whose reads or deletes were skipped.
@@ -134,6 +139,8 @@ impl Settings {
         let is_filtered = may_drop_records(props);
 
         let writes_blocks = writes_blocks(config, props, &[])?;
+        let avoids_oversized_events = avoids_oversized_events(config, props, writes_blocks);
+        let request_bytes_max = props.get(MAX_REQUEST_SIZE).and_then(|size| size.trim().parse().ok());
 
         Ok(Settings {
             server,
@@ -146,6 +153,8 @@ impl Settings {
             provides_positions: provides_positions(config)?,
             provides_shapes: provides_shapes(config, &[])?,
             writes_blocks,
+            avoids_oversized_events,
+            event_bytes_max: request_bytes_max.filter(|_| provides_definitions && !avoids_oversized_events),
             is_filtered,
             has_copy_markers: provides_definitions && !is_filtered && !skipped.has_delete(),
             skipped,

@@ -8,7 +8,7 @@ use connect_api::{
     ConnectError, FieldMap, Props, Result, SourceOffset, SourcePartition, SourceRecord, SourceTask, SourceTaskContext,
     async_trait,
 };
-use connect_capture::{OversizedEvents, writes_dead_letters};
+use connect_capture::OversizedEvents;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
@@ -69,8 +69,7 @@ impl SourceTask for MySqlSourceTask {
         let output = Output::new(sender, partition.clone(), offset);
         let commits = output.commits.clone();
 
-        let avoids_oversized_events =
-            settings.writes_blocks || (settings.provides_definitions && !writes_dead_letters(&props));
+        let avoids_oversized_events = settings.avoids_oversized_events;
         let reader = Engine::new(settings, context.health().clone(), output, memos);
         let oversized = avoids_oversized_events.then(|| reader.oversized_events());
 

@@ -375,7 +375,7 @@ async fn row_that_a_broker_rejects_is_skipped_until_the_limit_is_raised() {
     pipeline.copy.worker.ready().await;
 
     pipeline.shop.run(TABLE);
-    pipeline.replicate(&["--source-setting", "topic.creation.default.max.message.bytes=50000"]).await;
+    pipeline.replicate(&["--managed", "--source-setting=topic.creation.default.max.message.bytes=50000"]).await;
     pipeline.await_target(IDS, "1").await;
 
     // The larger row fits, because it is compressed.
@@ -393,7 +393,9 @@ async fn row_that_a_broker_rejects_is_skipped_until_the_limit_is_raised() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn oversized_row_goes_to_the_dead_letter_queue() {
+async fn oversized_update_has_its_table_copied_again_despite_a_dead_letter_queue() {
+    const LENGTH: &str = "SELECT length(v) FROM t WHERE id = 2";
+
     let options = [
         "--source-setting=producer.override.max.request.size=1000000",
         "--source-setting=errors.tolerance=all",
@@ -402,10 +404,11 @@ async fn oversized_row_goes_to_the_dead_letter_queue() {
 
     let pipeline = Pipeline::new(&[]).await;
     pipeline.shop.run(TABLE);
+    pipeline.shop.run("INSERT INTO t VALUES (2, REPEAT('a', 600000))");
     pipeline.replicate(&options).await;
+    pipeline.await_target(LENGTH, "600000").await;
 
-    pipeline.shop.run("INSERT INTO t VALUES (2, REPEAT(CHAR(1), 200000)), (3, 'a')");
-    pipeline.await_target("SELECT id FROM t ORDER BY id", "1\n3").await;
+    pipeline.shop.run("UPDATE t SET v = REPEAT('b', 550000) WHERE id = 2");
 
-    assert!(pipeline.copy.reaches(async || pipeline.copy.topic_end("rejected").await == 1).await);
+    pipeline.await_target(LENGTH, "550000").await;
 }

@@ -50,7 +50,7 @@ async fn copy_large_rows(copy: CopyWorker, limit: usize, options: &[&str]) {
     write(&format!("INSERT INTO keyless VALUES (9, 0, {fits_once})"));
 
     copy.worker.ready().await;
-    copy.create_copy(&url(&source), &url(&target), &[options, &[SKIP_ROWS]].concat()).await;
+    copy.create_copy(&url(&source), &url(&target), options).await;
     await_rows("1:0 3:0 9:0").await;
 
     let names_table = |problem: String| problem.contains("public.pages") && problem.contains("too large for Kafka");
@@ -72,6 +72,7 @@ async fn copy_large_rows(copy: CopyWorker, limit: usize, options: &[&str]) {
 async fn large_rows_are_skipped_with_a_transformation() {
     let options = [
         REQUEST_LIMIT,
+        SKIP_ROWS,
         "--source-setting=transforms=tag",
         "--source-setting=transforms.tag.type=org.apache.kafka.connect.transforms.InsertHeader",
         "--source-setting=transforms.tag.header=origin",
@@ -104,5 +105,5 @@ async fn rows_that_a_broker_rejects_are_skipped_in_transactions() {
     let broker = Broker::start().await;
     let copy = CopyWorker::launch_with("public", Some(broker.bootstrap()), &[EXACTLY_ONCE], "");
 
-    copy_large_rows(copy, TOPIC_BYTES, &[TOPIC_LIMIT]).await;
+    copy_large_rows(copy, TOPIC_BYTES, &[TOPIC_LIMIT, SKIP_ROWS]).await;
 }

@@ -8,11 +8,12 @@ use connect_api::{Record, Result, Value};
 use connect_capture::{BlockBuilder, OversizedEvents, RunTracker};
 use connect_change_events::{CascadeEvent, CopyMarker, PartialTables, Phase, Position, ShapeEvent};
 
+use super::size;
 use crate::ledger::{Attempt, Entry, Ledger};
 use crate::log::Origin;
 use crate::records::{RecordFactory, TableRecords};
 use crate::session::Flavor;
-use crate::settings::{Settings, SnapshotMode, is_shadow_table};
+use crate::settings::{MAX_REQUEST_SIZE, Settings, SnapshotMode, is_shadow_table};
 use crate::table::{Change, ColumnType, TableDefinition, TableName};
 
 /// One definition of a table, with the builder of its records.
@@ -250,6 +251,12 @@ impl Emitter {
         let TableDefinition { name, columns, key } = &version.definition;
         let is_read = matches!(change, Change::Read(_));
 
+        if let Some(limit) = self.settings.event_bytes_max
+            && size::exceeds(&change, &version.records.sent_columns(), limit)
+        {
+            return self.on_oversized_change(name, is_read, &format!("it would exceed {MAX_REQUEST_SIZE}"));
+        }
+
         if let Change::Read(row) | Change::Insert(row) | Change::Update { after: row, .. } = &change
             && let Some(column) = version.records.lossy_column(row)
         {
@@ -277,16 +284,19 @@ impl Emitter {
 
         if let Some(reason) = self.oversized.rejection(&self.records[start..]) {
             self.records.truncate(start);
-
-            if is_read {
-                self.entry(name).on_oversized_row(&reason);
-            } else {
-                // A copy needs no old rows, so it may succeed.
-                self.ledger.doubt(name, &format!("one of its changes is too large for Kafka ({reason})"));
-            }
+            self.on_oversized_change(name, is_read, &reason);
         }
 
         self.stamp(start, version, position);
+    }
+
+    fn on_oversized_change(&mut self, name: &TableName, is_read: bool, reason: &str) {
+        if is_read {
+            self.entry(name).on_oversized_row(reason);
+        } else {
+            // A copy needs no old rows, so it may succeed.
+            self.ledger.doubt(name, &format!("one of its changes is too large for Kafka ({reason})"));
+        }
     }
 
     pub fn push_cascade(&mut self, version: &Version, event: &CascadeEvent, origin: &Origin) -> Result<()> {

@@ -104,6 +104,11 @@ impl TableRecords {
         self.columns.iter().map(SentColumn::to_field).collect()
     }
 
+    /// Returns the indexes that the sent columns have in the table's definition.
+    pub fn sent_columns(&self) -> impl Iterator<Item = usize> + Clone {
+        self.columns.iter().map(|column| column.index)
+    }
+
     pub fn lists_invalid_dates(&self) -> bool {
         self.lists_invalid_dates
     }

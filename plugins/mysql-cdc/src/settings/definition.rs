@@ -130,6 +130,7 @@ fn tables() -> Vec<ConfigKey> {
         shared::provide_table_shapes(),
         shared::provide_positions(),
         shared::record_format(),
+        shared::skip_oversized_rows(),
         key(
             MARK_INVALID_DATES,
             Type::Boolean,

@@ -54,7 +54,6 @@ pub(super) const SCHEMA_INCLUDE_LIST: &str = "schema.include.list";
 pub(super) const SCHEMA_EXCLUDE_LIST: &str = "schema.exclude.list";
 pub(super) const MESSAGE_PREFIX_INCLUDE_LIST: &str = "message.prefix.include.list";
 pub(super) const MESSAGE_PREFIX_EXCLUDE_LIST: &str = "message.prefix.exclude.list";
-pub(super) const SKIP_OVERSIZED_ROWS: &str = "skip.oversized.rows";
 pub(super) const VERIFY_GENERATED_COLUMNS: &str = "verify.generated.columns";
 pub(super) const PROVIDE_TRANSACTION_METADATA: &str = "provide.transaction.metadata";
 
@@ -409,14 +408,7 @@ fn tables() -> Vec<ConfigKey> {
         shared::provide_table_shapes(),
         shared::provide_positions(),
         shared::record_format(),
-        key(
-            SKIP_OVERSIZED_ROWS,
-            Type::Boolean,
-            Low,
-            "Whether a source with provide.table.definitions shortens an event that is too large for Kafka, or skips \
-             it and marks its table, instead of failing. A source that writes blocks always does.",
-        )
-        .default_value(false),
+        shared::skip_oversized_rows(),
         key(
             VERIFY_GENERATED_COLUMNS,
             Type::Boolean,

@@ -6,8 +6,8 @@ use std::time::Duration;
 use connect_api::{ConfigValue, ConnectError, ParsedConfig, Props, Result};
 use connect_capture::definition::MESSAGE_KEY_COLUMNS;
 use connect_capture::{
-    NamePatterns, RuleProblem, SkippedOperations, add_error, may_drop_records, mode, patterns, provides_positions,
-    provides_shapes, tolerates_errors, writes_blocks,
+    NamePatterns, RuleProblem, SkippedOperations, add_error, avoids_oversized_events, may_drop_records, mode, patterns,
+    provides_positions, provides_shapes, writes_blocks,
 };
 use connect_change_events::PartialTables;
 use connect_sql::url::ServerConfig;
@@ -18,9 +18,9 @@ use super::definition::{
     MAX_QUEUE_SIZE, MAX_QUEUE_SIZE_IN_BYTES, OFFSET_MISMATCH_STRATEGY, PROVIDE_TABLE_DEFINITIONS,
     PROVIDE_TRANSACTION_METADATA, PUBLICATION_AUTOCREATE_MODE, PUBLICATION_NAME, PUBLICATION_SKIP_KEYLESS_TABLES,
     PUBLICATION_SPLIT_KEYED_TABLES, PUBLISH_VIA_PARTITION_ROOT, REPLICA_IDENTITY_AUTOMATIC,
-    REPLICA_IDENTITY_PREFER_KEY, SIGNAL_DATA_COLLECTION, SIGNAL_ENABLED_CHANNELS, SKIP_OVERSIZED_ROWS,
-    SKIPPED_OPERATIONS, SLOT_DROP_ON_STOP, SLOT_FAILOVER, SLOT_FAILOVER_AUTOMATIC, SLOT_NAME, SLOT_REPLACE_AUTOMATIC,
-    SLOT_RETRY_DELAY_MS, SLOT_STREAM_PARAMS, SNAPSHOT_AUTOMATIC, SNAPSHOT_DELAY_MS, SNAPSHOT_INCLUDE_COLLECTION_LIST,
+    REPLICA_IDENTITY_PREFER_KEY, SIGNAL_DATA_COLLECTION, SIGNAL_ENABLED_CHANNELS, SKIPPED_OPERATIONS,
+    SLOT_DROP_ON_STOP, SLOT_FAILOVER, SLOT_FAILOVER_AUTOMATIC, SLOT_NAME, SLOT_REPLACE_AUTOMATIC, SLOT_RETRY_DELAY_MS,
+    SLOT_STREAM_PARAMS, SNAPSHOT_AUTOMATIC, SNAPSHOT_DELAY_MS, SNAPSHOT_INCLUDE_COLLECTION_LIST,
     SNAPSHOT_LOCK_TIMEOUT_MS, SNAPSHOT_LOCKING_MODE, SNAPSHOT_MAX_THREADS, SNAPSHOT_MODE,
     SNAPSHOT_SELECT_STATEMENT_OVERRIDES, SOURCE_CHANNEL, STATUS_UPDATE_INTERVAL_MS, STREAMING_DELAY_MS,
     VERIFY_GENERATED_COLUMNS, definition,
@@ -92,8 +92,7 @@ pub(super) struct ConnectorSettings {
     pub reselection: Reselection,
     /// See [`NULL_REMEDY`].
     pub null_remedy: Option<String>,
-    /// Set for a copy that writes blocks or has `skip.oversized.rows`. If the latter tolerates errors, the worker instead
-    /// skips any record that is too large, including a logical message, which the task cannot withhold.
+    /// See [`avoids_oversized_events`].
     pub avoids_oversized_events: bool,
     /// Streaming options, except for the start LSN.
     pub stream_options: StreamOptions,
@@ -259,10 +258,7 @@ impl ConnectorSettings {
             is_filtered: may_drop_records(props),
             reselection: Reselection::new(config, props)?,
             null_remedy: props.get(NULL_REMEDY).cloned(),
-            avoids_oversized_events: writes_blocks
-                || (config.bool(SKIP_OVERSIZED_ROWS)
-                    && config.bool(PROVIDE_TABLE_DEFINITIONS)
-                    && !tolerates_errors(props)),
+            avoids_oversized_events: avoids_oversized_events(config, props, writes_blocks),
             has_copy_markers,
             sends_all_updates: !skips_updates,
             stream_options,
@@ -416,14 +412,15 @@ mod tests {
     }
 
     #[test]
-    fn copy_avoids_large_events_only_on_request_and_if_it_tolerates_no_errors() {
+    fn copy_avoids_large_events_with_shapes_or_on_request_unless_it_tolerates_errors() {
         let avoids = |settings: &[(&str, &str)]| {
             parsed(&[&[(PROVIDE_TABLE_DEFINITIONS, "true")], settings].concat()).avoids_oversized_events
         };
-        let skip = (SKIP_OVERSIZED_ROWS, "true");
+        let skip = ("skip.oversized.rows", "true");
 
         assert!(!avoids(&[]));
         assert!(avoids(&[skip]));
+        assert!(avoids(&[("provide.positions", "true"), ("provide.table.shapes", "true")]));
         assert!(!avoids(&[skip, ("errors.tolerance", "all")]));
     }
 
