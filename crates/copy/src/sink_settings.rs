@@ -5,6 +5,7 @@ use connect_api::Props;
 use crate::settings::{ManagedSettings, Settings};
 
 pub const FOLLOW_SCHEMA: &str = "schema.follow";
+pub const REPAIR_AUTOMATIC: &str = "repair.automatic";
 pub const DELETE_STALE_ROWS: &str = "delete.stale.rows";
 
 const VERIFY_INTERVAL: &str = "verify.interval.ms";

@@ -52,6 +52,9 @@ pub struct Settings {
     pub may_miss_records: bool,
     /// Whether it alters, renames and drops its tables as the source states.
     pub follows_shapes: bool,
+    /// Whether it has a table copied again after the loss of its embedded store, or if a change finds no row in a table
+    /// without a key. A sink that follows shapes does so anyway.
+    pub repairs_automatically: bool,
     /// Whether an emptied row causes no doubt, unless the consumer group is ahead of the row's offset.
     pub allows_rewinds: bool,
     pub checks_while_idle: bool,
@@ -71,6 +74,7 @@ impl Settings {
             deletes_stale_rows: true,
             may_miss_records: false,
             follows_shapes: false,
+            repairs_automatically: false,
             allows_rewinds: false,
             checks_while_idle: true,
             defers_keys: false,

@@ -96,7 +96,7 @@ impl World {
         let log = Log { id: if seed.is_multiple_of(2) { EMBEDDED_TOPIC_ID } else { u128::MAX }, ..Log::default() };
         let topics = names.iter().map(|name| (TopicPartition::new(*name, 0), log.clone())).collect();
         let health = HealthReporter::default();
-        let settings = Settings { conflicts_max: if random.bool() { 3 } else { 1000 }, ..Settings::new("sink") };
+        let settings = Settings { conflicts_max: if random.bool() { 3 } else { 1000 }, ..repairing_sink() };
 
         World {
             source: source::Task::start(&mut database),
@@ -155,7 +155,7 @@ impl World {
             // A table waits for good if more rows exchange their codes than the task can set aside.
             let is_waiting = self.health.tables().status(KEYED).is_some_and(|it| it.state == TableState::Waiting);
             if round >= 100 && is_waiting && self.settings.conflicts_max < IDS as usize {
-                self.settings = Settings::new("sink");
+                self.settings = repairing_sink();
                 self.replace_sink().await;
             }
 
@@ -402,6 +402,10 @@ fn seeds() -> u64 {
     let is_quick = std::env::var("CONNECT_NODE_TESTS").is_ok_and(|tests| tests == "quick");
 
     std::env::var("CONNECT_NODE_COPY_SEEDS").map_or(if is_quick { 20 } else { 500 }, |count| count.parse().unwrap())
+}
+
+fn repairing_sink() -> Settings {
+    Settings { repairs_automatically: true, ..Settings::new("sink") }
 }
 
 #[tokio::test(start_paused = true)]

@@ -295,6 +295,7 @@ impl SinkTest<'_> {
                 let replica = &self.settings.replica;
                 let deletion = match (replica.deletes_stale_rows, replica.follows_shapes) {
                     (false, _) => "",
+                    (true, false) if !replica.repairs_automatically => " Copying a table again deletes them.",
                     (true, false) => {
                         " Copying a table again deletes them, which happens at once if this copy wrote it before it lost \
                          its embedded store."

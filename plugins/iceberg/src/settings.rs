@@ -13,7 +13,7 @@ use std::time::Duration;
 use connect_api::{ConfigDef, ConfigValue, ParsedConfig, Props};
 use connect_change_events::Placeholder;
 use connect_copy::name_format;
-use connect_copy::sink_settings::{self, DELETE_STALE_ROWS, FOLLOW_SCHEMA};
+use connect_copy::sink_settings::{self, DELETE_STALE_ROWS, FOLLOW_SCHEMA, REPAIR_AUTOMATIC};
 use connect_object_store::store::{SettingError, StoreFamily, StoreSettings};
 
 pub(crate) use self::definition::*;
@@ -202,6 +202,7 @@ fn replica(config: &ParsedConfig, props: &Props) -> connect_positions::Settings 
         deletes_stale_rows,
         // Tables with the rows of other writers must not be dropped.
         follows_shapes: config.bool(FOLLOW_SCHEMA) && deletes_stale_rows,
+        repairs_automatically: config.bool(REPAIR_AUTOMATIC),
         may_miss_records: sink_settings::may_miss_records(props),
         checks_while_idle: config.bool(HEALTH_CHECKS),
         placeholder: Placeholder::new(config.string(PLACEHOLDER)),

@@ -22,6 +22,8 @@ const TABLES: &str = "
 const ROWS: &str =
     "SELECT 'order', id, note FROM orders UNION ALL SELECT 'visit', id, note FROM visits ORDER BY 1, 2, 3";
 
+const REPAIRS: &[&str] = &["--sink-setting=repair.automatic=true"];
+
 #[derive(Clone, Copy)]
 enum Target {
     Postgres,
@@ -193,7 +195,7 @@ async fn check_missed_exclusion(target: Target, loses_topic: bool) {
 }
 
 async fn check_missing_row(target: Target) {
-    let copy = Fixture::copied(target, &[]).await;
+    let copy = Fixture::copied(target, REPAIRS).await;
 
     copy.change_rows(1);
     copy.await_equal().await;
@@ -222,8 +224,25 @@ async fn check_column_mark(target: Target, remedy: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn unmanaged_copy_ends_equal_after_its_store_is_lost() {
-    check_lost_store(Target::Postgres, &[]).await;
+async fn unmanaged_copy_that_repairs_ends_equal_after_its_store_is_lost() {
+    check_lost_store(Target::Postgres, REPAIRS).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn unmanaged_copy_writes_all_rows_and_deletes_none_after_its_store_is_lost() {
+    let mut copy = Fixture::copied(Target::Postgres, &[]).await;
+
+    copy.worker.kill().await;
+    fs::remove_file(copy.store_file()).unwrap();
+    copy.change_rows(1);
+
+    copy.start_worker().await;
+    copy.replicate().await.expect(0, &["it had rows before", "has caught up"]);
+    assert_eq!(copy.query_target("SELECT note FROM orders WHERE id IN (1, 5) ORDER BY id").unwrap(), "new\nv1");
+
+    copy.run("snapshot copy-source --all").await.expect(0, &[]);
+    copy.await_equal().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -247,7 +266,7 @@ async fn unmanaged_copy_ends_equal_after_its_store_is_restored() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn earlier_row_outlasts_a_restored_and_a_lost_store() {
-    let mut copy = Fixture::start(Target::Postgres, &[]).await;
+    let mut copy = Fixture::start(Target::Postgres, REPAIRS).await;
     let setup = "CREATE TABLE orders (id int PRIMARY KEY, note text, card text); INSERT INTO orders VALUES (99, 'old')";
     copy.query_target(setup).unwrap();
     copy.replicate().await.expect(0, &["it had rows before"]);
@@ -350,7 +369,7 @@ mod iceberg {
     #[tokio::test(flavor = "multi_thread")]
     #[ignore = "slow: runs in .ci/full"]
     async fn copy_ends_equal_after_its_store_is_lost() {
-        check_lost_store(Target::Iceberg, &[]).await;
+        check_lost_store(Target::Iceberg, REPAIRS).await;
         check_lost_store(Target::Iceberg, &["--managed"]).await;
     }
 

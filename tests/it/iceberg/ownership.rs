@@ -239,7 +239,7 @@ async fn mysql_servers_with_the_same_server_id_are_told_apart() {
     });
 
     let urls = servers.each_ref().map(|server| format!("mysql://copier:secret@127.0.0.1:{}/shop", server.port));
-    let options = ["--target-schema=public"];
+    let options = ["--target-schema=public", "--sink-setting=repair.automatic=true"];
     let has_rows = |rows: &str| lake.execute("SELECT * FROM orders ORDER BY id").is_ok_and(|found| found == rows);
 
     let mut production = start_copy(&urls[0], &lake, &options).await;

@@ -77,7 +77,7 @@ impl<S: Store> Replica<S> {
         let gets_all_rows = stamp.is_some_and(|it| it.copies_automatically && !it.is_partial && !it.is_filtered);
         let may_continue = embedded_store.is_some() && gets_all_rows && !self.settings.may_miss_records;
 
-        if history != History::New || !(is_managed || may_continue) {
+        if history != History::New || !(is_managed || (may_continue && self.settings.repairs_automatically)) {
             return Ok(None);
         }
 

@@ -175,6 +175,14 @@ async fn unmanaged_copy_keeps_its_stale_rows_if_the_source_would_not_copy_again(
 }
 
 #[tokio::test(start_paused = true)]
+async fn unmanaged_copy_keeps_its_stale_rows_by_default() {
+    let mut world = World::copied(0).await;
+    world.settings.repairs_automatically = false;
+
+    assert!(world.keeps_rows(NEW_STORE).await);
+}
+
+#[tokio::test(start_paused = true)]
 async fn rows_from_before_a_copy_outlast_the_loss_of_its_store() {
     let mut world = World::copied(0).await;
 
@@ -304,7 +312,7 @@ async fn change_before_or_beside_the_first_copy_marks_nothing() {
         let mut topic = Topic::new(KEYLESS);
         records.into_iter().for_each(|record| topic.send(record));
 
-        let marks = topic.write(&Settings { may_miss_records, ..Settings::new("sink") }).await;
+        let marks = topic.write(&Settings { may_miss_records, ..repairing_sink() }).await;
         assert_eq!(!marks.is_empty(), is_marked, "{marks}");
     }
 }
@@ -318,8 +326,21 @@ async fn missing_row_of_a_partial_table_marks_nothing() {
         topic.send(source::event(KEYLESS, "r", None, Some([1, 1, 1])));
         topic.send(source::event(KEYLESS, "d", Some([2, 2, 2]), None));
 
-        let marks = topic.write(&Settings::new("sink")).await;
+        let marks = topic.write(&repairing_sink()).await;
         assert_eq!(!marks.is_empty(), is_marked, "{marks}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn missing_row_marks_nothing_in_an_unmanaged_copy_by_default() {
+    for follows_shapes in [false, true] {
+        let mut topic = Topic::new(KEYLESS);
+
+        topic.send(source::event(KEYLESS, "r", None, Some([1, 1, 1])));
+        topic.send(source::event(KEYLESS, "d", Some([2, 2, 2]), None));
+
+        let marks = topic.write(&Settings { follows_shapes, ..Settings::new("sink") }).await;
+        assert_eq!(!marks.is_empty(), follows_shapes, "{marks}");
     }
 }
 

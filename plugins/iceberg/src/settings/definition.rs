@@ -4,7 +4,7 @@ use connect_api::Importance::{High, Low, Medium};
 use connect_api::{ConfigDef, ConfigKey, Importance, Type, Validator, Width};
 use connect_change_events::Placeholder;
 use connect_copy::name_format;
-use connect_copy::sink_settings::{DELETE_STALE_ROWS, FOLLOW_SCHEMA};
+use connect_copy::sink_settings::{DELETE_STALE_ROWS, FOLLOW_SCHEMA, REPAIR_AUTOMATIC};
 use connect_object_store::store::StoreFamily;
 
 use crate::names::DEFAULT_FORMAT;
@@ -125,6 +125,8 @@ fn table_keys() -> Vec<ConfigKey> {
     let follow = "Whether the sink alters, renames and drops its tables as a source with provide.table.shapes states.";
     let stale_rows = "Whether a repeated copy of a table deletes the rows that it did not send. Turn this off if the \
                       tables also get rows from elsewhere.";
+    let repair = "Whether a sink without schema.follow has a table copied again after the loss of its embedded store, or \
+                  if a change finds no row in a table without a key.";
     let upkeep = "Whether the sink compacts files, expires snapshots and deletes its unused files. Turn this off if \
                   the catalog does so, as S3 Tables does.";
     let take_over = "The existing tables, as NAMESPACE.TABLE or * for all, whose rows and columns the sink may replace. \
@@ -139,6 +141,7 @@ fn table_keys() -> Vec<ConfigKey> {
         flag(LOWERCASE_NAMES, false, Medium, lowercase),
         flag(FOLLOW_SCHEMA, false, Medium, follow),
         flag(DELETE_STALE_ROWS, true, Low, stale_rows),
+        flag(REPAIR_AUTOMATIC, false, Low, repair),
         ConfigKey::new(TAKE_OVER, Type::List, Medium, take_over).default_value(""),
         flag(SHARE_TABLES, true, Low, share),
         flag(UPKEEP, true, Medium, upkeep),

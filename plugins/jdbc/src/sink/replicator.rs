@@ -47,6 +47,7 @@ impl Replicator {
         let settings = connect_positions::Settings {
             deletes_stale_rows: settings.deletes_stale_rows,
             follows_shapes: settings.follows_shapes,
+            repairs_automatically: settings.repairs_automatically,
             allows_rewinds: !settings.follows_shapes,
             may_miss_records: settings.may_miss_records,
             checks_while_idle: settings.checks_health,

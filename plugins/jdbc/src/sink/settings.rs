@@ -70,6 +70,7 @@ pub(super) struct SinkSettings {
     pub null_replacing_setting: Option<&'static str>,
     /// `delete.stale.rows`, unless deletes are disabled.
     pub deletes_stale_rows: bool,
+    pub repairs_automatically: bool,
     /// `positions.enable`, which only applies in replicate mode.
     pub stores_positions: bool,
     /// `schema.follow`, if the other settings allow it.
@@ -149,6 +150,7 @@ impl SinkSettings {
             placeholder: Placeholder::new(config.string(PLACEHOLDER)),
             null_replacing_setting: null_replacing_setting(&config, props),
             deletes_stale_rows: config.bool(DELETE_ENABLED) && config.bool(DELETE_STALE_ROWS),
+            repairs_automatically: config.bool(sink_settings::REPAIR_AUTOMATIC),
             name: props.get("name").cloned().unwrap_or_default(),
             checks_health: props
                 .get(HEALTH_CHECKS_ENABLED)
@@ -319,6 +321,13 @@ fn write_keys() -> Vec<ConfigKey> {
             Medium,
             "With insert.mode=replicate, whether a repeated copy of a table deletes the rows that it did not send. \
              Turn this off if the tables also get rows from elsewhere.",
+        ),
+        bool_key(
+            sink_settings::REPAIR_AUTOMATIC,
+            false,
+            Medium,
+            "Whether a sink without schema.follow has a table copied again after the loss of its embedded store, or if \
+             a change finds no row in a table without a key. Requires positions.enable.",
         ),
         bool_key(
             POSITIONS_ENABLE,

@@ -5,7 +5,9 @@ use super::*;
 /// A large value takes another path to MariaDB.
 async fn check_missing_row(product: Product, note: &str) {
     let row = |op, n| event_of("t", op, &[], &[int("n", n), text("note", note)]);
-    let replica = Replica::with(product, SETTINGS).await;
+
+    let mut replica = Replica::with(product, SETTINGS).await;
+    replica.config.insert("repair.automatic".to_owned(), "true".to_owned());
 
     // The source may send a delete before it reads the table.
     let mut topics = Topics::of([row("c", 1), row("d", 1), row("d", 9)]);
