@@ -104,6 +104,19 @@ async fn connector_reports_that_it_cannot_list_the_tables() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn plain_sink_writes_without_the_right_to_call_set_config() {
+    let (shop, _relay) = relayed_shop(Product::Postgres).await;
+    shop.run("REVOKE EXECUTE ON FUNCTION set_config FROM PUBLIC");
+
+    let partitions = [TopicPartition::new("orders", 0)];
+    let mut sink = SinkRunner::start(JdbcSinkTask::default(), shop.props(&[]), &partitions).await.unwrap();
+    sink.put(&[order("orders")]).await.unwrap();
+    sink.flush().await.unwrap();
+
+    assert_eq!(shop.run("SELECT count(*) FROM orders"), "1");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sink_is_blocked_from_a_lost_connection_until_a_write_succeeds() {
     let (shop, relay) = relayed_shop(Product::Postgres).await;
     let partitions = [TopicPartition::new("orders", 0)];

@@ -270,6 +270,11 @@ fn opening_steps(
     settings: &Settings,
     session: SessionState,
 ) -> Result<Vec<Step>> {
+    // Such a transaction prepares no statement, and its user may lack the right to call `set_config`.
+    if prelude.is_none() && !settings.is_replica {
+        return Ok(vec![Step::Sql(Stage::Setup, format!("BEGIN; {}", session::local_settings(settings)))]);
+    }
+
     let mut further_settings = Vec::from_iter(prelude.map(|_| guard::idle_limit()));
     if settings.is_replica && !writes.is_empty() {
         further_settings.push(session::set_config("random_page_cost", RANDOM_PAGE_COST));
