@@ -30,7 +30,7 @@ pub struct Runnable {
     pub reason: Option<String>,
     /// Connectors with the same key share a JVM.
     pub jvm: Option<String>,
-    /// The invalid settings with which a connector from a JAR starts nevertheless.
+    /// The invalid settings with which it starts nevertheless.
     pub warnings: Vec<Difference>,
 }
 
@@ -75,7 +75,10 @@ fn examine_unguarded(worker: &Worker, name: &str, resolved: &ResolvedConfig) -> 
     if let Some(plugin) = selected.as_ref().map(|selected| selected.plugin).filter(|plugin| plugin.can_run()) {
         let invalid = write_errors(worker, resolved);
 
-        if plugin.java.is_some() && errors.is_empty() {
+        // Only a write makes the checks whose errors belong to no setting.
+        let may_start = plugin.java.is_some() || invalid.iter().all(|error| error.setting.is_none());
+
+        if may_start && errors.is_empty() {
             let warning = |error: SettingError| Difference { message: error.message, remedy: CORRECT_SETTING };
             warnings.extend(invalid.into_iter().map(warning));
         } else {
@@ -147,7 +150,7 @@ fn write_errors(worker: &Worker, resolved: &ResolvedConfig) -> Vec<SettingError>
 
     match check_write(&validating, &config, resolved) {
         Ok((errors, _unused)) => errors,
-        Err(error) => vec![SettingError { setting: None, message: error.to_string() }],
+        Err(error) => vec![SettingError { setting: Some("connector.class".to_owned()), message: error.to_string() }],
     }
 }
 

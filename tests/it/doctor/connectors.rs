@@ -353,6 +353,18 @@ async fn invalid_setting_with_which_a_connector_from_a_jar_starts_is_only_a_warn
 }
 
 #[tokio::test]
+async fn invalid_name_among_the_topics_of_a_running_sink_is_only_a_warning() {
+    let worker = start_in_memory(FILE_PROVIDER).await;
+
+    let file = worker.directory().join("values.properties");
+    fs::write(&file, "topics=orders").unwrap();
+    start_sink(&worker, "sink", "FileStreamSink", &[("topics", &format!("${{file:{}:topics}}", file.display()))]).await;
+
+    fs::write(&file, "topics=orders,a#b").unwrap();
+    check_file(&worker, &format!("--url {}", worker.url())).await.expect(0, &["warn  sink: ", "0 blocked"]);
+}
+
+#[tokio::test]
 async fn unsupported_worker_settings_hide_neither_each_other_nor_the_connectors() {
     let running = start_in_memory(&[]).await;
     start_sink(&running, "sink", "FileStreamSink", &[("topics", "orders")]).await;
