@@ -1,5 +1,6 @@
 //! Decides whether the sink may write a table that exists. Catalogs are shared, and names such as `public.users` repeat.
 
+use connect_copy::sink_settings::DELETE_STALE_ROWS;
 use connect_positions::{Claim, TargetName};
 use iceberg::spec::TableMetadata;
 
@@ -74,7 +75,7 @@ pub(crate) fn foreign_table(table: &Table, settings: &Settings) -> Error {
 
     let message = format!(
         "{cause}, so it stays untouched. Drop it, choose another target schema, or hand it over by adding {} to the \
-         sink's {TAKE_OVER}, which replaces its rows and columns",
+         sink's {TAKE_OVER}, which replaces its rows and columns. To merge the rows, set {DELETE_STALE_ROWS}=false",
         table.name
     );
     Error::other(message).with_setting(TAKE_OVER)
