@@ -125,8 +125,8 @@ fn table_keys() -> Vec<ConfigKey> {
     let follow = "Whether the sink alters, renames and drops its tables as a source with provide.table.shapes states.";
     let stale_rows = "Whether a repeated copy of a table deletes the rows that it did not send. Turn this off if the \
                       tables also get rows from elsewhere.";
-    let repair = "Whether a sink without schema.follow has a table copied again after the loss of its embedded store, or \
-                  if a change finds no row in a table without a key.";
+    let repair = "Whether a sink without schema.follow has a table copied again after the loss of its embedded store, \
+                  or if a change finds no row in a table without a key.";
     let upkeep = "Whether the sink compacts files, expires snapshots and deletes its unused files. Turn this off if \
                   the catalog does so, as S3 Tables does.";
     let take_over = "The existing tables, as NAMESPACE.TABLE or * for all, whose rows and columns the sink may replace. \
