@@ -17,6 +17,8 @@ use crate::runtime::{connector_runner, differences, panics};
 use crate::service::checks::plugins::{referenced, usable};
 use crate::service::validation::{JarValidation, SettingError, ValidatingWorker, check_write};
 
+const CONNECTOR_CLASS: &str = "connector.class";
+
 const INSTALL_PLUGINS: &str = "Put the JARs in plugin.path, and check them with `connect-node plugins`";
 const CORRECT_SETTING: &str = "Correct the setting. A worker rejects this configuration when it is written again";
 pub const CHANGE_SETTINGS: &str =
@@ -75,10 +77,7 @@ fn examine_unguarded(worker: &Worker, name: &str, resolved: &ResolvedConfig) -> 
     if let Some(plugin) = selected.as_ref().map(|selected| selected.plugin).filter(|plugin| plugin.can_run()) {
         let invalid = write_errors(worker, resolved);
 
-        // Only a write makes the checks whose errors belong to no setting.
-        let may_start = plugin.java.is_some() || invalid.iter().all(|error| error.setting.is_none());
-
-        if may_start && errors.is_empty() {
+        if errors.is_empty() && !invalid.iter().any(|error| is_blocking(plugin, error)) {
             let warning = |error: SettingError| Difference { message: error.message, remedy: CORRECT_SETTING };
             warnings.extend(invalid.into_iter().map(warning));
         } else {
@@ -101,6 +100,15 @@ fn examine_unguarded(worker: &Worker, name: &str, resolved: &ResolvedConfig) -> 
     };
     let jvm = (runs != Runs::BuiltIn).then(|| jvm_key(worker, name, selected.plugin, settings));
     Ok(Runnable { kind, runs, reason, jvm, warnings })
+}
+
+/// Returns whether an error of a write also blocks a stored connector.
+fn is_blocking(plugin: &InstalledPlugin, error: &SettingError) -> bool {
+    // Only a write makes the checks whose errors belong to no setting.
+    let Some(setting) = &error.setting else { return false };
+
+    // An override policy from a JAR is asked again at each start.
+    plugin.java.is_none() || setting == CONNECTOR_CLASS || setting.contains(".override.")
 }
 
 /// Adds the errors of a later step, unless an earlier step has reported the same problem in its own words.
@@ -150,7 +158,7 @@ fn write_errors(worker: &Worker, resolved: &ResolvedConfig) -> Vec<SettingError>
 
     match check_write(&validating, &config, resolved) {
         Ok((errors, _unused)) => errors,
-        Err(error) => vec![SettingError { setting: Some("connector.class".to_owned()), message: error.to_string() }],
+        Err(error) => vec![SettingError { setting: Some(CONNECTOR_CLASS.to_owned()), message: error.to_string() }],
     }
 }
 

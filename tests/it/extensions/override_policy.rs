@@ -5,7 +5,8 @@ use std::fs;
 use serde_json::json;
 
 use super::{Extensions, Settings, assert_start_fails, java_worker};
-use crate::support::java_plugins::Journal;
+use crate::apply::run;
+use crate::support::java_plugins::{self, Journal};
 use crate::support::process::Worker;
 
 const POLICY: &str = "connector.client.config.override.policy";
@@ -113,6 +114,21 @@ async fn faulty_policy_fails_only_its_own_request() {
     assert!(journal.has("plain"), "a policy may require an override, so it is asked even without any");
     assert_eq!(put_source(&worker, &extensions, "slow", &[(LINGER, "101")]).await.0, 400);
     assert!(!worker.log().contains(SECRET));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: starts JVMs"]
+async fn doctor_blocks_a_connector_from_a_jar_that_the_policy_rejects() {
+    let extensions = Extensions::build();
+    let mut worker = policy_worker(&extensions, &[&extensions.plugin_path, &java_plugins::jars().probe], "Linger");
+    worker.start();
+    worker.ready().await;
+
+    worker.put_config("a", &[("connector.class", java_plugins::SOURCE), ("topic", "t"), (LINGER, "50")]).await;
+    fs::write(extensions.path("limit"), "10").unwrap();
+
+    let command = format!("doctor worker.properties --url {}", worker.url());
+    run(worker.directory(), &command).await.expect(3, &["the limit is 10", "1 blocked"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
