@@ -165,7 +165,8 @@ pub fn skip_oversized_rows() -> ConfigKey {
         Type::Boolean,
         Low,
         "Whether a source with provide.table.definitions shortens or skips an event that Kafka rejects as too large, \
-         and marks its table, instead of failing. A source with shapes or blocks always does.",
+         and marks its table. Shapes and blocks imply this. With errors.tolerance=all, only a source with blocks does \
+         so.",
     )
     .default_value(false)
 }

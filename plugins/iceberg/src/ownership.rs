@@ -73,9 +73,15 @@ pub(crate) fn foreign_table(table: &Table, settings: &Settings) -> Error {
         None => "it has rows that this copy has not written".to_owned(),
     };
 
+    // Merging would stop a managed copy from following the schema.
+    let merging = match settings.replica.follows_shapes {
+        true => String::new(),
+        false => format!(". To merge the rows, set {DELETE_STALE_ROWS}=false"),
+    };
+
     let message = format!(
         "{cause}, so it stays untouched. Drop it, choose another target schema, or hand it over by adding {} to the \
-         sink's {TAKE_OVER}, which replaces its rows and columns. To merge the rows, set {DELETE_STALE_ROWS}=false",
+         sink's {TAKE_OVER}, which replaces its rows and columns{merging}",
         table.name
     );
     Error::other(message).with_setting(TAKE_OVER)

@@ -70,6 +70,7 @@ async fn table_of_an_ended_copy_of_another_database_waits_until_it_is_dropped() 
 
     pipeline.replicate(&[]).await;
     pipeline.await_report("orders", TAKE_OVER).await;
+    pipeline.await_report("orders", "To merge the rows").await;
     assert_eq!(pipeline.metadata("orders"), before);
 
     pipeline.lake.execute("DROP TABLE orders; DROP TABLE notes").unwrap();

@@ -375,7 +375,7 @@ async fn row_that_a_broker_rejects_is_skipped_until_the_limit_is_raised() {
     pipeline.copy.worker.ready().await;
 
     pipeline.shop.run(TABLE);
-    pipeline.replicate(&["--managed", "--source-setting=topic.creation.default.max.message.bytes=50000"]).await;
+    pipeline.replicate(&["--source-setting", "topic.creation.default.max.message.bytes=50000"]).await;
     pipeline.await_target(IDS, "1").await;
 
     // The larger row fits, because it is compressed.

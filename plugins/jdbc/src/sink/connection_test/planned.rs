@@ -170,6 +170,7 @@ impl SinkTest<'_> {
 
         let deletion = match (self.settings.deletes_stale_rows, self.settings.follows_shapes) {
             (false, _) => "",
+            (true, false) if !self.settings.repairs_automatically => " Copying a table again deletes them.",
             (true, false) => {
                 " Copying a table again deletes them, which happens at once if this copy wrote it before it lost its \
                  embedded store."

@@ -2,12 +2,18 @@
 
 use super::*;
 
+async fn repairing_replica(product: Product) -> Replica {
+    let mut replica = Replica::with(product, SETTINGS).await;
+
+    replica.config.insert("repair.automatic".to_owned(), "true".to_owned());
+    replica
+}
+
 /// A large value takes another path to MariaDB.
 async fn check_missing_row(product: Product, note: &str) {
     let row = |op, n| event_of("t", op, &[], &[int("n", n), text("note", note)]);
 
-    let mut replica = Replica::with(product, SETTINGS).await;
-    replica.config.insert("repair.automatic".to_owned(), "true".to_owned());
+    let replica = repairing_replica(product).await;
 
     // The source may send a delete before it reads the table.
     let mut topics = Topics::of([row("c", 1), row("d", 1), row("d", 9)]);
@@ -42,7 +48,7 @@ async fn rows_of_a_new_partition_are_not_the_first_copy_of_its_table() {
     let envelope = structure("t.Envelope", &[structure("after", &[int("n", 1)]), source, text("op", "r")]);
 
     let topics = Topics::of([record("t", &[], envelope.2), event_of("t", "d", &[], &[int("n", 2)])]);
-    let replica = Replica::with(Product::Sqlite, SETTINGS).await;
+    let replica = repairing_replica(Product::Sqlite).await;
     Consumer::caught_up(&replica, &topics).await;
 
     replica.assert_equal("n", &["1"]).await;
