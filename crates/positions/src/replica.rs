@@ -52,8 +52,8 @@ pub struct Settings {
     pub may_miss_records: bool,
     /// Whether it alters, renames and drops its tables as the source states.
     pub follows_shapes: bool,
-    /// Whether it has a table copied again after the loss of its embedded store, or if a change finds no row in a table
-    /// without a key. A sink that follows shapes does so anyway.
+    /// Whether it has a table copied again after the loss of its embedded store, or if a change lacks the row that it
+    /// needs. A sink that follows shapes does so anyway.
     pub repairs_automatically: bool,
     /// Whether an emptied row causes no doubt, unless the consumer group is ahead of the row's offset.
     pub allows_rewinds: bool,
@@ -82,6 +82,11 @@ impl Settings {
             backoff: Duration::from_secs(1),
             conflicts_max: 1000,
         }
+    }
+
+    /// Returns whether a change that lacks the row that it needs has its table copied again.
+    pub(crate) fn repairs_missing_rows(&self) -> bool {
+        self.deletes_stale_rows && (self.follows_shapes || self.repairs_automatically)
     }
 }
 

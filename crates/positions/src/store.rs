@@ -257,6 +257,11 @@ pub trait Store: Send {
         Vec::new()
     }
 
+    /// Returns whether a row of the table has lost an omitted value since the last call. The store marks such a table.
+    fn take_lost_value(&mut self, _table: &TargetName) -> bool {
+        false
+    }
+
     /// Returns the status of a table that does not wait.
     fn status(&self, _table: &str, state: TableState, topic: &str) -> TableStatus {
         TableStatus::new(state).with_topic(topic)

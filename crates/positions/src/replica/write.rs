@@ -12,7 +12,7 @@ use super::{Groups, OPEN, Replica, unordered_block};
 use crate::claim::{Claim, SourceDatabase};
 use crate::progress::Found;
 use crate::row_offset::RowOffset;
-use crate::state::TargetName;
+use crate::state::{Table, TargetName};
 use crate::step::{Planner, Step, Treatment};
 use crate::store::{Failure, FailureKind, Marker, Store};
 
@@ -253,6 +253,8 @@ impl<S: Store> Replica<S> {
                 step.progress.keep_mark(&table, difference);
             }
 
+            self.request_lost_values(name, &step.progress.state.tables);
+
             let partition = self.partition(name);
             partition.on_commit(step.progress);
 
@@ -261,6 +263,19 @@ impl<S: Store> Replica<S> {
             }
         }
         Ok(())
+    }
+
+    /// Asks for a copy of each table in which a row has lost an omitted value.
+    fn request_lost_values(&mut self, name: &TopicPartition, tables: &[Table]) {
+        for table in tables {
+            // A copy would delete the earlier rows, which only a user may decide.
+            let may_copy = self.settings.repairs_missing_rows() && table.earlier_rows.is_none();
+
+            if self.store.take_lost_value(&table.target) && may_copy {
+                let source = table.source.as_table().to_string();
+                self.tables().want_copy(&name.topic, Some(&source), fastrand::u64(..));
+            }
+        }
     }
 
     /// Removes the work tables and the marks that a committed step has made obsolete.

@@ -402,6 +402,12 @@ impl Store for SqlStore {
         self.writer.reports.take_marks().into_iter().collect()
     }
 
+    fn take_lost_value(&mut self, table: &TargetName) -> bool {
+        let tables = &mut self.writer.reports.with_lost_values;
+
+        !tables.is_empty() && tables.remove(&table.to_string())
+    }
+
     fn status(&self, table: &str, state: TableState, topic: &str) -> TableStatus {
         self.writer.reports.generated.status(table, state, topic)
     }

@@ -46,6 +46,8 @@ pub(super) struct Reports {
     accepts_rounding: bool,
     /// The marks since the last call of [`Reports::take_marks`].
     marks: HashSet<(String, Difference)>,
+    /// The tables that [`Reports::lost_values`] has marked, until a copy of them is requested.
+    pub with_lost_values: HashSet<String>,
     /// The tables that this run has marked for lack of a key. The damage recurs with a restart, and not with each row.
     keyless: HashSet<TableName>,
     /// The number columns that were sent a text such as `00501`.
@@ -67,6 +69,7 @@ impl Reports {
             accepts_rounding: settings.accepts_rounding,
             may_repeat: true,
             marks: HashSet::new(),
+            with_lost_values: HashSet::new(),
             keyless: HashSet::new(),
             numeric_codes: BTreeSet::new(),
             last_targets: HashMap::new(),
@@ -340,6 +343,7 @@ impl Reports {
 
             // The end of a repeated copy may remove this mark, because the copy sends each remaining row in full.
             self.tables.mark(&target.table.to_string(), Difference::WrongValues, message);
+            self.with_lost_values.insert(target.table.to_string());
         }
     }
 

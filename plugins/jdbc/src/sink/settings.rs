@@ -326,8 +326,9 @@ fn write_keys() -> Vec<ConfigKey> {
             sink_settings::REPAIR_AUTOMATIC,
             false,
             Medium,
-            "Whether a sink without schema.follow has a table copied again after the loss of its embedded store, or if \
-             a change finds no row in a table without a key. Requires positions.enable.",
+            "Whether a sink without schema.follow has a table copied again after the loss of its embedded store, if \
+             a change finds no row in a table without a key, or a changed key has lost a large value. Requires \
+             positions.enable.",
         ),
         bool_key(
             POSITIONS_ENABLE,

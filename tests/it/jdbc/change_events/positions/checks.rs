@@ -1,5 +1,7 @@
 //! Tests what a sink with positions notices about its target: missing rows, and publications of its own table.
 
+use connect_api::tables::WANTED_COPY_PREFIX;
+
 use super::*;
 
 async fn repairing_replica(product: Product) -> Replica {
@@ -52,6 +54,25 @@ async fn rows_of_a_new_partition_are_not_the_first_copy_of_its_table() {
     Consumer::caught_up(&replica, &topics).await;
 
     replica.assert_equal("n", &["1"]).await;
+}
+
+#[tokio::test]
+async fn changed_key_that_loses_a_large_value_has_its_table_copied_again() {
+    let mut delete = event("d", 1, &[]);
+    let mut create = event("c", 2, &[int("n", 3), text("note", OMITTED)]);
+    delete.headers.push(Header { key: "__debezium.newkey".into(), value: create.key.clone() });
+    create.headers.push(Header { key: "__debezium.oldkey".into(), value: delete.key.clone() });
+
+    let topics = Topics::of([event("c", 5, &[int("n", 1), text("note", "long")]), delete, create]);
+    let replicas = [repairing_replica(Product::Sqlite).await, Replica::with(Product::Sqlite, SETTINGS).await];
+
+    for (replica, is_expected) in replicas.iter().zip([true, false]) {
+        Consumer::caught_up(replica, &topics).await;
+
+        let memos = replica.tables().memos().await.unwrap();
+        assert_eq!(memos.keys().any(|key| key.starts_with(WANTED_COPY_PREFIX)), is_expected, "{memos:?}");
+        assert!(replica.tables().marks().iter().any(|mark| mark.2.contains("lacks a large value")));
+    }
 }
 
 /// Changes wait for the check, which a distant target would otherwise show in the 99th percentile of their delay.
