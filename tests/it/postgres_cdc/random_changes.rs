@@ -88,6 +88,9 @@ impl Run {
         let mut run = Run::managed(seeds).await;
 
         run.pipeline.copy.use_blocks();
+        for workload in &mut run.workloads {
+            workload.prefers_keys = true;
+        }
         run
     }
 

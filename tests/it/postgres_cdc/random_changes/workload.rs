@@ -34,6 +34,8 @@ pub(super) struct Workload {
     /// The names and types of the columns other than `id`.
     pub(super) columns: Vec<(String, &'static str)>,
     pub(super) history: Vec<String>,
+    /// Whether the source leaves a key as the replica identity of a table with large values.
+    pub(super) prefers_keys: bool,
     seed: u64,
     is_managed: bool,
     extras: Extras,
@@ -51,6 +53,7 @@ impl Workload {
             table,
             columns: Vec::new(),
             history: Vec::new(),
+            prefers_keys: false,
             seed,
             is_managed,
             extras: Extras::default(),

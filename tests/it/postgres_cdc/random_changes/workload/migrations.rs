@@ -80,7 +80,7 @@ impl Workload {
                 "ALTER TABLE @ ADD twice int GENERATED ALWAYS AS (id * 2) STORED".to_owned()
             }
             5 => "ALTER TABLE @ DROP twice".to_owned(),
-            6 if toggle(&mut self.extras.lacks_key) => format!("ALTER TABLE @ DROP CONSTRAINT k{seed}"),
+            6 if toggle(&mut self.extras.lacks_key) => self.drop_key(),
             6 => format!("ALTER TABLE @ ADD CONSTRAINT k{seed} PRIMARY KEY (id)"),
             7.. if is_partitioned && !self.extras.lacks_key => {
                 let next = (self.last_id / PARTITION_IDS).max(self.extras.partitions[1]) + 1;
@@ -98,6 +98,24 @@ impl Workload {
             }
             _ => self.change_without_events(index),
         }
+    }
+
+    /// A key may be the replica identity, so the manual asks for `FULL` in the transaction that drops it.
+    fn drop_key(&self) -> String {
+        let seed = self.seed;
+        let drop = format!("ALTER TABLE @ DROP CONSTRAINT k{seed}");
+        if !self.prefers_keys {
+            return drop;
+        }
+
+        let mut tables: Vec<String> = self.extras.partitions.iter().map(|number| format!("p{seed}_{number}")).collect();
+        if !tables.is_empty() {
+            tables.push(format!("p{seed}_rest"));
+        }
+        tables.push("@".to_owned());
+
+        let set_full: Vec<String> = tables.iter().map(|it| format!("ALTER TABLE {it} REPLICA IDENTITY FULL")).collect();
+        format!("DO $$ BEGIN {drop}; {}; END $$", set_full.join("; "))
     }
 
     fn add_partition(&mut self, number: u32) -> String {
