@@ -192,6 +192,33 @@ async fn full_is_taken_back_after_a_large_value_unless_needed_from_postgres_15()
     db.tear_down(source).await;
 }
 
+/// Dropping a key does not rewrite the table's row in `pg_class`, and neither does setting `FULL` again.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn full_is_not_taken_back_while_a_migration_drops_the_key_from_postgres_15() {
+    const VERSION: &str = "SELECT xmin::text FROM pg_class WHERE oid = 'pages'::regclass";
+    const AWAIT_CONNECTOR: &str = "\
+        DO $$ BEGIN FOR attempt IN 1..2000 LOOP \
+        EXIT WHEN EXISTS (SELECT FROM pg_locks WHERE relation = 'pages'::regclass AND NOT granted); \
+        PERFORM pg_sleep(0.005); END LOOP; END $$";
+
+    let db = CdcDatabase::new(&["CREATE TABLE pages (id int PRIMARY KEY, views int, body text)"]).await;
+    let mut source = start_with_keys(&db).await;
+    await_identities(&db, &mut source, "pages:f").await;
+    let version = db.query_string(VERSION).await;
+
+    let migration = db.new_session();
+    migration.run(&["BEGIN", "LOCK TABLE pages IN ACCESS SHARE MODE"]).await;
+    insert_document(&db, "pages", 50_000).await;
+
+    let drop_key = "ALTER TABLE pages REPLICA IDENTITY FULL, DROP CONSTRAINT pages_pkey";
+    let statements = format!("{AWAIT_CONNECTOR}; {drop_key}; COMMIT; CREATE TABLE later (n int)");
+    let migrate = async { migration.run(&[&statements]).await };
+    tokio::join!(migrate, await_identities(&db, &mut source, "later:f pages:f"));
+
+    assert_eq!(db.query_string(VERSION).await, version, "the table was without a replica identity for a while");
+    db.tear_down(source).await;
+}
+
 #[cfg(feature = "slow-tests")]
 mod slow {
     use super::*;

@@ -8,8 +8,8 @@ use connect_api::tables::{TableReporter, TableState, TableStatus};
 use connect_sql::{Dialect, ErrorReason, Product};
 use tokio::time::Instant;
 
-use super::originals;
 use super::plan::IdentityChange;
+use super::{Identity, originals};
 use crate::connector::incremental::qualified;
 use crate::connector::publication::Publication;
 use crate::connector::session::SqlSession;
@@ -26,6 +26,9 @@ const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
 
 /// A locked table affects the health from this attempt on.
 const REPORTED_ATTEMPT: u32 = 3;
+
+/// The condition that the table `c` has a primary key. Dropping one does not change the table's version.
+const HAS_PRIMARY_KEY: &str = "EXISTS (SELECT FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid AND i.indisprimary)";
 
 /// Applies identity changes, with a backoff for each table.
 #[derive(Default)]
@@ -123,10 +126,13 @@ pub(super) async fn alter(
     let name = qualified(&change.table.name);
     let statement = change.statement();
 
+    let needs_primary_key = change.identity == Identity::Default && change.table.has_primary_key();
+    let key_condition = if needs_primary_key { HAS_PRIMARY_KEY } else { "true" };
+
     let guard = format!(
         "BEGIN IF NOT EXISTS (SELECT FROM pg_catalog.pg_class c WHERE c.oid = {} AND c.oid = {}::regclass \
-         AND c.xmin::text::int8 = {}) THEN RAISE lock_not_available USING MESSAGE = 'the table was just altered'; \
-         END IF; END",
+         AND c.xmin::text::int8 = {} AND {key_condition}) \
+         THEN RAISE lock_not_available USING MESSAGE = 'the table was just altered'; END IF; END",
         change.table.oid,
         dialect.text_literal(&name),
         change.table.version,

@@ -75,7 +75,7 @@ impl SelectedTable {
         self.is_partitioned && self.is_withheld
     }
 
-    fn has_primary_key(&self) -> bool {
+    pub fn has_primary_key(&self) -> bool {
         self.key_identity == Some(Identity::Default)
     }
 
