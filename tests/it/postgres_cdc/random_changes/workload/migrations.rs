@@ -100,7 +100,7 @@ impl Workload {
         }
     }
 
-    /// A key may be the replica identity, so the manual asks for `FULL` in the transaction that drops it.
+    /// A key may be the replica identity, so the manual asks for `FULL` in the migration that drops it.
     fn drop_key(&self) -> String {
         let seed = self.seed;
         let drop = format!("ALTER TABLE @ DROP CONSTRAINT k{seed}");
@@ -115,7 +115,7 @@ impl Workload {
         tables.push("@".to_owned());
 
         let set_full: Vec<String> = tables.iter().map(|it| format!("ALTER TABLE {it} REPLICA IDENTITY FULL")).collect();
-        format!("DO $$ BEGIN {drop}; {}; END $$", set_full.join("; "))
+        format!("{drop}; {}", set_full.join("; "))
     }
 
     fn add_partition(&mut self, number: u32) -> String {
