@@ -22,6 +22,13 @@ use crate::support::round_trips::RoundTripProxy;
 
 const SETTINGS: [(&str, &str); 3] = [("name", "copy"), ("insert.mode", "replicate"), ("positions.enable", "true")];
 
+async fn repairing_replica(product: Product) -> Replica {
+    let mut replica = Replica::with(product, SETTINGS).await;
+
+    replica.config.insert("repair.automatic".to_owned(), "true".to_owned());
+    replica
+}
+
 /// The topics of a source that provides positions.
 struct Topics {
     records: BTreeMap<TopicPartition, Vec<SinkRecord>>,

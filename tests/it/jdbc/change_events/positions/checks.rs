@@ -4,13 +4,6 @@ use connect_api::tables::WANTED_COPY_PREFIX;
 
 use super::*;
 
-async fn repairing_replica(product: Product) -> Replica {
-    let mut replica = Replica::with(product, SETTINGS).await;
-
-    replica.config.insert("repair.automatic".to_owned(), "true".to_owned());
-    replica
-}
-
 /// A large value takes another path to MariaDB.
 async fn check_missing_row(product: Product, note: &str) {
     let row = |op, n| event_of("t", op, &[], &[int("n", n), text("note", note)]);
