@@ -214,11 +214,11 @@ impl Admission {
         let limits = [
             Some(needed_at),
             retry_at,
-            Some(self.admitted_at?).filter(|_| rules.horizon_needs_admission()),
-            Some(promises.outdated_expiry()).filter(|_| rules.horizon_waits_for_promises()),
+            rules.horizon_needs_admission().then_some(self.admitted_at?),
+            rules.horizon_waits_for_promises().then_some(promises.outdated_expiry()),
             notices.expiry_below(horizon.position).filter(|_| rules.horizon_waits_for_notices()),
             // A worker that starts alone relies on the record for the ordinary leases too.
-            Some(self.departure_at.plus(fence_wait_ms)).filter(|_| has_departures),
+            has_departures.then_some(self.departure_at.plus(fence_wait_ms)),
         ];
         let ready_at = limits.into_iter().flatten().max()?;
 

@@ -38,7 +38,7 @@ impl OwnLease {
     /// another change is still in flight.
     pub(super) fn next_advertised(&mut self, wanted_ms: u64) -> u64 {
         let advertised = self.pending.unwrap_or(wanted_ms);
-        self.pending = Some(advertised).filter(|_| self.confirmed != Some(advertised));
+        self.pending = (self.confirmed != Some(advertised)).then_some(advertised);
         advertised
     }
 

@@ -31,8 +31,8 @@ const CONTENT_TYPES: [(&str, &str); 5] = [
     ("txt", "text/plain; charset=utf-8"),
 ];
 
-const NOT_BUILT: &str = "this binary was built without the web UI. Install Node.js 18 or later and npm, and build \
-                         again with the Cargo feature `ui` and CONNECT_NODE_UI_REQUIRED=true";
+const NOT_BUILT: &str = "this binary was built without the web UI. Install Node.js and npm, and build again \
+                         with the Cargo feature `ui` and CONNECT_NODE_UI_REQUIRED=true";
 
 /// The web UI of one listener. The default is disabled.
 #[derive(Debug, Clone, Default)]

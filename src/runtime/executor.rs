@@ -117,7 +117,7 @@ impl PollSlots {
     fn try_enter(&self) -> Option<PollMode> {
         let slots = self.base_slots + self.hung.load(Ordering::Acquire);
         let one_more = |polling| (polling < slots).then_some(polling + 1);
-        let before = self.polling.fetch_update(Ordering::AcqRel, Ordering::Acquire, one_more).ok()?;
+        let before = self.polling.try_update(Ordering::AcqRel, Ordering::Acquire, one_more).ok()?;
         Some(if before < self.base_slots { PollMode::Direct } else { PollMode::BlockInPlace })
     }
 

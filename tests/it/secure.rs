@@ -114,7 +114,7 @@ fn make_jks(path: impl Fn(&str) -> String) {
     for arguments in [import_ca.to_vec(), [&import_client[..], &passwords].concat()] {
         let output =
             std::process::Command::new("keytool").args(JDK_TOOL_OPTIONS).args(arguments).arg("-noprompt").output();
-        let output = output.expect("cannot run keytool; on Debian: apt install openjdk-17-jdk-headless");
+        let output = output.expect("cannot run keytool; install a JDK");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
     }
 }

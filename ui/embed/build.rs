@@ -96,7 +96,7 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
 fn run(command: &mut Command) -> Result<()> {
     let program = command.get_program().display().to_string();
     let output = command.stdin(Stdio::null()).output().map_err(|error| {
-        format!("cannot run {program}: {error}; install Node.js 18 or later and npm (apt-get install nodejs npm)")
+        format!("cannot run {program}: {error}; install Node.js and npm (apt-get install nodejs npm)")
     })?;
     if output.status.success() {
         return Ok(());

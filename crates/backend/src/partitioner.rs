@@ -10,13 +10,12 @@ const MULTIPLIER: u32 = 0x5bd1_e995;
 pub fn murmur2(key: &[u8]) -> i32 {
     // Java uses an `int` length. Keys cannot be longer, because protocol lengths are 32-bit too.
     let mut hash = SEED ^ key.len() as u32;
-    let mut words = key.chunks_exact(4);
-    for word in &mut words {
-        let mut word = u32::from_le_bytes([word[0], word[1], word[2], word[3]]).wrapping_mul(MULTIPLIER);
+    let (words, rest) = key.as_chunks();
+    for word in words {
+        let mut word = u32::from_le_bytes(*word).wrapping_mul(MULTIPLIER);
         word ^= word >> 24;
         hash = hash.wrapping_mul(MULTIPLIER) ^ word.wrapping_mul(MULTIPLIER);
     }
-    let rest = words.remainder();
     if !rest.is_empty() {
         for (index, byte) in rest.iter().enumerate() {
             hash ^= u32::from(*byte) << (8 * index);

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned, civil};
+use jiff::{Timestamp, ZonedDateTime, civil};
 
 const UNITS: [(&str, u64); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1)];
 
@@ -70,11 +70,11 @@ pub fn age(ms: i64) -> String {
 
 /// Formats a timestamp in local time, as in `today 14:02` or `2026-03-01 09:30`.
 pub fn when(ms: i64) -> String {
-    when_at(ms, &Zoned::now())
+    when_at(ms, &ZonedDateTime::now())
 }
 
-fn when_at(ms: i64, now: &Zoned) -> String {
-    let Ok(time) = Timestamp::from_millisecond(ms).map(|it| it.to_zoned(now.time_zone().clone())) else {
+fn when_at(ms: i64, now: &ZonedDateTime) -> String {
+    let Ok(time) = Timestamp::from_millisecond(ms).map(|it| it.to_zoned_datetime(now.time_zone().clone())) else {
         return ms.to_string();
     };
     let pattern = match time.date() {
@@ -87,10 +87,10 @@ fn when_at(ms: i64, now: &Zoned) -> String {
 
 /// Formats a timestamp in local time with seconds, and with the date unless that is today.
 pub fn clock(ms: i64) -> String {
-    let Ok(time) = Timestamp::from_millisecond(ms).map(|it| it.to_zoned(TimeZone::system())) else {
+    let Ok(time) = Timestamp::from_millisecond(ms).map(|it| it.to_zoned_datetime(TimeZone::system())) else {
         return ms.to_string();
     };
-    time.strftime(if time.date() == Zoned::now().date() { "%H:%M:%S" } else { "%Y-%m-%d %H:%M:%S" }).to_string()
+    time.strftime(if time.date() == ZonedDateTime::now().date() { "%H:%M:%S" } else { "%Y-%m-%d %H:%M:%S" }).to_string()
 }
 
 /// Parses a duration such as `500ms`, `60s`, `5m`, `2h` or `7d`. A bare number means seconds.
@@ -104,11 +104,11 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
 
 /// Parses a time in the past: an age such as `10m`, the latest `14:02`, a local date or date and time, or RFC 3339.
 pub fn parse_time(text: &str) -> Result<i64, String> {
-    parse_time_at(text, &Zoned::now())
+    parse_time_at(text, &ZonedDateTime::now())
         .ok_or_else(|| "expected a time such as 10m (ago), 14:02, 2026-03-01 or 2026-03-01T14:02:00Z".into())
 }
 
-fn parse_time_at(text: &str, now: &Zoned) -> Option<i64> {
+fn parse_time_at(text: &str, now: &ZonedDateTime) -> Option<i64> {
     // A bare number could be an age, an hour or a timestamp.
     if text.bytes().all(|it| it.is_ascii_digit()) {
         return None;
@@ -126,7 +126,7 @@ fn parse_time_at(text: &str, now: &Zoned) -> Option<i64> {
             (if time <= now.time() { now.date() } else { now.date().yesterday().ok()? }).to_datetime(time)
         }
     };
-    Some(local.to_zoned(now.time_zone().clone()).ok()?.timestamp().as_millisecond())
+    Some(local.to_zoned_datetime(now.time_zone().clone()).ok()?.timestamp().as_millisecond())
 }
 
 #[cfg(test)]
@@ -145,7 +145,7 @@ mod tests {
     fn parses_durations_and_local_times() {
         assert_eq!(["60", "60s", "1m"].map(|text| parse_duration(text).unwrap().as_secs()), [60; 3]);
         assert!(["", "s", "-1s", "1y", "99999999999999d"].iter().all(|text| parse_duration(text).is_err()));
-        let now: Zoned = "2026-03-02T12:00+01:00[+01:00]".parse().unwrap();
+        let now: ZonedDateTime = "2026-03-02T12:00+01:00[+01:00]".parse().unwrap();
         for (text, expected) in [
             ("10m", "today 11:50"),
             ("09:30", "today 09:30"),

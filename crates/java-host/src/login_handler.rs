@@ -166,7 +166,7 @@ fn find_result(output: impl Read) -> Result<Vec<u8>, Vec<u8>> {
     for line in BufReader::new(output.take(OUTPUT_MAX_BYTES)).split(b'\n').map_while(Result::ok) {
         match line.strip_prefix(RESULT_PREFIX) {
             Some(result) => return Ok(result.to_vec()),
-            None => others.extend(line.into_iter().chain([b'\n'])),
+            None => others.extend(line.into_iter().chain(*b"\n")),
         }
     }
     Err(others)

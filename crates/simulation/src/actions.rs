@@ -151,8 +151,8 @@ impl World {
             // joins, which has no incarnation yet, says that it is not settled.
             settled: incarnation.is_some(),
             lease_ms: None,
-            extension_ms: Some(self.profile.extension_ms).filter(|_| !process.version.is_old()),
-            isolation_ms: Some(self.profile.isolation_ms).filter(|_| process.version == Version::Current),
+            extension_ms: (!process.version.is_old()).then_some(self.profile.extension_ms),
+            isolation_ms: (process.version == Version::Current).then_some(self.profile.isolation_ms),
             address: process.address,
             confirms: None,
             traits: process.traits,
@@ -163,7 +163,7 @@ impl World {
         let worker = self.processes[pid.index].worker;
         let version = self.processes[pid.index].version;
         let record = |nonce, incarnation, lease_ms| MemberRecord {
-            lease_ms: Some(lease_ms).filter(|_| version.advertises_leases()),
+            lease_ms: version.advertises_leases().then_some(lease_ms),
             ..self.member_record(pid, nonce, incarnation)
         };
         let with_value = |record| ConfigRecord::Worker(worker, Some(record));

@@ -32,7 +32,7 @@ impl World {
             state: MemberState::Joined,
             settled: true,
             lease_ms: None,
-            extension_ms: Some(extension_ms).filter(|_| !self.profile.has_old_versions()),
+            extension_ms: (!self.profile.has_old_versions()).then_some(extension_ms),
             isolation_ms: None,
             address: 0,
             confirms: None,

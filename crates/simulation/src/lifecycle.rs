@@ -40,7 +40,7 @@ impl World {
                 self.profile.extension_ms
             },
             session_ms: if self.switches.session_timeout() { self.profile.session_ms } else { 0 },
-            address: Some(address.to_string().into()).filter(|_| !is_old_version),
+            address: (!is_old_version).then_some(address.to_string().into()),
             return_delay_ms: self.profile.return_delay / MS,
             members_max: usize::MAX,
             nonce_seed,

@@ -55,7 +55,7 @@ impl Deployment {
 
     /// Returns the traits that the worker's next process publishes.
     pub(super) fn traits_of(&self, worker: usize) -> Option<Traits> {
-        Some(self.traits[worker]).filter(|_| self.has_profiles && !self.versions[worker].is_old())
+        (self.has_profiles && !self.versions[worker].is_old()).then_some(self.traits[worker])
     }
 }
 

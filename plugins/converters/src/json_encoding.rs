@@ -33,13 +33,11 @@ fn transcode(bytes: &Bytes) -> Result<Bytes> {
 }
 
 fn decode_utf32(bytes: &[u8], to_code_unit: fn([u8; 4]) -> u32) -> Result<Bytes> {
-    let units = bytes.chunks_exact(4);
-    if !units.remainder().is_empty() {
+    let (units, rest) = bytes.as_chunks();
+    if !rest.is_empty() {
         return Err(unknown_encoding_error());
     }
-    let chars = units.map(|four| {
-        char::from_u32(to_code_unit([four[0], four[1], four[2], four[3]])).ok_or_else(unknown_encoding_error)
-    });
+    let chars = units.iter().map(|four| char::from_u32(to_code_unit(*four)).ok_or_else(unknown_encoding_error));
     Ok(chars.collect::<Result<String>>()?.into())
 }
 

@@ -175,9 +175,9 @@ fn decode_utf8_lossy(bytes: &[u8]) -> ByteString {
 /// Decodes UTF-16. As in Java, one U+FFFD replaces each of these: a lone low surrogate; an unpaired high surrogate
 /// together with the following code unit; a truncated final code unit.
 pub(super) fn decode_utf16(bytes: &[u8], to_code_unit: fn([u8; 2]) -> u16) -> ByteString {
-    let pairs = bytes.chunks_exact(2);
-    let is_truncated = !pairs.remainder().is_empty();
-    let mut units = pairs.map(|pair| to_code_unit([pair[0], pair[1]]));
+    let (pairs, rest) = bytes.as_chunks();
+    let is_truncated = !rest.is_empty();
+    let mut units = pairs.iter().map(|pair| to_code_unit(*pair));
     let mut text = String::with_capacity(bytes.len());
     while let Some(first) = units.next() {
         // Only a high surrogate consumes the following unit, even if that unit is truncated.

@@ -141,7 +141,7 @@ impl Transfer {
             assert!(numbers.contains(&last), "line {last} is committed but not in the topic");
         }
         let topic_len = numbers.len();
-        self.clients = Some(clients).filter(|_| !self.is_embedded());
+        self.clients = (!self.is_embedded()).then_some(clients);
         ProgressSnapshot {
             source_committed: committed,
             topic_len,

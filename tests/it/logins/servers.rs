@@ -80,6 +80,6 @@ fn compile_handlers(class_path: &str, directory: &str) {
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/logins/Handlers.java");
     let quick_start = ["-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC", "-proc:none"];
     let output = Command::new("javac").args(quick_start).args(["-cp", class_path, "-d", directory, source]).output();
-    let output = output.expect("cannot run javac; on Debian: apt install openjdk-17-jdk-headless");
+    let output = output.expect("cannot run javac; install a JDK");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }

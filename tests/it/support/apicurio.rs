@@ -48,7 +48,7 @@ impl Apicurio {
         let output = File::create(&log).unwrap();
         let [port, management_port] = [free_port(), free_port()];
         let mut registry = Command::new("sh");
-        registry.args(["-c", KILL_ON_EXIT_SCRIPT, "watchdog"]).arg(install_dir.join("java")).args(JVM_OPTIONS);
+        registry.args(["-c", KILL_ON_EXIT_SCRIPT, "watchdog", "java"]).args(JVM_OPTIONS);
         registry.arg(format!("-Djava.io.tmpdir={}", directory.path().display()));
         // Bind the HTTP and management servers to loopback. By default they listen on all interfaces.
         for (name, port) in [("http", port), ("management", management_port)] {

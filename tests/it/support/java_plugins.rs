@@ -167,8 +167,7 @@ fn build_jar(
 }
 
 fn check_success(program: &str, output: std::io::Result<std::process::Output>) -> Result<(), String> {
-    let output = output
-        .map_err(|error| format!("cannot run {program}: {error}; on Debian: apt install openjdk-17-jdk-headless"))?;
+    let output = output.map_err(|error| format!("cannot run {program}: {error}; install a JDK"))?;
     let printed = || String::from_utf8_lossy(&[output.stdout.clone(), output.stderr.clone()].concat()).into_owned();
     if output.status.success() { Ok(()) } else { Err(format!("{program} failed ({}):\n{}", output.status, printed())) }
 }

@@ -40,7 +40,7 @@ impl InFlightBudget {
             Some(total_reserved + granted)
         };
         // The update cannot fail, although it may grant zero bytes.
-        _ = self.reserved_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, reserve);
+        _ = self.reserved_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, reserve);
         granted
     }
 

@@ -171,7 +171,7 @@ impl Numeric<'_> {
     fn unscaled(&self, scale: i32) -> BigInt {
         let count = (self.digits.len() / DIGIT_BYTES) as i32;
         let exponent = (self.weight - count + 1) * DECIMALS_PER_DIGIT + scale;
-        let digits = self.digits.chunks_exact(DIGIT_BYTES).map(|digit| u16::from_be_bytes([digit[0], digit[1]]));
+        let digits = self.digits.as_chunks::<DIGIT_BYTES>().0.iter().map(|digit| u16::from_be_bytes(*digit));
         let as_i128 = digits.clone().try_fold(0i128, |sum, digit| sum.checked_mul(10_000)?.checked_add(digit.into()));
         let power = 10i128.checked_pow(exponent.unsigned_abs());
         let as_i128 = match (as_i128, power) {

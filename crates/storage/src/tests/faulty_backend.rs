@@ -263,7 +263,7 @@ impl TransactionalWriter for FaultyWriter {
     async fn commit(&self, timeout: Duration) -> Result<()> {
         self.delay().await;
         if let Some(in_doubt) = &self.in_doubt
-            && in_doubt.remaining.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
+            && in_doubt.remaining.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
         {
             match in_doubt.outcome {
                 CommitOutcome::Lost => {}

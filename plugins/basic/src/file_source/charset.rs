@@ -142,7 +142,7 @@ impl Charset {
         match self {
             Charset::Utf16 { .. } => {
                 let even_len = bytes.len() & !1;
-                let last = bytes[..even_len].chunks_exact(2).next_back();
+                let last = bytes[..even_len].as_chunks::<2>().0.last();
                 even_len - if last.is_some_and(|unit| self.code_unit(unit) == u16::from(b'\r')) { 2 } else { 0 }
             }
             _ => bytes.len() - usize::from(bytes.last() == Some(&b'\r')),
@@ -153,7 +153,7 @@ impl Charset {
     pub fn end_of_last_line(self, bytes: &[u8]) -> Option<usize> {
         match self {
             Charset::Utf16 { .. } => {
-                let last = bytes.chunks_exact(2).rposition(|unit| self.is_line_end(unit))?;
+                let last = bytes.as_chunks::<2>().0.iter().rposition(|unit| self.is_line_end(unit))?;
                 Some(2 * last + 2)
             }
             _ => memrchr2(b'\n', b'\r', bytes).map(|last| last + 1),
@@ -164,8 +164,8 @@ impl Charset {
     pub fn first_line(self, bytes: &[u8]) -> Option<(usize, usize)> {
         match self {
             Charset::Utf16 { .. } => {
-                let length = 2 * bytes.chunks_exact(2).position(|unit| self.is_line_end(unit))?;
-                let mut units = bytes[length..].chunks_exact(2).map(|unit| self.code_unit(unit));
+                let length = 2 * bytes.as_chunks::<2>().0.iter().position(|unit| self.is_line_end(unit))?;
+                let mut units = bytes[length..].as_chunks::<2>().0.iter().map(|unit| self.code_unit(unit));
                 let crlf = units.next() == Some(u16::from(b'\r')) && units.next() == Some(u16::from(b'\n'));
                 Some((length, length + if crlf { 4 } else { 2 }))
             }
@@ -182,7 +182,7 @@ impl Charset {
         match self {
             Charset::Utf8 => String::from_utf8_lossy(bytes).into_owned(),
             Charset::Utf16 { .. } => {
-                let units = bytes.chunks_exact(2).map(|unit| self.code_unit(unit));
+                let units = bytes.as_chunks::<2>().0.iter().map(|unit| self.code_unit(unit));
                 char::decode_utf16(units).map(|char| char.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
             }
             Charset::CodePage(page) => page.decode(bytes),

@@ -137,8 +137,8 @@ impl Column {
             let levels;
             (levels, rest) = rest.split_at(end);
             if self.repeated {
-                definitions.extend(levels.chunks_exact(2).map(|pair| i16::from(pair[0])));
-                repetitions.extend(levels.chunks_exact(2).map(|pair| i16::from(pair[1])));
+                definitions.extend(levels.as_chunks::<2>().0.iter().map(|pair| i16::from(pair[0])));
+                repetitions.extend(levels.as_chunks::<2>().0.iter().map(|pair| i16::from(pair[1])));
             } else {
                 definitions.extend(levels.iter().map(|level| i16::from(*level)));
             }

@@ -140,6 +140,7 @@ impl SqlStore {
         Ok(())
     }
 
+    #[expect(clippy::result_large_err, reason = "it is returned once per batch")]
     async fn prepare<'a>(&mut self, work: &Work<'_>, batch: Batch<'a>, index: usize) -> Result<Prepared<'a>, Stop> {
         let existing: Vec<TableName> = work.existing.iter().map(table_name).collect();
         let tables = &mut self.writer.tables;
@@ -157,6 +158,7 @@ impl SqlStore {
         })
     }
 
+    #[expect(clippy::result_large_err, reason = "it is returned once per batch")]
     async fn try_commit(&mut self, works: &[Work<'_>], rows: &[BatchRows]) -> Result<(), Stop> {
         self.load_tables(works, rows).await?;
 

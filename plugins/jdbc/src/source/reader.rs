@@ -217,7 +217,7 @@ impl TableReader {
                     let tracking_columns = rules.for_table(&table);
                     let problem = match &tracking_columns {
                         Ok(columns) => rules.check_nulls(&table, columns).err(),
-                        Err(reason) => Some(reason.clone()).filter(|_| context.settings.selection.is_explicit()),
+                        Err(reason) => context.settings.selection.is_explicit().then_some(reason.clone()),
                     };
                     if let Some(problem) = problem {
                         return Err(SqlError::settings(problem).with_context(&self.input));

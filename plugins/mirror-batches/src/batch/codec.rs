@@ -56,6 +56,8 @@ impl Codec {
             Codec::Lz4 => {
                 let mut encoder = FrameEncoder::with_frame_info(FrameInfo::new().block_size(BlockSize::Max64KB), out);
                 encoder.write_all(data)?;
+                // Without a flush, the header of a single block would include its size, unlike that of Kafka's clients.
+                encoder.flush()?;
                 encoder.finish()?;
             }
             Codec::Zstd => out.extend(zstd::bulk::compress(data, zstd::DEFAULT_COMPRESSION_LEVEL)?),

@@ -309,7 +309,7 @@ impl Outbox {
         self.next_sequence = 0;
         if let Some(Producer { id, epoch }) = self.producer {
             self.producer = epoch.checked_add(1).map(|epoch| Producer { id, epoch });
-            self.spent_producer_id = Some(id).filter(|_| self.producer.is_none());
+            self.spent_producer_id = self.producer.is_none().then_some(id);
         }
     }
 

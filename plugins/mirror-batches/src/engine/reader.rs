@@ -368,7 +368,7 @@ impl Reader {
             let cause = format!("the broker responds with {error}");
 
             self.sessions.insert(link, session);
-            return self.on_failed_fetch(link, Some(&*cause).filter(|_| !is_evicted), now);
+            return self.on_failed_fetch(link, (!is_evicted).then_some(&*cause), now);
         }
 
         session.on_response(response.session_id);

@@ -321,7 +321,7 @@ impl Writer {
         match self.cluster.on_reply(link, reply, now) {
             None => {}
             Some(Outcome::Lost(cause)) if link == CONTROL_LINK => {
-                self.producer_cause = Some(cause).filter(|_| self.producer.is_none());
+                self.producer_cause = self.producer.is_none().then_some(cause);
             }
             Some(Outcome::Lost(cause)) => {
                 for index in self.requests.remove(&link).into_iter().flatten().flatten() {

@@ -483,7 +483,7 @@ impl Locator {
 
 /// Identifies a window by its source offsets. The tail stays the same window while it grows.
 fn window_key(window: Window) -> (i64, Option<i64>) {
-    (window.lower.upstream, Some(window.upper.upstream).filter(|_| !window.is_tail))
+    (window.lower.upstream, (!window.is_tail).then_some(window.upper.upstream))
 }
 
 /// Translates an offset to the start of its window.

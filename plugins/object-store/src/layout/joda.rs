@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 
 const MONTHS: [&str; 12] = [
     "January",
@@ -71,7 +71,7 @@ impl DatePattern {
         self.0.iter().any(|token| matches!(token, Token::Field('G' | 'E' | 'a', _) | Token::Field('M', 3..)))
     }
 
-    pub fn format(&self, time: &Zoned, out: &mut String) {
+    pub fn format(&self, time: &ZonedDateTime, out: &mut String) {
         for token in &self.0 {
             match *token {
                 Token::Literal(c) => out.push(c),
@@ -81,7 +81,7 @@ impl DatePattern {
     }
 }
 
-fn push_field(letter: char, width: usize, time: &Zoned, out: &mut String) {
+fn push_field(letter: char, width: usize, time: &ZonedDateTime, out: &mut String) {
     let word = |name: &'static str| if width < 4 { &name[..3] } else { name };
     let year_of_era = if time.year() > 0 { time.year() } else { 1 - time.year() };
     let number: i16 = match letter {
@@ -115,7 +115,7 @@ fn push_field(letter: char, width: usize, time: &Zoned, out: &mut String) {
     let _ = write!(out, "{}{:0width$}", if number < 0 { "-" } else { "" }, number.abs());
 }
 
-fn push_zone(width: usize, time: &Zoned, out: &mut String) {
+fn push_zone(width: usize, time: &ZonedDateTime, out: &mut String) {
     if let (3.., Some(name)) = (width, time.time_zone().iana_name()) {
         return out.push_str(name);
     }

@@ -213,7 +213,7 @@ fn only_time_partitioners_rotate_by_record_time() {
 
 #[test]
 fn joda_patterns() {
-    let time: jiff::Zoned = "2024-12-30T00:05:09.25+01:00[Europe/Paris]".parse().unwrap();
+    let time: jiff::ZonedDateTime = "2024-12-30T00:05:09.25+01:00[Europe/Paris]".parse().unwrap();
     for (pattern, expected) in [
         ("YYYY yyyy xxxx-ww-e YY C", "2024 2024 2025-01-1 24 20"),
         ("M MM MMM MMMM d D E EEEE", "12 12 Dec December 30 365 Mon Monday"),

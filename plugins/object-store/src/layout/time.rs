@@ -101,7 +101,10 @@ impl TimeBuckets {
         let start = local - local.rem_euclid(self.duration_ms);
         let (cached_start, name) = &mut *self.latest.lock();
         if *cached_start != Some(start) {
-            let time = self.zone.to_zoned(Offset::UTC.to_datetime(to_timestamp(start)?)).map_err(|_| out_of_range())?;
+            let time = self
+                .zone
+                .to_zoned_datetime(Offset::UTC.to_datetime(to_timestamp(start)?))
+                .map_err(|_| out_of_range())?;
             name.clear();
             self.pattern.format(&time, name);
             *cached_start = Some(start);

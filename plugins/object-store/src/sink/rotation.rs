@@ -28,7 +28,7 @@ pub(super) fn deadline(rotation: &Rotation, now: i64) -> Option<i64> {
 
 /// Returns the next multiple of `period` after midnight. Unless the period exceeds a day, each midnight counts as one.
 fn next_scheduled(period: Duration, zone: &TimeZone, now: i64) -> Result<i64, jiff::Error> {
-    let today = Timestamp::from_millisecond(now)?.to_zoned(zone.clone()).start_of_day()?;
+    let today = Timestamp::from_millisecond(now)?.to_zoned_datetime(zone.clone()).start_of_day()?;
     let (midnight, step) = (today.timestamp().as_millisecond(), millis(period).max(1));
     let next = now.saturating_add(step - (now - midnight) % step);
     if period > DAY {

@@ -187,7 +187,7 @@ impl FieldEncoder {
 /// Rejects values for two members of one oneof, because readers keep only the last.
 fn check_oneofs(fields: &[FieldEncoder], values: &[Value]) -> Result<()> {
     let non_null_members =
-        fields.iter().filter_map(|field| Some((field.oneof?, &field.name)).filter(|_| field.value(values).is_some()));
+        fields.iter().filter_map(|field| field.value(values).is_some().then_some((field.oneof?, &field.name)));
     let mut non_null_members: Vec<(usize, &ByteString)> = non_null_members.collect();
     non_null_members.sort_unstable();
     match non_null_members.windows(2).find(|pair| pair[0].0 == pair[1].0) {

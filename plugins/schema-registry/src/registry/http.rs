@@ -108,8 +108,8 @@ impl HttpClient {
     pub fn new(settings: HttpSettings) -> Result<HttpClient> {
         let HttpSettings { endpoints, first, tls, login, headers, connect_timeout, read_timeout, retries, proxy } =
             settings;
-        let proxy = proxy.map(|(host, port)| Proxy::builder(ProxyProtocol::Http).host(&host).port(port).build());
         let proxy = proxy
+            .map(|(host, port)| Proxy::builder(ProxyProtocol::Http).host(&host).port(port).force_tunnel(true).build())
             .transpose()
             .map_err(|_| ConnectError::config("proxy.host is not a valid host name").with_setting("proxy.host"))?;
         let config = Agent::config_builder()

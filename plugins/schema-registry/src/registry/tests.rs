@@ -67,6 +67,18 @@ fn schemas_are_registered_and_found_again() {
 }
 
 #[test]
+fn plain_http_is_tunnelled_through_the_proxy() {
+    let proxy = FakeRegistry::start();
+    let port = proxy.port().to_string();
+    let url = closed_port_url();
+    let mut registry = registry_at(&url, &[("proxy.host", "127.0.0.1"), ("proxy.port", &port)]).unwrap();
+
+    registry.schema_for_reading(Id(1)).unwrap_err();
+
+    assert_eq!(proxy.requests()[0], url.replace("http://", "CONNECT "));
+}
+
+#[test]
 fn tokens_come_from_the_configured_source() {
     let fake = FakeRegistry::start();
     fake.require_authorization("Bearer abc");

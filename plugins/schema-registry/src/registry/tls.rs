@@ -100,7 +100,7 @@ impl<In: Transport> Connector<In> for TlsConnector {
         // An IPv6 address is enclosed in brackets.
         let host = details.uri.host().unwrap_or_default().trim_matches(['[', ']']);
         let transport: Box<dyn Transport> = Box::new(transport);
-        let mut transport = TransportAdapter::new(transport);
+        let mut transport = TransportAdapter::new(transport, details.current_time.clone());
         transport.set_timeout(details.timeout);
         let configured = self.connector.configure().map_err(other_error)?.verify_hostname(self.checks_host);
         let stream = configured.connect(host, transport).map_err(|error| match error {

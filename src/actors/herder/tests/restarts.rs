@@ -19,7 +19,7 @@ fn status_from_old_run_does_not_complete_restart() {
         let before = start_number().await;
         // The old run keeps reporting stalls and RUNNING, even after it has been instructed to stop.
         let keep_reporting = async {
-            for detail in 0.. {
+            for detail in 0..u64::MAX {
                 let stall = Stall {
                     cause: StallCause::Acks,
                     since: Instant::now(),

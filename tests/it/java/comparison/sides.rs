@@ -213,6 +213,7 @@ impl JavaSide {
 }
 
 /// Appends an outcome for each record before the first rejection.
+#[expect(clippy::result_large_err, reason = "it is the error of the chain under test")]
 async fn run_until_rejection(
     chain: &mut JavaChain,
     is_sink: bool,

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::{Arc, mpsc};
 
 use parking_lot::Mutex;
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 use tokio::sync::Notify;
 
 use super::super::disk::Disk;
@@ -198,15 +198,15 @@ impl SimulatedDisk {
 }
 
 impl StorageBackend for SimulatedDisk {
-    fn len(&self) -> io::Result<u64> {
-        self.file_bytes()
+    fn len(&self) -> Result<u64, BackendError> {
+        Ok(self.file_bytes()?)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let mut state = self.0.lock();
         if state.failing_reads > 0 {
             state.failing_reads -= 1;
-            return Err(io::Error::other("injected read error"));
+            return Err(io::Error::other("injected read error").into());
         }
         let from = offset as usize;
         let bytes = state.image.get(from..from + out.len());
@@ -214,16 +214,16 @@ impl StorageBackend for SimulatedDisk {
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.step(Step::Resize(len))
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        Ok(self.step(Step::Resize(len))?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.wait_if_held();
-        self.step(Step::Sync)
+        Ok(self.step(Step::Sync)?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.step(Step::Write { offset, data: data.to_vec() })
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.step(Step::Write { offset, data: data.to_vec() })?)
     }
 }

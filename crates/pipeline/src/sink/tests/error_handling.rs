@@ -561,7 +561,7 @@ async fn sink_with_flaky_converter(
     let remaining = Arc::new(AtomicUsize::new(failures));
     let failures = remaining.clone();
     let value =
-        move || match failures.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |remaining| remaining.checked_sub(1)) {
+        move || match failures.try_update(Ordering::SeqCst, Ordering::SeqCst, |remaining| remaining.checked_sub(1)) {
             Ok(_) => Err(ConnectError::retriable("the registry is down")),
             Err(_) => Ok(()),
         };

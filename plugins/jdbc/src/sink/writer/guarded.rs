@@ -18,6 +18,7 @@ pub(in crate::sink) struct Prepared<'a> {
 impl BatchWriter {
     /// Changes the tables as the rows need, and commits no row. An error comes with the index of a record if it only
     /// means that the earlier records have to be committed first.
+    #[expect(clippy::result_large_err, reason = "it is returned once per batch")]
     pub async fn prepare_guarded<'a>(
         &mut self,
         batch: Batch<'a>,

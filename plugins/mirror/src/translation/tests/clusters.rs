@@ -180,7 +180,7 @@ async fn syncs_of_a_wiped_target_are_not_used() {
     {
         let clusters = Clusters::new().await;
         clusters.copy(0..50).await;
-        clusters.sync(49, 49, Some(clusters.details(49).await).filter(|_| has_ids)).await;
+        clusters.sync(49, 49, has_ids.then_some(clusters.details(49).await)).await;
 
         clusters.recreate_remote_topic().await;
         clusters.target.write(&records("a.t", 1000..1000 + foreign)).await;
@@ -199,7 +199,7 @@ async fn syncs_of_a_recreated_source_topic_are_not_used() {
     for has_ids in [true, false] {
         let clusters = Clusters::new().await;
         clusters.copy(0..50).await;
-        clusters.sync(49, 49, Some(clusters.details(49).await).filter(|_| has_ids)).await;
+        clusters.sync(49, 49, has_ids.then_some(clusters.details(49).await)).await;
 
         clusters.source.backend.admin().delete_topic("t").await.unwrap();
         clusters.source.create("t", 1).await;
