@@ -2,6 +2,7 @@
 # Functions that install what the CI scripts and bin/quickstart need. Source this file from the repository root.
 
 export NEXTEST_VERSION=0.9.132 CARGO_DENY_VERSION=0.19.0
+JDK_VERSION=25 NODEJS_VERSION=26
 export MDBOOK_VERSION=0.5.2 LYCHEE_VERSION=0.23.0
 # The oldest and the newest version that connect-node supports.
 export OLDEST_POSTGRES=10 NEWEST_POSTGRES=18
@@ -38,7 +39,7 @@ install_packages() {
 install_build_prerequisites() {
     # For the C parts of rdkafka, and for downloads.
     install_packages gcc g++ libc6-dev make pkg-config libssl-dev ca-certificates curl
-    # For the web UI. Any installed version from 18 on will do.
+    # For the web UI. Debian's old version cannot run its tests, but bundles it, as in the build of the image.
     command -v npm >/dev/null || install_packages nodejs npm
     export CONNECT_NODE_UI_REQUIRED=true
 
@@ -56,7 +57,6 @@ install_test_prerequisites() {
     packages+=(krb5-admin-server krb5-kdc krb5-user libsasl2-modules-gssapi-mit slapd)
     # Any installed version of these will do.
     command -v chromium >/dev/null || packages+=(chromium fonts-liberation)
-    command -v javac >/dev/null || packages+=(openjdk-17-jdk-headless)
     command -v mvn >/dev/null || packages+=(maven)
     command -v shellcheck >/dev/null || packages+=(shellcheck)
     compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || packages+=(postgresql)
@@ -112,12 +112,34 @@ select_mysql() {
     export CONNECT_NODE_TEST_NEWEST_MYSQL=$TOOL_CACHE/mysql-$NEWEST_MYSQL/bin/mysqld
 }
 
-# Puts a newer Node.js on the PATH if the installed one is too old for oidc-provider and Azurite, as Debian's is.
-install_slow_test_prerequisites() {
-    local required=22
-    if (($(node --print 'parseInt(process.versions.node)') < required)); then
-        install_conda_packages "nodejs-$required" "nodejs=$required"
-    fi
+# Puts these programs of the conda-forge package $1 on the PATH, without those of its dependencies, such as kinit.
+install_conda_programs() {
+    local name=${1/=/-} program
+    (install_conda_packages "$name" "$1")
+
+    mkdir -p "$TOOL_CACHE/$name/programs"
+    for program in "${@:2}"; do
+        ln -sf "../bin/$program" "$TOOL_CACHE/$name/programs/"
+    done
+    PATH=$TOOL_CACHE/$name/programs:$PATH
+}
+
+# Succeeds if the command $2 prints a version from $1 on.
+has_version() {
+    local installed
+    installed=$("${@:2}" 2>/dev/null | grep -oE '[0-9]+(\.[0-9]+)*' | sed -n 1p) || return
+
+    printf '%s\n' "$1" "$installed" | sort --version-sort --check=quiet
+}
+
+# Takes Python, the JDK and Node.js from conda-forge if the installed ones are too old for the tests, as Debian's are.
+select_test_languages() {
+    local python
+    python=$(<.python-version)
+
+    has_version "$python" python3 --version || install_conda_programs "python=$python" python3
+    has_version "$JDK_VERSION" javac --version || install_conda_programs "openjdk=$JDK_VERSION" jar java javac keytool
+    has_version "$NODEJS_VERSION" node --version || install_conda_programs "nodejs=$NODEJS_VERSION" node npm
 }
 
 # Puts a Cargo subcommand on the PATH. Building one takes minutes, so the conda-forge binary is preferred.

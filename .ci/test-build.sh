@@ -22,6 +22,7 @@ export CFLAGS="-O0 -g0 -w -DLZ4_FORCE_INLINE=static" CXXFLAGS="-O0 -g0 -w"
 export CARGO_PROFILE_DEV_DEBUG=${CARGO_PROFILE_DEV_DEBUG:-0}
 
 install_test_build_prerequisites() {
+    select_test_languages
     install_build_prerequisites
     install_packages libsasl2-dev
     install_cargo_tool cargo-nextest "$NEXTEST_VERSION"

@@ -4,7 +4,7 @@
 # shellcheck source=.ci/setup.sh
 source .ci/setup.sh
 
-readonly CONFLUENT_KAFKA_VERSION=2.12.2
+readonly CONFLUENT_KAFKA_VERSION=2.16.2
 readonly KAFKA_CLIENT_VENV=$TOOL_CACHE/confluent-kafka-$CONFLUENT_KAFKA_VERSION
 
 # Downloads Kafka's JARs, and makes a release build unless the arguments have --node or --help.

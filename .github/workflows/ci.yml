@@ -35,4 +35,8 @@ jobs:
             ~/.m2/repository
           key: tools-${{ hashFiles('.ci/*', 'tests/*/pom.xml', 'Cargo.*', '.cargo/*', 'rust-toolchain.toml') }}
           restore-keys: tools-
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+          micromamba-binary-path: /usr/local/bin/micromamba
       - run: .ci/run

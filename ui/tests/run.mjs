@@ -28,8 +28,7 @@ function findTests(directory) {
 }
 
 /**
- * Makes each file a suite, so that its hooks apply only to its own tests. The outer suite is for Node 18, which
- * runs a top-level `after` only once no child process is left.
+ * Makes each file a suite, so that its hooks apply only to its own tests. The outer suite stops the shared servers.
  */
 function testEntry(files) {
   const suites = files.map((file) => `describe(${JSON.stringify(file)}, () => { require('./${file}'); });`);

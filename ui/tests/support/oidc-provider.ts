@@ -69,7 +69,7 @@ export class OidcProvider {
 
   /** Registers the UI as a public client. */
   async register(redirectUri: string): Promise<void> {
-    // Only the tests that use the package depend on the version of Node.js that it needs.
+    // A static import would slow down the tests that do not use the package.
     const { Provider } = await import('oidc-provider');
     const provider = new Provider(this.url, configuration(redirectUri));
     provider.on('grant.success', (context) => this.grants.push(context.oidc.params?.grant_type));
