@@ -114,7 +114,7 @@ fn created_response(call: &ApiCall, info: &ConnectorInfo) -> Response {
     let base_url = target::base_url(&call.headers, call.state.tls.is_some());
     let base_url = base_url.unwrap_or_else(|| call.state.advertised_url.clone());
     let location = format!("{base_url}/connectors/{}", target::encode_segment(&info.name));
-    match HeaderValue::try_from(location) {
+    match HeaderValue::from_bytes(location.as_bytes()) {
         Ok(location) => {
             response.headers_mut().insert(header::LOCATION, location);
         }

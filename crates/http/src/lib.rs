@@ -130,7 +130,8 @@ impl Request {
         for (name, value) in &self.headers {
             let invalid = |problem: &str| Error::Invalid(format!("the {name} header for {shown} {problem}"));
             let name = HeaderName::try_from(name).map_err(|_| invalid("has an invalid name"))?;
-            let mut value = HeaderValue::from_str(value).map_err(|_| invalid("contains a control character"))?;
+            let mut value =
+                HeaderValue::from_bytes(value.as_bytes()).map_err(|_| invalid("contains a control character"))?;
 
             value.set_sensitive(true);
             headers.append(name, value);

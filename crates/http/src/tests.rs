@@ -186,3 +186,10 @@ fn http_request_still_uses_the_proxy() {
     client.send(Request::get("http://service.invalid/a")).unwrap();
     assert!(server.join().unwrap().starts_with("GET http://service.invalid/a "));
 }
+
+#[test]
+fn header_values_may_be_utf8() {
+    let request = Request::get("http://127.0.0.1/").header("X-Team", "Zürich");
+
+    assert_eq!(request.header_map("the server").unwrap()["X-Team"].as_bytes(), "Zürich".as_bytes());
+}

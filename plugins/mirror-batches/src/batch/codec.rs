@@ -56,7 +56,7 @@ impl Codec {
             Codec::Lz4 => {
                 let mut encoder = FrameEncoder::with_frame_info(FrameInfo::new().block_size(BlockSize::Max64KB), out);
                 encoder.write_all(data)?;
-                // Without a flush, the header of a single block would include its size, unlike that of Kafka's clients.
+                // Without a flush, a frame with a single block would state its size. Kafka's clients omit it.
                 encoder.flush()?;
                 encoder.finish()?;
             }

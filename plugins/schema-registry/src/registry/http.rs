@@ -109,7 +109,7 @@ impl HttpClient {
         let HttpSettings { endpoints, first, tls, login, headers, connect_timeout, read_timeout, retries, proxy } =
             settings;
         let proxy = proxy
-            .map(|(host, port)| Proxy::builder(ProxyProtocol::Http).host(&host).port(port).force_tunnel(true).build())
+            .map(|(host, port)| tunnelling_proxy(&host, port))
             .transpose()
             .map_err(|_| ConnectError::config("proxy.host is not a valid host name").with_setting("proxy.host"))?;
         let config = Agent::config_builder()
@@ -253,8 +253,10 @@ impl HttpClient {
             .filter(|(name, _)| !is_overridden(name));
         let custom_headers = self.headers.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         let request = Request::builder().uri(format!("{}{path}", endpoint.url));
-        let request =
-            default_headers.chain(custom_headers).fold(request, |request, (name, value)| request.header(name, value));
+        // As a string, a value would be limited to ASCII.
+        let request = default_headers
+            .chain(custom_headers)
+            .fold(request, |request, (name, value)| request.header(name, value.as_bytes()));
         let response = match body {
             None => self.run(request.body(())?)?,
             Some(body) => self.run(request.method("POST").body(body)?)?,
@@ -270,6 +272,15 @@ impl HttpClient {
             timeout => self.agent.run(self.agent.configure_request(request).timeout_global(timeout).build()),
         }
     }
+}
+
+/// The host may start with `USER:PASSWORD@`.
+fn tunnelling_proxy(host: &str, port: u16) -> std::result::Result<Proxy, ureq::Error> {
+    let builder = Proxy::builder(ProxyProtocol::Http).port(port).force_tunnel(true);
+    let Some((login, host)) = host.rsplit_once('@') else { return builder.host(host).build() };
+    let (user, password) = login.split_once(':').unwrap_or((login, ""));
+
+    builder.host(host).username(user).password(password).build()
 }
 
 /// Returns whether a request that got this status may succeed if it is retried.
@@ -315,6 +326,14 @@ mod tests {
         {
             assert_eq!(retries.backoff(retry_count, jitter), millis(expected), "{retry_count}");
         }
+    }
+
+    #[test]
+    fn proxy_host_may_have_a_login() {
+        let proxy = tunnelling_proxy("app:p@ss@127.0.0.1", 3128).unwrap();
+
+        assert_eq!((proxy.host(), proxy.port()), ("127.0.0.1", 3128));
+        assert_eq!((proxy.username(), proxy.password()), (Some("app"), Some("p@ss")));
     }
 
     #[test]

@@ -254,6 +254,15 @@ fn credentials_are_sent_and_auth_errors_name_the_setting() {
 }
 
 #[test]
+fn header_values_are_sent_as_utf8() {
+    let fake = FakeRegistry::start();
+    fake.require_authorization("Team Zürich");
+    let mut registry = registry(&fake, &[("request.header.authorization", "Team Zürich")]);
+
+    assert_eq!(registry.schema_for_writing("a", &new_schema(SCHEMA)).unwrap().id, 1);
+}
+
+#[test]
 fn schemas_of_other_types_or_with_rules_are_rejected() {
     let fake = FakeRegistry::start();
     fake.add("a", "{}", Object::new().with("schemaType", "JSON"));
