@@ -47,10 +47,7 @@ save_crates() {
     mkdir -p "$CRATE_CACHE"
 
     # The workspace's own crates are always built from the clone.
-    local own=(--exclude '*/connect[-_]*' --exclude '*/libconnect_*' --exclude '*/own[-_]worker-*')
-    own+=(--exclude 'deps/it-*' --exclude 'deps/worker-*' --exclude 'deps/round_trip-*')
-
     tar --create --format posix --file "$archive.$$" --directory "$1" \
-        --no-wildcards-match-slash --anchored "${own[@]}" .fingerprint build deps
+        --anchored --exclude 'build/connect-*' --exclude build/own-worker build
     mv "$archive.$$" "$archive"
 }

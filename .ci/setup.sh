@@ -138,7 +138,8 @@ select_test_languages() {
     python=$(<.python-version)
 
     has_version "$python" python3 --version || install_conda_programs "python=$python" python3
-    has_version "$JDK_VERSION" javac --version || install_conda_programs "openjdk=$JDK_VERSION" jar java javac keytool
+    has_version "$JDK_VERSION" javac --version ||
+        install_conda_programs "openjdk=$JDK_VERSION" jar java javac javap keytool
     has_version "$NODEJS_VERSION" node --version || install_conda_programs "nodejs=$NODEJS_VERSION" node npm
 }
 
