@@ -4,10 +4,10 @@ use std::ffi::c_long;
 
 use mimalloc::sys::{mi_option_arena_purge_mult, mi_option_purge_delay, mi_option_set_default};
 
-/// How long freed memory is kept before it is returned to the operating system. The default of four seconds raises the
-/// peak. A delay of 10 ms is less than the time that a database takes to write a batch. A sink would then fault in the
-/// memory again for every batch, which costs a seventh of its CPU time.
-const PURGE_DELAY_MS: c_long = 100;
+/// How long freed memory is kept before it is returned to the operating system. A longer delay, such as the default of
+/// four seconds, raises the peak. With a shorter one, a task faults in the memory again for each batch. At 100 ms, that
+/// costs an exactly-once mirror an eighth of its speed.
+const PURGE_DELAY_MS: c_long = 1000;
 
 /// Sets the purge delay. Must be called before any other thread starts. Environment variables such as
 /// `MIMALLOC_PURGE_DELAY` take precedence.
