@@ -165,8 +165,7 @@ pub fn skip_oversized_rows() -> ConfigKey {
         Type::Boolean,
         Low,
         "Whether a source with provide.table.definitions shortens or skips an event that Kafka rejects as too large, \
-         and marks its table. Shapes and blocks imply this. With errors.tolerance=all, only a source with blocks does \
-         so.",
+         and marks its table. Blocks imply this. With errors.tolerance=all, only a source with blocks does so.",
     )
     .default_value(false)
 }

@@ -96,7 +96,7 @@ fn tolerates_errors(props: &Props) -> bool {
 /// A source that tolerates errors leaves them to the worker, unless it writes blocks. The worker can also skip a record
 /// without a row, which the task cannot withhold.
 pub fn avoids_oversized_events(config: &ParsedConfig, props: &Props, writes_blocks: bool) -> bool {
-    let is_wanted = config.bool(PROVIDE_TABLE_SHAPES) || config.bool(SKIP_OVERSIZED_ROWS);
+    let is_requested = config.bool(SKIP_OVERSIZED_ROWS) && config.bool(PROVIDE_TABLE_DEFINITIONS);
 
-    writes_blocks || (is_wanted && config.bool(PROVIDE_TABLE_DEFINITIONS) && !tolerates_errors(props))
+    writes_blocks || (is_requested && !tolerates_errors(props))
 }

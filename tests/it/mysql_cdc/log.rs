@@ -375,7 +375,8 @@ async fn row_that_a_broker_rejects_is_skipped_until_the_limit_is_raised() {
     pipeline.copy.worker.ready().await;
 
     pipeline.shop.run(TABLE);
-    pipeline.replicate(&["--source-setting", "topic.creation.default.max.message.bytes=50000"]).await;
+    let limit = "--source-setting=topic.creation.default.max.message.bytes=50000";
+    pipeline.replicate(&[limit, "--source-setting=skip.oversized.rows=true"]).await;
     pipeline.await_target(IDS, "1").await;
 
     // The larger row fits, because it is compressed.

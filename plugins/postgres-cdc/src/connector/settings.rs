@@ -412,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn copy_avoids_large_events_with_shapes_or_on_request_unless_it_tolerates_errors() {
+    fn copy_avoids_large_events_on_request_unless_it_tolerates_errors() {
         let avoids = |settings: &[(&str, &str)]| {
             parsed(&[&[(PROVIDE_TABLE_DEFINITIONS, "true")], settings].concat()).avoids_oversized_events
         };
@@ -420,7 +420,7 @@ mod tests {
 
         assert!(!avoids(&[]));
         assert!(avoids(&[skip]));
-        assert!(avoids(&[("provide.positions", "true"), ("provide.table.shapes", "true")]));
+        assert!(!avoids(&[("provide.positions", "true"), ("provide.table.shapes", "true")]));
         assert!(!avoids(&[skip, ("errors.tolerance", "all")]));
     }
 
