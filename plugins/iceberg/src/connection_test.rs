@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::catalog::{self, Catalog};
 use crate::columns::check_collisions;
 use crate::error::{Error, Result};
-use crate::ownership::{Ownership, has_rows};
+use crate::ownership::{Ownership, has_rows, waits_for_handover};
 use crate::position;
 use crate::settings::{CatalogSettings, LOWERCASE_NAMES, Settings, TAKE_OVER, URI, WAREHOUSE, value};
 use crate::spelling::Spelling;
@@ -259,7 +259,12 @@ impl SinkTest<'_> {
             }
             TableState::Unchecked => {
                 let message = format!("these were not checked for rows in time: {tables}");
-                let remedy = format!("A table with rows from elsewhere waits until {TAKE_OVER} hands it over.");
+                let remedy = match waits_for_handover(&self.settings) {
+                    true => format!("A table with rows from elsewhere waits until {TAKE_OVER} hands it over."),
+                    false => {
+                        "Make sure that they are empty, because rows with the same key are overwritten.".to_owned()
+                    }
+                };
                 return self.test.warning(TABLES, self.address, message, remedy);
             }
             TableState::Used { ownership, has_rows, sinks } => (*ownership, *has_rows, sinks),
@@ -305,7 +310,9 @@ impl SinkTest<'_> {
                     }
                 };
                 let exception = match ownership {
-                    Ownership::Own if replica.deletes_stale_rows => " A table from another server waits untouched.",
+                    Ownership::Own if waits_for_handover(&self.settings) => {
+                        " A table from another server waits untouched."
+                    }
                     _ => "",
                 };
 

@@ -18,7 +18,7 @@ pub(crate) enum Ownership {
     Own,
     /// It has neither rows nor a position.
     Vacant,
-    /// The settings say that tables also get rows from elsewhere.
+    /// The sink [`merges`] its rows with those from elsewhere.
     Merged,
     /// It was foreign, and the settings hand it over.
     HandedOver,
@@ -34,7 +34,7 @@ impl Ownership {
             Ownership::Own
         } else if claims.is_empty() && !has_rows(&table.metadata) {
             Ownership::Vacant
-        } else if !settings.replica.deletes_stale_rows {
+        } else if merges(&table.name, settings) {
             Ownership::Merged
         } else if is_taken_over(&table.name, settings) {
             Ownership::HandedOver
@@ -49,6 +49,20 @@ pub(crate) fn continues(claim: &Claim, table: &TargetName, claims: &[Claim], set
     let may_share = settings.shares_tables && !is_taken_over(table, settings);
 
     claim.is_among(claims) || (may_share && claim.shares_source_with(claims))
+}
+
+/// Returns whether the sink adds its rows to a table that is not its own.
+pub(crate) fn merges(table: &TargetName, settings: &Settings) -> bool {
+    let is_replaced = settings.replica.deletes_stale_rows && is_taken_over(table, settings);
+
+    !is_replaced && !waits_for_handover(settings)
+}
+
+/// A sink that repairs tables by itself would delete the rows of others. Any other sink only marks such a table.
+pub(crate) fn waits_for_handover(settings: &Settings) -> bool {
+    let replica = &settings.replica;
+
+    replica.deletes_stale_rows && (replica.follows_shapes || replica.repairs_automatically)
 }
 
 fn is_taken_over(table: &TargetName, settings: &Settings) -> bool {

@@ -34,7 +34,7 @@ async fn tables_of_another_copy_wait_until_they_are_handed_over() {
     copy_other_database(&pipeline, "other").await;
     let before = ["orders", "notes"].map(|table| pipeline.metadata(table));
 
-    let plan = copy.run(&["replicate", &pipeline.source_url(), &lake.url(), "--name=copy"]).await;
+    let plan = copy.run(&["replicate", &pipeline.source_url(), &lake.url(), "--name=copy", "--managed"]).await;
     for expected in [&format!("{TAKE_OVER}=public.orders"), "these belong to the sink other-sink: public.notes"] {
         assert!(format!("{plan:?}").contains(expected), "{plan:?}");
     }
@@ -68,13 +68,30 @@ async fn table_of_an_ended_copy_of_another_database_waits_until_it_is_dropped() 
     pipeline.copy.run(&["delete", "copy", "--yes", "--drop-resources"]).await.expect(0, &[]);
     let before = pipeline.metadata("orders");
 
-    pipeline.replicate(&[]).await;
+    pipeline.replicate(&["--sink-setting=repair.automatic=true"]).await;
     pipeline.await_report("orders", TAKE_OVER).await;
     pipeline.await_report("orders", "To merge the rows").await;
     assert_eq!(pipeline.metadata("orders"), before);
 
     pipeline.lake.execute("DROP TABLE orders; DROP TABLE notes").unwrap();
     pipeline.await_equal().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn unmanaged_copy_marks_a_table_with_other_rows_until_it_is_copied_again() {
+    let pipeline = Pipeline::new(&[ORDERS]).await;
+
+    copy_other_database(&pipeline, "other").await;
+    pipeline.copy.run(&["delete", "other", "--yes", "--drop-resources"]).await.expect(0, &[]);
+    pipeline.lake.execute("DROP TABLE notes").unwrap();
+
+    pipeline.replicate(&[]).await;
+    pipeline.await_target("SELECT count(*) FROM orders", "10").await;
+    pipeline.await_report("orders", "it had rows before this copy began").await;
+
+    pipeline.copy.run(&["snapshot", "copy", "--all"]).await.expect(0, &[]);
+    pipeline.await_target("SELECT count(*) FROM orders", "9").await;
 }
 
 /// Copies the orders under another name, ends that copy, and then replaces an order in the source.

@@ -130,7 +130,8 @@ fn table_keys() -> Vec<ConfigKey> {
     let upkeep = "Whether the sink compacts files, expires snapshots and deletes its unused files. Turn this off if \
                   the catalog does so, as S3 Tables does.";
     let take_over = "The existing tables, as NAMESPACE.TABLE or * for all, whose rows and columns the sink may replace. \
-                     Any other table waits if it has rows from elsewhere, or belongs to a copy of another source.";
+                     With schema.follow or repair.automatic, any other table waits if it has rows from elsewhere, or \
+                     belongs to a copy of another source.";
     let share = "Whether the sink needs no handover for a table that a copy with another name has filled from the same \
                  source table. connect-node copy turns this off.";
     let placeholder = "What the source sends instead of a large value that an update did not change.";

@@ -19,7 +19,7 @@ use super::reports::Reports;
 use super::slot::{PATIENCE, Slot};
 use super::writer::{Job, Shared, TableSummary, Writer, memo_key};
 use crate::catalog;
-use crate::ownership::continues;
+use crate::ownership::{continues, merges};
 use crate::settings::Settings;
 
 const CONCURRENT_JOBS: usize = 4;
@@ -184,7 +184,7 @@ impl Store for IcebergStore {
         let has_writer = table.claims.iter().any(|other| self.slots.contains_key(&other.id));
         let settings = &self.shared.settings;
 
-        has_writer || continues(claim, name, &table.claims, settings) || !settings.replica.deletes_stale_rows
+        has_writer || continues(claim, name, &table.claims, settings) || merges(name, settings)
     }
 
     async fn commit(&mut self, works: &[Work<'_>]) -> Result<(), Failure> {

@@ -79,17 +79,21 @@ async fn dropped_column_invalidates_the_position() {
 }
 
 #[tokio::test]
-async fn table_with_other_rows_or_another_position_is_foreign() {
+async fn table_with_other_rows_or_another_position_is_foreign_to_a_sink_that_repairs() {
     let warehouse = tempfile::tempdir().unwrap();
     let props = [(WAREHOUSE.to_owned(), warehouse.path().display().to_string())];
-    let settings = Settings::parse(&props.into_iter().collect()).unwrap();
-    let ownership = |lake: &Lake| Ownership::of(&lake.table, &settings, |_| false);
+    let plain = Settings::parse(&props.clone().into_iter().collect()).unwrap();
+
+    let repair = ("repair.automatic".to_owned(), "true".to_owned());
+    let repairing = Settings::parse(&props.into_iter().chain([repair]).collect()).unwrap();
+    let ownership = |lake: &Lake| Ownership::of(&lake.table, &repairing, |_| false);
 
     let mut filled = Lake::new(&[]).await;
     assert_eq!(ownership(&filled), Ownership::Vacant);
 
     filled.commit(&rows(0..1), &[], false).await;
     assert_eq!(ownership(&filled), Ownership::Foreign);
+    assert_eq!(Ownership::of(&filled.table, &plain, |_| false), Ownership::Merged);
 
     let mut claimed = Lake::new(&[]).await;
     commit_with_position(&mut claimed, &Content::new()).await;
