@@ -6,6 +6,8 @@ use connect_api::{Header, Record};
 use crate::definition::{list_header, listed_names};
 
 const INVALID_DATES: &str = "__invalid_dates";
+/// The entry which says that the source marks the table.
+const MARKED: &str = "marked";
 
 /// A struct of a change event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,10 +44,20 @@ impl InvalidDate {
 
     /// Returns `None` if there are no dates.
     pub fn header(dates: &[InvalidDate]) -> Option<Header> {
-        let entry = |date: &InvalidDate| format!("{}.{}={}", date.part.name(), date.field, date.text);
-        let entries: Vec<String> = dates.iter().map(entry).collect();
+        InvalidDate::source_header(dates, false)
+    }
 
-        (!entries.is_empty()).then(|| list_header(INVALID_DATES, &entries))
+    /// Like [`InvalidDate::header`]. If the source marks the table, a sink sees no [`loss`](InvalidDate::loss).
+    pub fn source_header(dates: &[InvalidDate], is_marked: bool) -> Option<Header> {
+        if dates.is_empty() {
+            return None;
+        }
+
+        let entry = |date: &InvalidDate| format!("{}.{}={}", date.part.name(), date.field, date.text);
+        let mut entries: Vec<String> = dates.iter().map(entry).collect();
+        entries.extend(is_marked.then(|| MARKED.to_owned()));
+
+        Some(list_header(INVALID_DATES, &entries))
     }
 
     pub fn are_in(record: &Record) -> bool {
@@ -66,14 +78,20 @@ impl InvalidDate {
         dates
     }
 
-    /// Describes what a target loses if it stores the record's nulls. Outside a key, null is fine for a zero date.
+    /// Describes what a target loses if it stores the record's nulls, unless the source reports that. Outside a key,
+    /// null is fine for a zero date.
     pub fn loss(record: &Record) -> Option<String> {
+        let entries = listed_names(record, INVALID_DATES)?;
+        if entries.iter().any(|entry| entry == MARKED) {
+            return None;
+        }
+
         let is_lost = |date: &InvalidDate| match date.part {
             EventPart::Key => true,
             EventPart::Before => false,
             EventPart::After => date.text != InvalidDate::ZERO,
         };
-        let InvalidDate { field, .. } = InvalidDate::all_of(record).into_iter().find(is_lost)?;
+        let InvalidDate { field, .. } = entries.iter().filter_map(|entry| InvalidDate::parse(entry)).find(is_lost)?;
 
         Some(format!(
             "its column {field} has NULL for a date that does not exist, such as February 30. Correct the value in the \

@@ -80,7 +80,7 @@ async fn unmanaged_mysql_target_gets_every_date_unchanged() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn other_sinks_mark_a_date_that_they_lose() {
+async fn one_connector_marks_a_date_that_another_target_loses() {
     for (target, uses_blocks) in [(Target::postgres(), false), (Target::postgres(), true), (Target::iceberg(), false)] {
         let mut pipeline = Pipeline::with_target(&[], target).await;
         if uses_blocks {
@@ -99,7 +99,10 @@ async fn other_sinks_mark_a_date_that_they_lose() {
         shop.run(&format!("{ANY_DATES}; INSERT INTO days VALUES (2, '2024-02-30')"));
         let is_marked =
             async |connector: &str| copy.get(&format!("{connector}/tables")).await.to_string().contains("wrong_values");
-        assert!(copy.reaches(async || is_marked(SINK).await).await);
-        assert!(copy.reaches(async || is_marked(SOURCE).await != uses_blocks).await);
+        let (marking, other) = if uses_blocks { (SINK, SOURCE) } else { (SOURCE, SINK) };
+
+        pipeline.await_target("SELECT count(*) FROM days", "2").await;
+        assert!(copy.reaches(async || is_marked(marking).await).await);
+        assert!(!is_marked(other).await);
     }
 }

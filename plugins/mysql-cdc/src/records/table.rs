@@ -4,7 +4,7 @@ mod block_rows;
 
 use std::sync::{Arc, OnceLock};
 
-use connect_api::{ConnectError, Record, Result, SchemaAndValue, SchemaBuilder, SchemaRef, Struct, Value};
+use connect_api::{ConnectError, Header, Record, Result, SchemaAndValue, SchemaBuilder, SchemaRef, Struct, Value};
 use connect_capture::envelope::{CREATE, DELETE, Envelope, EventParts, READ, TRUNCATE, UPDATE};
 use connect_capture::{BlockTable, SkippedOperations, now_nanos};
 use connect_change_events::shape::ColumnShape;
@@ -192,8 +192,12 @@ impl TableRecords {
             EventPart::Before => EventParts::new(operation, key, row, Value::Null),
             _ => EventParts::new(operation, key, Value::Null, row),
         };
-        event.headers.extend(InvalidDate::header(&dates));
+        event.headers.extend(self.date_header(&dates));
         Ok(event)
+    }
+
+    fn date_header(&self, dates: &[InvalidDate]) -> Option<Header> {
+        InvalidDate::source_header(dates, self.marks_invalid_dates)
     }
 
     /// Returns the dates to list for a row and its key. Excluded and masked columns stay hidden.
@@ -229,8 +233,8 @@ impl TableRecords {
         match old_key {
             Some(old_key) => {
                 let [mut deletion, mut creation] = EventParts::key_change(old_key, key, before, after);
-                deletion.headers.extend(InvalidDate::header(&old_dates));
-                creation.headers.extend(InvalidDate::header(&new_dates));
+                deletion.headers.extend(self.date_header(&old_dates));
+                creation.headers.extend(self.date_header(&new_dates));
 
                 self.push(deletion, source.clone(), out)?;
                 self.push(creation, source, out)
@@ -241,7 +245,7 @@ impl TableRecords {
                 new_dates.append(&mut old_dates);
 
                 let mut event = EventParts::new(UPDATE, key, before, after);
-                event.headers.extend(InvalidDate::header(&new_dates));
+                event.headers.extend(self.date_header(&new_dates));
                 self.push(event, source, out)
             }
         }

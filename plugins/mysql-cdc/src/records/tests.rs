@@ -210,6 +210,9 @@ fn only_the_events_of_a_copy_list_their_visible_invalid_dates() {
 
         let describe = |date: &InvalidDate| format!("{} {} {}", date.part.name(), date.field, date.text);
         let dates = |record: &Record| InvalidDate::all_of(record).iter().map(describe).collect::<Vec<_>>().join(", ");
+        let sink_marks = records.iter().any(|record| InvalidDate::loss(record).is_some());
+        assert_ne!(sink_marks, table.lossy_column(&after).is_some(), "only one connector marks the table");
+
         (records.iter().map(dates).collect::<Vec<_>>(), table.lossy_column(&after))
     };
 
