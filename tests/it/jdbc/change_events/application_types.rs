@@ -89,15 +89,16 @@ async fn created_columns_follow_their_source_and_keys_of_another_notation_are_re
     let Pipeline { shop, copy, .. } = &pipeline;
 
     shop.run(
-        "CREATE TABLE t (id bigint PRIMARY KEY, seen timestamp NULL, note text); INSERT INTO t (id) VALUES (1);
+        "CREATE TABLE t (id bigint PRIMARY KEY, seen timestamp NULL, note text, state enum('new', 'old'));
+         INSERT INTO t (id) VALUES (1);
          CREATE TABLE u (id char(32) PRIMARY KEY, n int); INSERT INTO u VALUES (md5('a'), 1)",
     );
     pipeline.on_target("CREATE TABLE u (id uuid PRIMARY KEY, n int)").unwrap();
     pipeline.replicate(&[]).await;
     pipeline.await_target("SELECT n FROM t, u", "1").await;
 
-    shop.run("ALTER TABLE t MODIFY id int, MODIFY seen datetime, MODIFY note varchar(9)");
-    pipeline.await_target(TYPES, "integer,timestamp without time zone,character varying").await;
+    shop.run("ALTER TABLE t MODIFY id int, MODIFY seen datetime, MODIFY note varchar(9), MODIFY state varchar(9)");
+    pipeline.await_target(TYPES, "integer,timestamp without time zone,character varying,character varying").await;
 
     pipeline.on_target("UPDATE u SET n = 2").unwrap();
     copy.run(&["verify", "copy", "--repair"]).await.expect(0, &["Columns that differ: n"]);

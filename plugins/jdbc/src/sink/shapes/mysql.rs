@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use connect_change_events::shape::ColumnShape;
+use connect_positions::AppliedShape;
 use connect_sql::Product;
 use connect_sql::dialect::mysql_size::{self, ColumnSize, KEY_BYTES};
 
@@ -46,14 +47,13 @@ impl ShapeChange<'_> {
             "bigint" => "bigint,int unsigned",
             "uuid" => "uuid",
             "jsonb" => "json",
-            "text" => "tinytext,text,mediumtext,longtext,inet4,inet6",
+            "text" => return !had_length(previous, index),
             "timestamp with time zone" => {
                 "timestamp,timestamp(1),timestamp(2),timestamp(3),timestamp(4),timestamp(5),timestamp(6)"
             }
             _ => return false,
         };
 
-        let with_type = |sql: &str| ColumnShape { sql_type: Some(sql.to_owned()), ..ColumnShape::default() };
         origins.split(',').any(|sql| previous.has_type(index, &with_type(sql)))
     }
 
@@ -105,6 +105,18 @@ fn are_plain_labels(list: &str) -> bool {
     let is_closed = list.starts_with('\'') && list.ends_with('\'') && list.matches('\'').count().is_multiple_of(2);
 
     is_closed && outside_quotes.all(|part| matches!(part, "" | ",")) && !list.contains(['\\', '?', '\0'])
+}
+
+fn with_type(sql: &str) -> ColumnShape {
+    ColumnShape { sql_type: Some(sql.to_owned()), ..ColumnShape::default() }
+}
+
+/// Returns whether a column was a `CHAR` or `VARCHAR`. A shape keeps only a hash of each type, so this tries all lengths.
+fn had_length(previous: &AppliedShape, index: usize) -> bool {
+    let fixed = (0..=u8::MAX).map(|length| format!("char({length})"));
+    let varying = (0..=u16::MAX).map(|length| format!("varchar({length})"));
+
+    fixed.chain(varying).any(|sql| previous.has_type(index, &with_type(&sql)))
 }
 
 #[cfg(test)]
