@@ -134,7 +134,7 @@ impl CdcDatabase {
             ("publication.autocreate.mode", "filtered"),
             ("publication.name", self.name.as_str()),
             ("publication.skip.keyless.tables", "true"),
-            ("publication.split.keyed.tables", "true"),
+            ("publication.split.tables", "true"),
             ("provide.table.definitions", "true"),
             ("snapshot.automatic", "true"),
             ("column.propagate.source.type", ".*"),

@@ -19,7 +19,7 @@ use crate::records::{EXACT_VALUES, PROVIDE_COLLATIONS};
 const SOCKET: &str = "database.unix.socket";
 const AUTOMATIC_IDENTITIES: &str = "replica.identity.automatic";
 const PREFER_KEYS: &str = "replica.identity.prefer.key";
-const SPLIT_KEYED_TABLES: &str = "publication.split.keyed.tables";
+const SPLIT_TABLES: &str = "publication.split.tables";
 const VERIFY_GENERATED: &str = "verify.generated.columns";
 const REPLACE_SLOT: &str = "slot.replace.automatic";
 pub(crate) const SKIP_NULLABLE_KEYS: &str = "message.key.skip.nullable.indexes";
@@ -61,7 +61,7 @@ impl CopyConnector for PostgresSource {
         // The task converts rows about as fast as one session sends them, and each session has its buffers.
         let sessions = ("snapshot.max.threads", "2");
         let enabled =
-            [PREFER_KEYS, SPLIT_KEYED_TABLES, PROVIDE_COLLATIONS, VERIFY_GENERATED].map(|setting| (setting, "true"));
+            [PREFER_KEYS, SPLIT_TABLES, PROVIDE_COLLATIONS, VERIFY_GENERATED].map(|setting| (setting, "true"));
 
         Some(Preset::source().with_defaults(&[sessions]).with_defaults(&enabled))
     }
@@ -118,7 +118,7 @@ impl CopySource for PostgresSource {
         let slot = source.config.get("slot.name");
         if let Some(name) = source.config.get("publication.name").filter(|name| Some(*name) == slot) {
             let [roots, parts] = split_publication_names(name);
-            source.creates.push(format!("the publications {roots} and {parts}, if it copies a partitioned table"));
+            source.creates.push(format!("the publications {roots} and {parts}, if a partitioned table needs them"));
         }
     }
 

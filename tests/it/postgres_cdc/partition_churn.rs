@@ -62,7 +62,7 @@ async fn copy_during_churn(is_managed: bool) {
     };
 
     let copy = ManagedCopy::new(&TABLES.map(create).concat()).await;
-    let mut options = vec!["--source-setting=publication.split.keyed.tables=true"];
+    let mut options = vec!["--source-setting=publication.split.tables=true"];
     options.extend(is_managed.then_some("--managed"));
 
     copy.replicate_with(&copy.url("target"), &options).await;

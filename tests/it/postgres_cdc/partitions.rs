@@ -118,19 +118,66 @@ async fn new_partition_of_a_table_with_a_key_is_read_alone_from_postgres_13() {
     only_the_new_partition_is_read(KEYED).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn new_partition_of_a_table_with_a_key_keeps_its_changes_by_default_from_postgres_13() {
-    let db = CdcDatabase::new(&[KEYED, FIRST_DAY]).await;
-    let mut settings = db.copy_settings(&[VIA_ROOT]);
-    settings.retain(|(name, _)| *name != "publication.split.keyed.tables");
+/// Starts a source that is not asked to split tables.
+async fn start_with_defaults(db: &CdcDatabase, settings: &[(&str, &str)]) -> Runner {
+    let mut settings = db.copy_settings(settings);
+    settings.retain(|(name, _)| *name != "publication.split.tables");
 
     let mut source = db.start_source(&settings, &MemoryOffsets::default()).await;
     poll_until(&mut source, is_streaming).await;
+    source
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_partition_of_a_table_with_a_key_keeps_its_changes_by_default_from_postgres_13() {
+    let db = CdcDatabase::new(&[KEYED, FIRST_DAY]).await;
+    let mut source = start_with_defaults(&db, &[VIA_ROOT]).await;
 
     db.run(&[&format!("{SECOND_DAY}; UPDATE events SET n = 1 WHERE day = 2")]).await;
 
     assert_eq!(row_events(&mut source, 2).await, ["c Struct{day=2,n=0}", "u Struct{day=2,n=1}"]);
     assert_eq!(db.query_string("SELECT count(*) FROM pg_publication").await, "1");
+    db.tear_down(source).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_partition_with_its_own_identity_keeps_its_changes_by_default_from_postgres_13() {
+    for settings in [&[VIA_ROOT][..], &[VIA_ROOT, IDENTITIES]] {
+        let identities = "ALTER TABLE events REPLICA IDENTITY FULL; ALTER TABLE day1 REPLICA IDENTITY FULL";
+        let db = CdcDatabase::new(&[KEYLESS, FIRST_DAY, identities]).await;
+        let mut source = start_with_defaults(&db, settings).await;
+
+        db.run(&[&format!("{SECOND_DAY}; ALTER TABLE day2 REPLICA IDENTITY FULL; UPDATE day2 SET n = 1")]).await;
+
+        assert_eq!(row_events(&mut source, 2).await, ["c Struct{day=2,n=0}", "u Struct{day=2,n=1}"]);
+        assert_eq!(db.query_string("SELECT count(*) FROM pg_publication").await, "1");
+        assert_eq!(severity_of(&source, "publication.split.tables=true"), Some(Severity::Info));
+        db.tear_down(source).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn table_is_split_by_default_if_the_connector_sets_its_identities_from_postgres_13() {
+    let db = CdcDatabase::new(&[KEYLESS, FIRST_DAY]).await;
+    let mut source = start_with_defaults(&db, &[VIA_ROOT, IDENTITIES]).await;
+
+    db.run(&[&format!("{SECOND_DAY}; UPDATE events SET n = 1 WHERE day = 2")]).await;
+
+    assert_eq!(row_events(&mut source, 1).await, ["r Struct{day=2,n=1}"]);
+    db.tear_down(source).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: runs in .ci/full"]
+async fn table_is_split_after_its_first_partition_without_an_identity_from_postgres_13() {
+    let identities = "ALTER TABLE events REPLICA IDENTITY FULL; ALTER TABLE day1 REPLICA IDENTITY FULL";
+    let db = CdcDatabase::new(&[KEYLESS, FIRST_DAY, identities]).await;
+    let mut source = start_with_defaults(&db, &[VIA_ROOT, IDENTITIES]).await;
+
+    db.run(&[SECOND_DAY]).await;
+    assert_eq!(row_events(&mut source, 1).await, ["c Struct{day=2,n=0}"]);
+
+    await_members(&db, &mut source, "parts:day1 parts:day2 roots:events").await;
     db.tear_down(source).await;
 }
 

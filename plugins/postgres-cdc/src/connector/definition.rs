@@ -31,7 +31,7 @@ pub(super) const OFFSET_MISMATCH_STRATEGY: &str = "offset.mismatch.strategy";
 pub(super) const PUBLICATION_NAME: &str = "publication.name";
 pub(super) const PUBLICATION_AUTOCREATE_MODE: &str = "publication.autocreate.mode";
 pub(super) const PUBLICATION_SKIP_KEYLESS_TABLES: &str = "publication.skip.keyless.tables";
-pub(super) const PUBLICATION_SPLIT_KEYED_TABLES: &str = "publication.split.keyed.tables";
+pub(super) const PUBLICATION_SPLIT_TABLES: &str = "publication.split.tables";
 pub(super) const PUBLISH_VIA_PARTITION_ROOT: &str = "publish.via.partition.root";
 pub(super) const REPLICA_IDENTITY_AUTOMATIC: &str = "replica.identity.automatic";
 pub(super) const REPLICA_IDENTITY_PREFER_KEY: &str = "replica.identity.prefer.key";
@@ -239,11 +239,11 @@ fn slot() -> Vec<ConfigKey> {
         )
         .default_value(false),
         key(
-            PUBLICATION_SPLIT_KEYED_TABLES,
+            PUBLICATION_SPLIT_TABLES,
             Type::Boolean,
             Low,
-            "Whether a copy also publishes the partitions of a table with a primary key one by one. Attaching one \
-             then reads only its rows, but the first changes to a new partition arrive as read events.",
+            "Whether a copy publishes the partitions of every table one by one. A new partition then cannot make updates \
+             and deletes fail, and attaching one reads only its rows, but its first changes arrive as read events.",
         )
         .default_value(false),
         key(

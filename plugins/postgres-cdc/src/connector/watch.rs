@@ -8,6 +8,7 @@
 //! recorded in the offset, and published only once that offset is committed. Otherwise, a crash could leave the table
 //! published with no record that its backfill is still due.
 
+mod assigned;
 mod partial_rows;
 mod tables;
 
@@ -19,6 +20,7 @@ use connect_api::{ConnectError, Result};
 use connect_sql::ErrorReason;
 use tokio::time::Instant;
 
+use self::assigned::AssignedIdentities;
 use self::partial_rows::check_partial_rows;
 pub(super) use self::tables::{SelectedTable, assume_safe, has_large_values, list_tables};
 use super::filter::TableFilter;
@@ -90,6 +92,7 @@ pub(super) struct PublicationWatcher {
     /// The tables that an administrator has removed. Only a managed copy publishes them again before a restart.
     removed: HashSet<u32>,
     identities: IdentitySetter,
+    assigned: AssignedIdentities,
     splitter: Splitter,
     /// Whether the last check has found a table to publish or to unpublish.
     has_work: bool,
@@ -157,11 +160,14 @@ impl PublicationWatcher {
         // The check continues after a change, because an application may create tables faster than it can be repeated.
         let has_altered = set_identities(&mut self.identities, session, opener, Some(&existing), &all_tables).await?;
         if has_altered {
+            self.assigned = AssignedIdentities::default();
+
             let Some(tables) = self.or_postpone(list_tables(session, publication).await, publication)? else {
                 return Ok(None);
             };
             all_tables = tables;
         }
+        self.assigned.apply(opener, &mut all_tables).await?;
         let awaited = awaited_identities(&self.identities, opener, &existing, &all_tables);
 
         let reporter = opener.ledger.reporter();
@@ -529,7 +535,8 @@ pub(super) async fn publish_without_backfill(
     if publication.autocreate_mode != AutocreateMode::Filtered {
         return Ok(());
     }
-    let Some((existing, tables)) = load(session, publication).await? else { return Ok(()) };
+    let Some((existing, mut tables)) = load(session, publication).await? else { return Ok(()) };
+    AssignedIdentities::default().apply(opener, &mut tables).await?;
 
     let awaiting_identity = awaited_identities(&IdentitySetter::default(), opener, &existing, &tables).required;
     let backfills_at_start = snapshot.is_automatic && rules.mode != SnapshotMode::Never;

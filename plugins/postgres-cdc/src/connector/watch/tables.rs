@@ -41,6 +41,8 @@ pub(in crate::connector) struct SelectedTable {
     pub partitions: Vec<u32>,
     /// Whether the user cannot publish one of its partitions by itself.
     pub has_unowned_partition: bool,
+    /// Whether the connector has set the identity of its latest partition. [`list_tables`] leaves this unset.
+    pub has_assigned_identities: bool,
     /// Whether it is a [split](crate::connector::split) table, or a partition of one whose changes the server does not send.
     pub is_withheld: bool,
     /// Whether the publication of the partitions of split tables names it.
