@@ -168,6 +168,18 @@ async fn table_is_split_by_default_if_the_connector_sets_its_identities_from_pos
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn table_stays_whole_if_splitting_is_turned_off_from_postgres_13() {
+    let db = CdcDatabase::new(&[KEYLESS, FIRST_DAY]).await;
+    let settings = [VIA_ROOT, IDENTITIES, ("publication.split.tables", "false")];
+    let mut source = start(&db, &settings, &MemoryOffsets::default()).await;
+
+    db.run(&[SECOND_DAY]).await;
+
+    assert_eq!(row_events(&mut source, 1).await, ["c Struct{day=2,n=0}"]);
+    db.tear_down(source).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: runs in .ci/full"]
 async fn table_is_split_after_its_first_partition_without_an_identity_from_postgres_13() {
     let identities = "ALTER TABLE events REPLICA IDENTITY FULL; ALTER TABLE day1 REPLICA IDENTITY FULL";

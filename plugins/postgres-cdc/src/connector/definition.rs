@@ -242,10 +242,11 @@ fn slot() -> Vec<ConfigKey> {
             PUBLICATION_SPLIT_TABLES,
             Type::Boolean,
             Low,
-            "Whether a copy publishes the partitions of every table one by one. A new partition then cannot make updates \
-             and deletes fail, and attaching one reads only its rows, but its first changes arrive as read events.",
+            "Whether a copy publishes partitions one by one. A new partition then cannot make updates and deletes fail, \
+             but its first changes arrive as read events. By default, that is done for a table without a primary key \
+             whose partitions get their identities from replica.identity.automatic.",
         )
-        .default_value(false),
+        .optional(),
         key(
             PUBLISH_VIA_PARTITION_ROOT,
             Type::Boolean,

@@ -69,7 +69,7 @@ pub(super) struct ConnectorSettings {
     pub failover: FailoverSettings,
     pub publication: Publication,
     /// `publication.split.tables`
-    pub splits_tables: bool,
+    pub splits_tables: Option<bool>,
     pub identities: ReplicaIdentityRules,
     pub tables: TableFilter,
     pub snapshot: SnapshotSettings,
@@ -230,7 +230,7 @@ impl ConnectorSettings {
             },
             identities: ReplicaIdentityRules::new(config)?,
             tables,
-            splits_tables: config.bool(PUBLICATION_SPLIT_TABLES),
+            splits_tables: config.opt_bool(PUBLICATION_SPLIT_TABLES),
             snapshot: SnapshotSettings {
                 tables: patterns(config, SNAPSHOT_INCLUDE_COLLECTION_LIST)?,
                 queries: queries(config, props)?,

@@ -59,8 +59,8 @@ impl Obstacle {
             ),
             Obstacle::SignalTable => ("no signal may wait for its partition", "use a signal table without partitions"),
             Obstacle::NotRequested => (
-                "other readers of the topic may need their first changes",
-                "set publication.split.tables=true, which sends their first rows as read events",
+                "publishing them one by one would replace their first changes with read events",
+                "set publication.split.tables=true",
             ),
             Obstacle::OtherReaders => (
                 "other slots may read the publication",

@@ -44,11 +44,11 @@ fn is_split_wanted(settings: &ConnectorSettings, table: &SelectedTable) -> bool 
         let repairs_itself =
             settings.snapshot.is_automatic && !settings.snapshot.queries.contains_key(&table.qualified_name());
 
-        return settings.splits_tables && repairs_itself;
+        return settings.splits_tables == Some(true) && repairs_itself;
     }
 
     let gets_unsafe_partitions = table.is_split() || table.has_assigned_identities;
-    settings.splits_tables || (settings.publication.sets_identities && gets_unsafe_partitions)
+    settings.splits_tables.unwrap_or(settings.publication.sets_identities && gets_unsafe_partitions)
 }
 
 /// Returns why the settings or the catalog do not allow splitting the table.

@@ -17,7 +17,8 @@ impl AssignedIdentities {
     /// Sets [`SelectedTable::has_assigned_identities`] wherever it can decide whether a table is split.
     pub async fn apply(&mut self, opener: &SourceOpener, tables: &mut [SelectedTable]) -> Result<()> {
         let settings = &opener.settings;
-        if !settings.publication.sets_identities || settings.splits_tables || !tables.iter().any(is_undecided) {
+        let may_decide = settings.publication.sets_identities && settings.splits_tables.is_none();
+        if !may_decide || !tables.iter().any(is_undecided) {
             return Ok(());
         }
 
