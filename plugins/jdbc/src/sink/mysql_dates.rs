@@ -27,9 +27,12 @@ pub(super) fn restore(records: &[SinkRecord]) -> Cow<'_, [SinkRecord]> {
         if InvalidDate::are_in(&records[index]) {
             let record = &mut records.to_mut()[index].record;
 
+            // A loss that the source has marked needs no second mark.
+            let needs_no_mark = InvalidDate::loss(record).is_none();
+
             let mut dates = InvalidDate::take_all(record);
             dates.retain(|date| restore_date(record, date).is_none());
-            record.headers.extend(InvalidDate::header(&dates));
+            record.headers.extend(InvalidDate::source_header(&dates, needs_no_mark));
         }
     }
     records
@@ -157,5 +160,9 @@ mod tests {
         let Value::Struct(key) = &restored[0].key.value else { panic!("{restored:?}") };
         assert_eq!(text(&FieldType::Date, &key.values()[0]).as_deref(), Some("2024-02-30"));
         assert_eq!(InvalidDate::all_of(&restored[0]), [date("renamed")]);
+        assert!(InvalidDate::loss(&restored[0]).is_some());
+
+        records[0].headers = InvalidDate::source_header(&[date("renamed")], true).into_iter().collect();
+        assert_eq!(InvalidDate::loss(&restore(&records)[0]), None);
     }
 }

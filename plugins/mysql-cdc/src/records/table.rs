@@ -197,7 +197,10 @@ impl TableRecords {
     }
 
     fn date_header(&self, dates: &[InvalidDate]) -> Option<Header> {
-        InvalidDate::source_header(dates, self.marks_invalid_dates)
+        // These are the dates that `lossy_column` finds. One that is only in the key is left to the sink.
+        let is_marked = |date: &InvalidDate| date.part == EventPart::After && date.text != InvalidDate::ZERO;
+
+        InvalidDate::source_header(dates, self.marks_invalid_dates && dates.iter().any(is_marked))
     }
 
     /// Returns the dates to list for a row and its key. Excluded and masked columns stay hidden.

@@ -210,7 +210,7 @@ fn only_the_events_of_a_copy_list_their_visible_invalid_dates() {
 
         let describe = |date: &InvalidDate| format!("{} {} {}", date.part.name(), date.field, date.text);
         let dates = |record: &Record| InvalidDate::all_of(record).iter().map(describe).collect::<Vec<_>>().join(", ");
-        let sink_marks = records.iter().any(|record| InvalidDate::loss(record).is_some());
+        let sink_marks = InvalidDate::loss(records.last().unwrap()).is_some();
         assert_ne!(sink_marks, table.lossy_column(&after).is_some(), "only one connector marks the table");
 
         (records.iter().map(dates).collect::<Vec<_>>(), table.lossy_column(&after))
@@ -223,4 +223,5 @@ fn only_the_events_of_a_copy_list_their_visible_invalid_dates() {
     assert_eq!(listed("true", &leaves_marks_to_sink), (vec![deletion.clone(), creation.clone()], None));
     assert_eq!(listed("true", &[]), (vec![deletion, creation], Some(0)));
     assert_eq!(listed("false", &leaves_marks_to_sink), (vec![String::new()], Some(0)));
+    assert_eq!(listed("true", &[("column.exclude.list", "s.t.day,s.t.born,s.t.hidden")]).1, None);
 }
