@@ -85,7 +85,7 @@ impl Settings {
     }
 
     /// Returns whether a change that lacks the row that it needs has its table copied again.
-    pub(crate) fn repairs_missing_rows(&self) -> bool {
+    pub fn repairs_missing_rows(&self) -> bool {
         self.deletes_stale_rows && (self.follows_shapes || self.repairs_automatically)
     }
 }

@@ -58,11 +58,10 @@ pub(crate) fn merges(table: &TargetName, settings: &Settings) -> bool {
     !is_replaced && !waits_for_handover(settings)
 }
 
-/// A sink that repairs tables by itself would delete the rows of others. Any other sink only marks such a table.
+/// A sink that repairs tables by itself would delete the rows of others at once. Any other sink marks such a table, and
+/// keeps those rows until the table is copied again.
 pub(crate) fn waits_for_handover(settings: &Settings) -> bool {
-    let replica = &settings.replica;
-
-    replica.deletes_stale_rows && (replica.follows_shapes || replica.repairs_automatically)
+    settings.replica.repairs_missing_rows()
 }
 
 fn is_taken_over(table: &TargetName, settings: &Settings) -> bool {

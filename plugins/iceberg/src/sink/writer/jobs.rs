@@ -340,7 +340,7 @@ impl Writer {
             edit.properties.insert(LOWERCASE_PROPERTY.to_owned(), "true".to_owned());
         }
 
-        // The table changes its owner. Without its position, a former one waits instead of writing here too.
+        // The table changes its owner. Without its position, a managed former owner waits instead of writing here too.
         if table.name.is_parked() || self.ownership(table) == Ownership::HandedOver {
             position::rows(&table.metadata).iter().for_each(|row| position::remove(&mut edit, row));
         }
