@@ -79,7 +79,7 @@ async fn dropped_column_invalidates_the_position() {
 }
 
 #[tokio::test]
-async fn table_with_other_rows_or_another_position_is_foreign_to_a_sink_that_repairs() {
+async fn table_with_other_rows_or_another_position_is_foreign() {
     let warehouse = tempfile::tempdir().unwrap();
     let props = [(WAREHOUSE.to_owned(), warehouse.path().display().to_string())];
     let plain = Settings::parse(&props.clone().into_iter().collect()).unwrap();
