@@ -81,6 +81,7 @@ impl Run {
 
         for stage in STAGES {
             println!("{stage:?} begins after {:.1?}", start.elapsed());
+            let stage_start = Instant::now();
 
             match stage {
                 Stage::FirstCopy => self.interrupt_first_copy().await,
@@ -93,7 +94,7 @@ impl Run {
                 Stage::PurgedLog => self.purge_log().await,
             }
 
-            checks::await_equal(&self.pipeline, &self.workloads).await;
+            checks::await_equal(&self.pipeline, &self.workloads, stage_start).await;
             self.workloads.iter_mut().for_each(|workload| workload.history.push(format!("-- equal after {stage:?}")));
         }
     }
