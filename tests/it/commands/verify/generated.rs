@@ -31,7 +31,7 @@ async fn copy_prices(node: &TestNode, options: &[&str]) -> [Database<'static>; 2
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn values_of_another_function_differ_until_it_is_replaced() {
+async fn values_of_another_function_differ_until_it_is_replaced_from_postgres_12() {
     let node = Setup::memory().start().await;
     let [_source, target] = copy_prices(&node, &[VERIFY_GENERATED]).await;
 
@@ -62,7 +62,7 @@ async fn unpublished_column_is_not_compared_by_default_from_postgres_12() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn background_check_marks_generated_values_without_repairing_them() {
+async fn background_check_marks_generated_values_without_repairing_them_from_postgres_12() {
     let node = Setup::memory().start().await;
     let _databases = copy_prices(&node, &[VERIFY_GENERATED, "--sink-setting=verify.interval.ms=2000"]).await;
     let result =
