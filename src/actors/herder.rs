@@ -175,9 +175,6 @@ impl Herder {
 
         let mut plane = ControlPlane::new(settings);
         plane.pace_moves(MoveLimits::DEFAULT);
-        if deps.config.strict_compatibility {
-            plane.keep_balanced();
-        }
         plane.set_offer(Offer { profile: offer::own_profile(&deps, &worker_id), ..Offer::default() });
 
         // Reset the metrics left by a previous herder.

@@ -30,10 +30,6 @@ const WRITER_DELAY_MS: u64 = 500;
 /// The delay before a horizon record that has not been read back is written again.
 const RETRY_MS: u64 = 2_000;
 
-/// How long after the last legacy worker has left the upgrade counts as complete. This covers a restart or an eviction
-/// of that worker.
-const UPGRADE_DELAY_MS: u64 = 300_000;
-
 /// The longest limits among the incarnations that may not know of this worker.
 #[derive(Default, Clone, Copy)]
 struct UnawareLimits {
@@ -52,12 +48,11 @@ pub(super) struct Admission {
     announcement: Announcement,
     /// Whether a member other than the oldest is beyond the horizon, and may be waiting for it.
     has_new_member: bool,
-    /// The number of older members that can write horizon records.
+    /// The number of older members.
     rank: u64,
-    /// When this worker last read a change of the members, an unconfirmed departure, and a legacy worker's departure.
+    /// When this worker last read a change of the members, and an unconfirmed departure.
     changed_at: Millis,
     departure_at: Millis,
-    legacy_departure_at: Millis,
     /// The last horizon record that this worker wrote, and when.
     written: Option<(Horizon, Millis)>,
 }
@@ -74,10 +69,6 @@ impl Admission {
 
         if last_offset(&self.departures) > last_offset(&previous) {
             self.departure_at = now;
-        }
-
-        if self.departures.legacy_end() > previous.legacy_end() {
-            self.legacy_departure_at = now;
         }
 
         self.departures != previous
@@ -107,11 +98,9 @@ impl Admission {
 
         let oldest = members.iter().map(|member| member.incarnation).min();
         let is_new = |incarnation| Some(incarnation) != oldest && !self.departures.is_below_horizon(incarnation);
-        let are_leases_extended = members.iter().any(|member| member.extension_ms > Some(0));
+        let are_leases_extended = members.iter().any(|member| member.extension_ms > 0);
         self.has_new_member = are_leases_extended && members.iter().any(|member| is_new(member.incarnation));
-
-        let writers = members.iter().filter(|member| member.extension_ms.is_some());
-        self.rank = writers.filter(|member| member.incarnation < own).count() as u64;
+        self.rank = members.iter().filter(|member| member.incarnation < own).count() as u64;
     }
 
     fn unaware_limits(&self, members: &[Member], own: Incarnation, rules: Rules) -> UnawareLimits {
@@ -126,10 +115,8 @@ impl Admission {
         let departed = departed.map(|it| (it.incarnation, it.extension_ms, it.isolation_ms));
 
         for (_, extension_ms, isolation_ms) in members.chain(departed).filter(|(incarnation, ..)| *incarnation < own) {
-            let extension_ms = extension_ms.unwrap_or(0);
-
             longest.extension_ms = longest.extension_ms.max(extension_ms);
-            longest.isolation_ms = longest.isolation_ms.max(isolation_ms.unwrap_or(extension_ms));
+            longest.isolation_ms = longest.isolation_ms.max(isolation_ms);
         }
 
         longest
@@ -201,18 +188,16 @@ impl Admission {
         fence_wait_ms: u64,
         rules: Rules,
     ) -> Option<(Horizon, Millis)> {
-        let is_upgraded = !self.needs_horizon();
-        let horizon = Horizon { position: promises.required_config(), is_upgraded };
+        if !self.needs_horizon() {
+            return None;
+        }
 
-        let needed_at = match is_upgraded {
-            true => self.departures.legacy_end().map(|_| self.legacy_departure_at.plus(UPGRADE_DELAY_MS))?,
-            false => self.changed_at,
-        };
+        let horizon = Horizon { position: promises.required_config() };
         let retry_at = self.written.filter(|(written, _)| *written == horizon).map(|(_, at)| at.plus(RETRY_MS));
         let has_departures = !self.departures.unconfirmed().is_empty();
 
         let limits = [
-            Some(needed_at),
+            Some(self.changed_at),
             retry_at,
             rules.horizon_needs_admission().then_some(self.admitted_at?),
             rules.horizon_waits_for_promises().then_some(promises.outdated_expiry()),

@@ -103,29 +103,14 @@ pub(super) fn wait_ms(lease_ms: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::super::member::{MemberState, NO_SET, Nonce};
+    use super::super::member::NO_SET;
     use super::*;
 
     const FENCE_WAIT: u64 = 1100;
     const INCARNATION: i64 = 7;
 
     fn member(lease_ms: Option<u64>) -> Member {
-        Member {
-            id: "other".into(),
-            incarnation: Incarnation(INCARNATION),
-            nonce: Nonce(99),
-            state: MemberState::Joined,
-            settled: true,
-            fence_ms: None,
-            lease_ms,
-            extension_ms: None,
-            isolation_ms: None,
-            address: None,
-            group_id: None,
-            plugins: None,
-            chain_plugins: None,
-            profile: None,
-        }
+        Member { lease_ms, ..Member::for_tests("other", INCARNATION) }
     }
 
     /// Returns the wait for a claim that is replaced at `now`, and whose writer had read the config topic up to offset
@@ -163,7 +148,7 @@ mod tests {
             (&[short, None], 575, "the advertised duration applies"),
             (&[short, Some(Some(1000)), None], FENCE_WAIT, "the duration was increased"),
             (&[Some(Some(1000)), short, None], 575, "the duration was decreased"),
-            (&[Some(None), None], FENCE_WAIT, "the holder's version does not advertise a duration"),
+            (&[Some(None), None], FENCE_WAIT, "the holder's record has no duration"),
             (&[Some(Some(9000)), None], FENCE_WAIT, "no lease lasts longer than the fence timeout"),
             (&[short], FENCE_WAIT, "a live member may increase its duration before this worker reads the change"),
             (&[], FENCE_WAIT, "the incarnation is unknown"),

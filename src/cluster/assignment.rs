@@ -1,22 +1,20 @@
 //! Assigns units to a set of workers, each of which can run every unit. The algorithm is a variant of rendezvous
 //! hashing that avoids moving running units.
 //!
-//! It assigns connectors. It also assigns tasks while the group has an older version (see `placement`), and must
-//! therefore keep producing the same results as that version.
+//! It assigns connectors, and `task_assignment` builds on it for tasks. Its results must not change, because workers
+//! of consecutive releases have to agree.
 //!
 //! A member's *load* is its number of units, and its *share* is the mean load rounded down. A member is *unsettled*
-//! from when it joins until it first holds its share.
+//! from when it joins, or finds that it has less than its share (see `balance`), until it holds its share.
 //!
 //! Plain bounded-load rendezvous hashing moves unrelated units, because every added unit shifts the bound. In a
 //! measurement with 5 members, 146 of 499 additions moved other units. This algorithm therefore takes the current
 //! holders as an input:
 //!
 //! 1. *Keep*: a unit stays with its holder if the holder accepts units, regardless of load, unless step 3 or 4 moves
-//!    it. Unless a member runs version 0.3.0 or older, a released unit still counts for its last holder, so that a move
-//!    in progress changes no owner.
+//!    it. A released unit still counts for its last holder, so that a move in progress changes no owner.
 //! 2. *Place*: the remaining units are placed in hash order. Unsettled members below their share are preferred, then
-//!    members below 1.1 times the mean load. Among these, the member with the fewest tasks of the same connector wins,
-//!    and the highest score (see below) breaks ties.
+//!    members below 1.1 times the mean load. Among these, the highest score (see below) wins.
 //! 3. *Level*: an unsettled member takes as few units as necessary from members above the mean. It first takes units
 //!    whose home (see step 4) is another worker, as these may have to move anyway, and then the units for which it has
 //!    the highest score. Nothing else affects the order, so a worker that recomputes the assignment midway arrives at
@@ -37,7 +35,7 @@
 //! This must never change, because workers of different versions have to agree.
 
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, HashMap};
+use std::collections::BinaryHeap;
 use std::sync::Arc;
 
 use twox_hash::XxHash3_64;
@@ -198,8 +196,6 @@ pub(super) struct Assigner<'a> {
     mean: usize,
     /// The load at which a member is full: 1.1 times the mean, rounded up.
     max_load: usize,
-    /// Whether a released unit counts for its last holder.
-    keeps_released: bool,
 }
 
 impl<'a> Assigner<'a> {
@@ -221,7 +217,6 @@ impl<'a> Assigner<'a> {
             placements: vec![None; units.len()],
             mean,
             max_load,
-            keeps_released: accepting.iter().all(|member| member.isolation_ms.is_some()),
         }
     }
 
@@ -285,8 +280,7 @@ impl<'a> Assigner<'a> {
                 .home_worker
                 .and_then(|home_worker| find_slot(&by_digest, home_worker))
                 .filter(|slot| self.slots[*slot].returning_units > 0);
-            let releaser = assignable.last_holder.filter(|_| self.keeps_released);
-            let holder = assignable.holder.or(releaser).filter(|_| rules.keep());
+            let holder = assignable.holder.or(assignable.last_holder).filter(|_| rules.keep());
             if let Some(slot) = home_slot {
                 self.slots[slot].returning_units -= 1;
             }
@@ -300,30 +294,27 @@ impl<'a> Assigner<'a> {
     }
 
     fn place_unassigned(&mut self, unplaced: &[usize]) {
-        let mut task_counts = TaskCounts::new(self, unplaced);
         for unit in unplaced {
-            let unit = *unit;
-            if let Some(placement) = self.best_placement(unit, &task_counts) {
-                self.assign_to(unit, placement);
-                task_counts.add(self.units[unit].parent_connector, placement.slot);
+            if let Some(placement) = self.best_placement(*unit) {
+                self.assign_to(*unit, placement);
             }
         }
     }
 
     /// Returns the best member for an unplaced unit. At least one member has capacity, because the total capacity is
     /// 1.1 times the number of units.
-    fn best_placement(&self, unit: usize, task_counts: &TaskCounts<'_>) -> Option<Placement> {
-        let (name, counts) = (self.units[unit].name, task_counts.counts(self.units[unit].parent_connector));
+    fn best_placement(&self, unit: usize) -> Option<Placement> {
+        let name = self.units[unit].name;
         let (mut below_share, mut with_capacity, mut overall) =
             (BestSlot::default(), BestSlot::default(), BestSlot::default());
         for (index, slot) in self.slots.iter().enumerate() {
-            let rank = (counts.map_or(0, |counts| counts[index]), Reverse(score(name, slot.seed)));
-            overall.consider(rank, index);
+            let score = score(name, slot.seed);
+            overall.consider(score, index);
             if slot.load < self.max_load {
-                with_capacity.consider(rank, index);
+                with_capacity.consider(score, index);
             }
             if slot.load < slot.share {
-                below_share.consider(rank, index);
+                below_share.consider(score, index);
             }
         }
         let first_choice = |slot| Placement { slot, second_choice: false };
@@ -371,61 +362,19 @@ fn find_slot(slots: &[(u64, usize)], key: u64) -> Option<usize> {
     slots.binary_search_by_key(&key, |(key, _)| *key).ok().map(|index| slots[index].1)
 }
 
-/// Tracks the lowest-ranked slot seen so far. The first slot wins a tie.
+/// Tracks the highest-scoring slot seen so far. The first slot wins a tie.
 #[derive(Default)]
-struct BestSlot(Option<(Rank, usize)>);
-
-/// The sort key of a candidate member: its number of tasks of the same connector, then its score. The lowest rank wins.
-type Rank = (u32, Reverse<u64>);
+struct BestSlot(Option<(u64, usize)>);
 
 impl BestSlot {
-    fn consider(&mut self, rank: Rank, slot: usize) {
-        if self.0.is_none_or(|(best, _)| rank < best) {
-            self.0 = Some((rank, slot));
+    fn consider(&mut self, score: u64, slot: usize) {
+        if self.0.is_none_or(|(best, _)| score > best) {
+            self.0 = Some((score, slot));
         }
     }
 
     fn slot(&self) -> Option<usize> {
         self.0.map(|(_, slot)| slot)
-    }
-}
-
-/// The number of tasks of each connector on each member. Covers only connectors that have units to place.
-struct TaskCounts<'a> {
-    members: usize,
-    /// The index in `counts` at which each connector's counts start.
-    start_by_connector: HashMap<&'a str, usize>,
-    counts: Vec<u32>,
-}
-
-impl<'a> TaskCounts<'a> {
-    fn new(assigner: &Assigner<'a>, unplaced: &[usize]) -> Self {
-        let mut task_counts =
-            TaskCounts { members: assigner.slots.len(), start_by_connector: HashMap::new(), counts: Vec::new() };
-        for connector in unplaced.iter().filter_map(|unit| assigner.units[*unit].parent_connector) {
-            let next = task_counts.start_by_connector.len() * task_counts.members;
-            task_counts.start_by_connector.entry(connector).or_insert(next);
-        }
-        task_counts.counts = vec![0; task_counts.start_by_connector.len() * task_counts.members];
-        if !task_counts.start_by_connector.is_empty() {
-            for (assignable, placement) in assigner.units.iter().zip(&assigner.placements) {
-                if let Some(placement) = placement {
-                    task_counts.add(assignable.parent_connector, placement.slot);
-                }
-            }
-        }
-        task_counts
-    }
-
-    fn add(&mut self, connector: Option<&Arc<str>>, slot: usize) {
-        if let Some(first) = connector.and_then(|connector| self.start_by_connector.get(&**connector)) {
-            self.counts[first + slot] += 1;
-        }
-    }
-
-    fn counts(&self, connector: Option<&Arc<str>>) -> Option<&[u32]> {
-        let first = *self.start_by_connector.get(&**connector?)?;
-        self.counts.get(first..first + self.members)
     }
 }
 

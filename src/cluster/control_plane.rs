@@ -25,6 +25,7 @@ use super::admission::Admission;
 use super::advertised_leases::{AdvertisedLeases, wait_ms};
 use super::appends::{AppendKind, CONFIG_PARTITION, PendingAppends};
 use super::assignment::ShareState;
+use super::balance::BalanceCheck;
 use super::barrier::TaskSetTracker;
 use super::extension::Extension;
 use super::lease::Lease;
@@ -112,7 +113,6 @@ pub struct ControlPlane {
     admission: Admission,
     /// When this worker last had an ordinary lease for all partitions.
     followed_log_at: Millis,
-    has_legacy_member: bool,
     membership: Membership,
     sets: TaskSetTracker,
     units: UnitTable,
@@ -138,6 +138,7 @@ pub struct ControlPlane {
     rebalance_at: Millis,
     /// Whether this worker held its share in the last assignment.
     share: ShareState,
+    balance: BalanceCheck,
     last_token: u64,
     last_claim: u64,
     /// The shared inputs of the last pass. This worker's units become due when they change.
@@ -195,7 +196,6 @@ impl ControlPlane {
             notice_waits: NoticeWaits::default(),
             admission: Admission::default(),
             followed_log_at: Millis(0),
-            has_legacy_member: false,
             worker_id: settings.worker_id.clone(),
             membership: Membership::new(&settings, rules),
             sets: TaskSetTracker::default(),
@@ -212,6 +212,7 @@ impl ControlPlane {
             assign_at: Millis(0),
             rebalance_at: Millis(0),
             share: ShareState::Lacking,
+            balance: BalanceCheck::new(settings.session_ms),
             last_token: 0,
             last_claim: 0,
             last_inputs: SharedInputs::default(),
@@ -451,13 +452,14 @@ impl ControlPlane {
         }
         let partitions_to_check = self.appends.partitions_to_check(now);
         let all_leased = self.has_lease(LeaseScope::All, now);
+        let is_below_share = all_leased && self.check_balance(now);
         let context = MembershipContext {
             leased: config_leased,
             all_leased,
             caught_up_at,
             active_unit,
             has_share: self.share == ShareState::Held,
-            is_below_share: self.units.is_below_share,
+            is_below_share,
             startup_wait_elapsed,
             partitions_to_check,
             lease_ms: self.lease_tuner.duration_ms(self.membership.members().len()),

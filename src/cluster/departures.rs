@@ -14,9 +14,9 @@ pub struct Departure {
     /// The offset of the record that ended the incarnation.
     pub offset: i64,
     /// As in [`Member::extension_ms`](super::Member::extension_ms).
-    pub extension_ms: Option<u64>,
+    pub extension_ms: u64,
     /// As in [`Member::isolation_ms`](super::Member::isolation_ms).
-    pub isolation_ms: Option<u64>,
+    pub isolation_ms: u64,
     /// As in [`Member::address`](super::Member::address).
     pub address: Option<Arc<str>>,
 }
@@ -27,8 +27,6 @@ pub struct Horizon {
     /// Every worker with an extended lease has read the config topic up to this position, and every incarnation that
     /// ended before it has lost its lease.
     pub position: i64,
-    /// Whether the last legacy worker before that position left so long ago that it is not expected back.
-    pub is_upgraded: bool,
 }
 
 /// The departures that are not confirmed yet. A departure is *confirmed* once its incarnation is known to run nothing.
@@ -36,16 +34,11 @@ pub struct Horizon {
 pub struct Departures {
     unconfirmed: Vec<Departure>,
     horizon: i64,
-    legacy_end: Option<i64>,
 }
 
 impl Departures {
     /// Records that a tombstone, or the record of another incarnation, has replaced a member's record.
     pub fn add(&mut self, departure: Departure) {
-        if departure.extension_ms.is_none() {
-            self.legacy_end = Some(departure.offset);
-        }
-
         self.unconfirmed.push(departure);
     }
 
@@ -61,7 +54,6 @@ impl Departures {
 
         self.horizon = self.horizon.max(position);
         self.unconfirmed.retain(|departure| departure.offset >= position);
-        self.legacy_end.take_if(|end| horizon.is_upgraded && *end < position);
     }
 
     /// Returns the unconfirmed departures, oldest first.
@@ -73,35 +65,26 @@ impl Departures {
     pub(super) fn is_below_horizon(&self, incarnation: Incarnation) -> bool {
         incarnation.0 < self.horizon
     }
-
-    /// Returns the offset at which the last legacy worker left, until a horizon record declares the upgrade complete.
-    pub(super) fn legacy_end(&self) -> Option<i64> {
-        self.legacy_end
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn departure(incarnation: i64, offset: i64, extension_ms: Option<u64>) -> Departure {
-        Departure { incarnation: Incarnation(incarnation), offset, extension_ms, isolation_ms: None, address: None }
-    }
-
-    fn horizon(position: i64, is_upgraded: bool) -> Horizon {
-        Horizon { position, is_upgraded }
+    fn departure(incarnation: i64, offset: i64) -> Departure {
+        Departure { incarnation: Incarnation(incarnation), offset, extension_ms: 0, isolation_ms: 0, address: None }
     }
 
     #[test]
     fn horizon_confirms_only_earlier_departures() {
         let mut departures = Departures::default();
-        departures.add(departure(1, 10, Some(0)));
-        departures.add(departure(2, 11, Some(0)));
+        departures.add(departure(1, 10));
+        departures.add(departure(2, 11));
 
-        departures.apply_horizon(horizon(11, false), 12);
-        departures.apply_horizon(horizon(5, false), 13);
+        departures.apply_horizon(Horizon { position: 11 }, 12);
+        departures.apply_horizon(Horizon { position: 5 }, 13);
 
-        assert_eq!(departures.unconfirmed(), [departure(2, 11, Some(0))]);
+        assert_eq!(departures.unconfirmed(), [departure(2, 11)]);
         assert!(departures.is_below_horizon(Incarnation(10)), "a late record does not lower the horizon");
         assert!(!departures.is_below_horizon(Incarnation(11)));
     }
@@ -110,21 +93,8 @@ mod tests {
     fn copied_horizon_does_not_cover_later_joins() {
         let mut departures = Departures::default();
 
-        departures.apply_horizon(horizon(5_000, false), 12);
+        departures.apply_horizon(Horizon { position: 5_000 }, 12);
 
         assert!(!departures.is_below_horizon(Incarnation(13)));
-    }
-
-    #[test]
-    fn legacy_worker_is_remembered_until_upgrade_is_complete() {
-        let mut departures = Departures::default();
-        departures.add(departure(1, 10, None));
-
-        departures.apply_horizon(horizon(11, false), 11);
-        departures.apply_horizon(horizon(10, true), 12);
-        assert_eq!(departures.legacy_end(), Some(10));
-
-        departures.apply_horizon(horizon(11, true), 13);
-        assert_eq!(departures.legacy_end(), None);
     }
 }

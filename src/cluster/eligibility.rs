@@ -5,9 +5,7 @@
 //! assigned anyway, and the worker that runs it reports the missing plugin. A unit's plugins are its connector plugin
 //! and its *chain*: converters, transformations and predicates.
 //!
-//! An older version ignores what it does not know. The other workers must then do the same, because two workers that
-//! computed different owners could each wait forever for the other to claim a unit. Profiles, plugins and chains
-//! therefore count only if every member that accepts units publishes them.
+//! A member does not publish its plugins or chains if they are too many for its record. They then count for no member.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -34,14 +32,8 @@ pub struct Pools<'a> {
     pool_by_key: HashMap<PoolKey<'a>, usize>,
     /// The distinct exclusions of the members, unless they are empty.
     exclusions: Vec<&'a NamePatterns>,
-    uses_profiles: bool,
     uses_plugins: bool,
     uses_chains: bool,
-}
-
-/// Returns the members that keep the group from using profiles.
-pub fn outdated_members(members: &[Member]) -> impl Iterator<Item = &Member> {
-    members.iter().filter(accepts_units).filter(|member| member.profile.is_none())
 }
 
 impl<'a> Pools<'a> {
@@ -51,12 +43,6 @@ impl<'a> Pools<'a> {
 
     pub(super) fn with_rules(members: &'a [Member], rules: Rules) -> Self {
         let accepting: Vec<&Member> = members.iter().filter(accepts_units).collect();
-        let profiles = || accepting.iter().filter_map(|member| member.profile.as_deref());
-
-        let uses_profiles = match rules.common_assignment() {
-            true => outdated_members(members).next().is_none(),
-            false => profiles().next().is_some(),
-        };
 
         let plugins_differ = accepting
             .iter()
@@ -65,7 +51,7 @@ impl<'a> Pools<'a> {
         let uses_chains = accepting.iter().all(|member| member.chain_plugins.is_some());
 
         let mut exclusions = Vec::new();
-        for excluded in profiles().map(|profile| &profile.excluded) {
+        for excluded in accepting.iter().map(|member| &member.profile.excluded) {
             if !excluded.patterns().is_empty() && !exclusions.contains(&excluded) {
                 exclusions.push(excluded);
             }
@@ -73,12 +59,7 @@ impl<'a> Pools<'a> {
 
         let pools = vec![accepting];
 
-        Pools { pools, pool_by_key: HashMap::new(), exclusions, uses_profiles, uses_plugins, uses_chains }
-    }
-
-    /// Returns whether labels, exclusions, zones and pins apply, and tasks are balanced apart from connectors.
-    pub(super) fn uses_profiles(&self) -> bool {
-        self.uses_profiles
+        Pools { pools, pool_by_key: HashMap::new(), exclusions, uses_plugins, uses_chains }
     }
 
     /// Returns the members of each pool so far. A pool is empty if no member may run its units.
@@ -95,7 +76,7 @@ impl<'a> Pools<'a> {
 
     pub(super) fn pool_for(&mut self, needs: Needs<'a>) -> usize {
         let Needs { plugin, chain_plugins, constraints } = needs;
-        let is_constrained = self.uses_profiles && (constraints.requires_labels() || !self.exclusions.is_empty());
+        let is_constrained = constraints.requires_labels() || !self.exclusions.is_empty();
 
         if !is_constrained && !self.uses_plugins {
             return 0;
@@ -123,10 +104,7 @@ impl<'a> Pools<'a> {
 
     fn eligible_members(&self, needs: Needs<'_>) -> Vec<&'a Member> {
         let mut members = self.pools[0].clone();
-
-        if self.uses_profiles {
-            members.retain(|member| needs.constraints.allow(member));
-        }
+        members.retain(|member| needs.constraints.allow(member));
 
         if self.uses_plugins {
             keep_members_with(&mut members, needs.plugin, |member| member.plugins.as_deref());

@@ -44,7 +44,6 @@ const UNCONNECTED_AFTER_MS: u64 = 1_500;
 /// Another member, or a recent one, from which this worker needs a promise.
 struct Promiser {
     worker: WorkerId,
-    reads_notices: bool,
     /// For a former member, the time from which it can start no unit, because its ordinary lease has ended.
     stopped_at: Option<Millis>,
     promised_until: Millis,
@@ -56,10 +55,9 @@ struct Promiser {
 }
 
 impl Promiser {
-    fn new(member: &Member, rules: Rules) -> Self {
+    fn new(member: &Member) -> Self {
         Promiser {
             worker: member.id.clone(),
-            reads_notices: member.isolation_ms.is_some() || !rules.notice_needs_support(),
             stopped_at: None,
             promised_until: Millis(0),
             last_request_at: Millis(0),
@@ -74,7 +72,7 @@ impl Promiser {
     }
 
     fn should_be_asked(&self, relies_on_notice: bool) -> bool {
-        self.request.is_none() && self.stopped_at.is_none() && !(relies_on_notice && self.reads_notices)
+        self.request.is_none() && self.stopped_at.is_none() && !relies_on_notice
     }
 
     /// Returns whether this member may start a unit whose claim is replaced after `caught_up_at`.
@@ -154,9 +152,7 @@ impl Extension {
         let mut earliest = Millis(u64::MAX);
 
         for promiser in self.promisers.values().filter(|promiser| promiser.may_take_over(caught_up_at)) {
-            let notified_until = if promiser.reads_notices { notice_expiry } else { Millis(0) };
-
-            earliest = earliest.min(promiser.promised_until.max(notified_until));
+            earliest = earliest.min(promiser.promised_until.max(notice_expiry));
 
             // The time is in the past, as always in a healthy group, so the other members do not matter.
             if earliest <= caught_up_at {
@@ -201,8 +197,7 @@ impl Extension {
         }
 
         for member in members {
-            let promiser =
-                self.promisers.entry(member.incarnation).or_insert_with(|| Promiser::new(member, self.rules));
+            let promiser = self.promisers.entry(member.incarnation).or_insert_with(|| Promiser::new(member));
             promiser.stopped_at = None;
         }
 
@@ -225,14 +220,13 @@ impl Extension {
         self.failed_probes.filter(|(_, last)| now.since(*last) < self.notices.duration_ms())
     }
 
-    /// Tracks for how long this worker has lacked a promise that a notice could replace.
+    /// Tracks for how long this worker has lacked a promise.
     pub(super) fn track_lack(&mut self, needs_promises: bool, now: Millis) {
-        let is_lacking =
-            needs_promises && self.promisers.values().any(|it| it.reads_notices && it.promised_until <= now);
+        let is_lacking = needs_promises && self.promisers.values().any(|it| it.promised_until <= now);
         self.lacking_since = is_lacking.then(|| self.lacking_since.unwrap_or(now));
 
         // A slow response counts too, so that notices begin before the previous promise expires.
-        let pending = self.promisers.values().filter(|it| needs_promises && it.reads_notices && it.request.is_some());
+        let pending = self.promisers.values().filter(|it| needs_promises && it.request.is_some());
         let waiting_since = pending.map(|it| it.last_request_at).chain(self.lacking_since).min();
 
         if waiting_since.is_some_and(|since| now.since(since) >= self.fence_ms / PATIENCE_DIVISOR) {
@@ -251,7 +245,7 @@ impl Extension {
             self.recent_failed_probes(now).is_some_and(|(first, last)| last.since(first) >= UNCONNECTED_AFTER_MS);
         let expects_failures = is_unconnected || (self.is_large_group() && self.has_several_new_members);
 
-        now < self.notify_until || (expects_failures && self.promisers.values().any(|it| it.reads_notices))
+        now < self.notify_until || (expects_failures && !self.promisers.is_empty())
     }
 
     /// Applies a notice of this worker. It continues the *series* if every member reads it before the previous one has

@@ -48,6 +48,7 @@ mod advertised_leases;
 mod announcement;
 mod appends;
 mod assignment;
+mod balance;
 mod barrier;
 mod control_plane;
 mod departures;
@@ -81,7 +82,7 @@ pub use control_plane::{
     ClusterReport, ControlPlane, ControlPlaneSettings, EXTENSION_MAX_MS, StateSize, UnitPage, UnitReport, WaitReason,
 };
 pub use departures::{Departure, Departures, Horizon};
-pub use eligibility::{Pools, outdated_members};
+pub use eligibility::Pools;
 pub use member::{
     Incarnation, Member, MemberState, Millis, NO_SET, Nonce, OwnershipFields, OwnershipRecord, Unit, WorkerId,
 };

@@ -103,38 +103,60 @@ pub struct Member {
     pub nonce: Nonce,
     /// Whether the member accepts units.
     pub state: MemberState,
-    /// Whether the member has held its share of the units since it joined or its drain ended. Until then it takes units
-    /// from other members.
+    /// Whether the member has held its share of the units since it joined, its drain ended or it last fell
+    /// below its share. Until then it takes units from other members.
     pub settled: bool,
-    /// The member's `worker.fence.timeout.ms`, or `None` if its version does not publish it.
+    /// The member's version, if that is too old to share a group with this one.
+    pub outdated_version: Option<Arc<str>>,
+    /// The member's `worker.fence.timeout.ms`, if the record contains it.
     pub fence_ms: Option<u64>,
-    /// The advertised lease duration in milliseconds. `None` if the member's version does not publish it, in which case
-    /// the fence timeout applies.
+    /// The advertised lease duration in milliseconds. If the record contains none, the fence timeout applies.
     pub lease_ms: Option<u64>,
-    /// The member's `worker.lease.extension.ms`, or `None` for a *legacy worker*, whose version neither extends leases
-    /// nor waits for extended ones.
-    pub extension_ms: Option<u64>,
+    /// The member's `worker.lease.extension.ms`.
+    pub extension_ms: u64,
     /// The member's *isolation limit*: how long its extended lease lasts while it could miss the announcement of a new
-    /// member (see `admission`). `None` if its version has no such limit, and ignores notices.
-    pub isolation_ms: Option<u64>,
+    /// member (see `admission`).
+    pub isolation_ms: u64,
     /// The machine and the port that the member's process has bound, if known. A process that binds them later proves
     /// that the earlier one has exited.
     pub address: Option<Arc<str>>,
     /// The member's `group.id`, if the record contains it.
     pub group_id: Option<Arc<str>>,
-    /// The names and aliases of the connector plugins that the member has installed, or `None` if its version does not
-    /// publish them.
+    /// The names and aliases of the connector plugins that the member has installed, or `None` if they are too many
+    /// for its record.
     pub plugins: Option<Arc<BTreeSet<String>>>,
     /// Like `plugins`, for converters, transformations and predicates.
     pub chain_plugins: Option<Arc<BTreeSet<String>>>,
-    /// The member's name, labels and exclusions, or `None` if its version knows neither these nor drains and pins.
-    pub profile: Option<Arc<WorkerProfile>>,
+    /// The member's name, labels and exclusions.
+    pub profile: Arc<WorkerProfile>,
 }
 
 impl Member {
     /// Returns the name by which drains and pins refer to the worker.
     pub fn name(&self) -> &str {
-        self.profile.as_ref().map_or(&self.id.0, |profile| &profile.name)
+        &self.profile.name
+    }
+
+    /// Creates a settled member without a lease extension, plugins or labels.
+    #[cfg(test)]
+    pub(crate) fn for_tests(id: &str, incarnation: i64) -> Member {
+        Member {
+            id: id.into(),
+            incarnation: Incarnation(incarnation),
+            nonce: Nonce(0),
+            state: MemberState::Joined,
+            settled: true,
+            outdated_version: None,
+            fence_ms: None,
+            lease_ms: None,
+            extension_ms: 0,
+            isolation_ms: 0,
+            address: None,
+            group_id: None,
+            plugins: None,
+            chain_plugins: None,
+            profile: Arc::default(),
+        }
     }
 }
 

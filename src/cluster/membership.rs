@@ -17,6 +17,8 @@
 //!   acknowledgement alone.
 //! * *Another `group.id`*: if a live worker of another group joined first, this worker exits, because the connectors of
 //!   the two groups could not be told apart.
+//! * *An outdated member*: if a live member's version is too old, this worker exits, whichever joined first. That
+//!   version would not notice the difference, and could run a unit twice.
 //! * *Duplicate worker ID*: if a later incarnation with an unknown nonce appears under this worker's ID, this worker
 //!   stops all units and exits. Otherwise the two processes would evict each other in turn.
 //! * *Being evicted*: if its record disappears, the worker stops all units and rejoins with exponential backoff from 1
@@ -25,8 +27,7 @@
 //! * *Evicting*: a worker with a lease evicts failed members (see `failure_detector`). It uses compare-and-append, so a
 //!   member that has rejoined in the meantime is not removed.
 //! * *Settling*: after holding its share of the units for half a second, a worker marks itself as settled and stops
-//!   taking units from others. A worker that keeps the load balanced marks itself as unsettled again when it has had
-//!   less than its share for two seconds.
+//!   taking units from others. It marks itself as unsettled again if it has less than its share (see `balance`).
 //! * *Advertising a lease duration*: every member record contains the member's lease duration (see `advertised_leases`
 //!   and `own_lease`). A joining worker advertises the full fence timeout, because it starts a lot of work at once. A
 //!   settled member rewrites its record to change the duration (see `lease_tuning`).
@@ -67,10 +68,6 @@ const ADVERTISE_INTERVAL_MS: u64 = 5_000;
 /// How long a worker holds its share before it marks itself as settled. Without this delay, another worker could read
 /// the settled record before this worker's latest claims, and would consider those units free.
 const SETTLED_AFTER_MS: u64 = 500;
-
-/// How long a settled worker has less than its share before it takes units again. Units that are being created, deleted
-/// or reconfigured make the loads uneven for a moment.
-const UNSETTLED_AFTER_MS: u64 = 2_000;
 
 /// How long before the shutdown deadline a leaving worker stops waiting for a lost lease. It uses the remaining time to
 /// stop its tasks without committing.
@@ -113,7 +110,7 @@ pub(super) struct MembershipContext<'a> {
     pub(super) active_unit: Option<Arc<str>>,
     /// Whether this worker holds its share of the units.
     pub(super) has_share: bool,
-    /// Whether this worker is settled, but should take units from others again.
+    /// Whether this worker is settled and has all leases, but should take units from others again.
     pub(super) is_below_share: bool,
     /// Whether every lease based on a view older than this worker's view at startup has expired.
     pub(super) startup_wait_elapsed: bool,
@@ -152,8 +149,8 @@ pub(super) struct Membership {
     ended: BTreeSet<Incarnation>,
     members: Arc<[Member]>,
     detector: FailureDetector,
-    /// Incarnations from other groups that did not respond to probes when this worker joined.
-    dead_foreign_members: BTreeSet<Incarnation>,
+    /// Incompatible incarnations that did not respond to probes when this worker joined.
+    dead_incompatible: BTreeSet<Incarnation>,
     /// This worker's `worker.fence.timeout.ms`.
     fence_ms: u64,
     members_max: usize,
@@ -166,8 +163,8 @@ pub(super) struct Membership {
     /// The shutdown deadline, once shutdown has been requested.
     deadline: Option<Millis>,
     settling: Settling,
-    /// When this worker marks itself as unsettled, if it is still below its share by then.
-    unsettle_at: Option<Millis>,
+    /// The earliest time at which the record that marks this worker as unsettled may be written again.
+    unsettle_at: Millis,
     own_lease: OwnLease,
     /// The earliest time at which a new lease duration may be advertised.
     advertise_at: Millis,
@@ -186,7 +183,7 @@ impl Membership {
             ended: BTreeSet::new(),
             detector: FailureDetector::new(settings),
             group_id: settings.group_id.clone(),
-            dead_foreign_members: BTreeSet::new(),
+            dead_incompatible: BTreeSet::new(),
             evicted_at: None,
             fence_ms,
             members_max,
@@ -200,7 +197,7 @@ impl Membership {
             backoff_count: 0,
             deadline: None,
             settling: Settling::Lacking,
-            unsettle_at: None,
+            unsettle_at: Millis(0),
             own_lease: OwnLease::default(),
             advertise_at: Millis(0),
             offer: Offer::default(),
@@ -262,7 +259,7 @@ impl Membership {
             return;
         }
         self.detector.set_members(&members);
-        self.dead_foreign_members.retain(|incarnation| members.iter().any(|member| member.incarnation == *incarnation));
+        self.dead_incompatible.retain(|incarnation| members.iter().any(|member| member.incarnation == *incarnation));
         self.members = members;
         let advertised = self.own_record().and_then(|member| member.lease_ms);
         self.own_lease.read_back(advertised, now);
@@ -425,7 +422,7 @@ impl Membership {
                 self.try_join(context, now, next_token, actions)
             }
             Phase::Member { incarnation, .. } => {
-                self.check_foreign_members(incarnation)?;
+                self.check_incompatible_members(incarnation)?;
                 self.detector.evict(context, now, next_token, actions);
 
                 // The other records would publish the offer too, but always mark the worker as settled.
@@ -527,8 +524,7 @@ impl Membership {
         }
     }
 
-    /// Writes an unsettled record once this worker has been below its share for long enough. All members then treat it
-    /// as new, whatever their version and settings.
+    /// Writes an unsettled record if this worker is below its share.
     fn mark_unsettled(
         &mut self,
         incarnation: Incarnation,
@@ -536,18 +532,13 @@ impl Membership {
         now: Millis,
         actions: &mut Vec<Action>,
     ) {
-        let record = self.own_record().filter(|record| record.settled && context.is_below_share);
-        let Some(nonce) = record.map(|record| record.nonce) else {
-            self.unsettle_at = None;
-            return;
-        };
-
-        let unsettle_at = *self.unsettle_at.get_or_insert(now.plus(UNSETTLED_AFTER_MS));
-        if now < unsettle_at || !context.leased || self.shutting_down() {
+        if !context.is_below_share || now < self.unsettle_at || self.shutting_down() {
             return;
         }
 
-        self.unsettle_at = Some(now.plus(ADVERTISE_INTERVAL_MS));
+        let Some(nonce) = self.own_record().filter(|record| record.settled).map(|record| record.nonce) else { return };
+
+        self.unsettle_at = now.plus(ADVERTISE_INTERVAL_MS);
         self.settling = Settling::Lacking;
 
         let lease_ms = self.own_lease.next_advertised(context.lease_ms);

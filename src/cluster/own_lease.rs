@@ -61,8 +61,8 @@ impl OwnLease {
         self.previous = self.previous.filter(|(_, until)| now < *until);
     }
 
-    /// Returns whether the last record has the wanted duration and no change is in flight. A record without a duration
-    /// comes from a version that does not advertise one, and needs no update.
+    /// Returns whether the last record has the wanted duration and no change is in flight. Without a recorded
+    /// duration, there is nothing to update.
     pub(super) fn is_advertised(&self, wanted_ms: u64) -> bool {
         self.confirmed.is_none_or(|confirmed| confirmed == wanted_ms && self.pending.is_none())
     }

@@ -45,7 +45,7 @@ pub struct Offer {
     /// Whether an operator has drained the worker.
     pub is_drained: bool,
     /// As in [`Member::profile`].
-    pub profile: Option<Arc<WorkerProfile>>,
+    pub profile: Arc<WorkerProfile>,
     /// Whether the worker has other plugins than its record lists. The caller compares them, because that takes too
     /// long to repeat for every event.
     pub has_unpublished_plugins: bool,
@@ -131,13 +131,13 @@ impl Constraints {
     }
 
     pub fn are_labels_on(&self, member: &Member) -> bool {
-        let value_of = |key| member.profile.as_ref()?.labels.get(key);
+        let value_of = |key| member.profile.labels.get(key);
 
         self.labels.as_ref().is_some_and(|labels| labels.iter().all(|(key, value)| value_of(key) == Some(value)))
     }
 
     pub fn is_excluded_from(&self, member: &Member) -> bool {
-        member.profile.as_ref().is_some_and(|profile| profile.excluded.matches(&self.connector))
+        member.profile.excluded.matches(&self.connector)
     }
 
     /// Returns whether the member may run the connector, if it accepts units at all.

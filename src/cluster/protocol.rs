@@ -445,6 +445,12 @@ pub enum ExitReason {
         /// This worker's `group.id`.
         own: Arc<str>,
     },
+    /// A live member's version is too old.
+    #[error(
+        "worker {worker} runs connect-node {version}, which is too old to share a group with this worker and could \
+         run a task twice. Stop all workers of that version first, or upgrade one release at a time"
+    )]
+    OutdatedMember { worker: WorkerId, version: Arc<str> },
     /// A live member has a different fence timeout.
     #[error(
         "worker {worker} has worker.fence.timeout.ms={theirs}, but this worker has {own}. Different values could \

@@ -74,8 +74,6 @@ rules! {
     extension_limit,
     /// A former member's promise is needed until the worker has caught up after its departure.
     no_extension_after_departure,
-    /// A lease is not extended while a legacy worker is a member or may return.
-    no_extension_beside_legacy,
     /// A takeover waits until this worker's promises to the previous holder have expired.
     promise_wait,
     /// A member gets a promise only if it has read the replacements of its claims.
@@ -97,8 +95,6 @@ rules! {
     notice_wait,
     /// A notice counts only once its writer has caught up after reading it back.
     notice_needs_catch_up,
-    /// A notice does not bind a member whose version ignores it.
-    notice_needs_support,
     /// No unit starts while the writer of a notice may have missed a record of this worker's first read.
     notice_covers_first_read,
     /// A notice that is read back too late counts as a first one.
@@ -131,9 +127,8 @@ rules! {
     keep,
     /// A new member takes its share from other members. If disabled, it stays empty until something else moves units.
     level,
+    /// A settled member with less than its share takes units again. If disabled, deletions leave the load uneven.
+    rebalance,
     /// Units are assigned to members that have their plugins. If disabled, they can fail on other members.
     plugins,
-    /// Beside a version without profiles, all workers assign as that version does. If disabled, two workers can each
-    /// wait for the other to claim a unit.
-    common_assignment,
 }

@@ -2,6 +2,7 @@
 //! rules that the random simulation is unlikely to exercise.
 
 mod advertised_leases;
+mod balance;
 mod costs;
 mod extended_leases;
 mod failure_detector;
@@ -54,8 +55,8 @@ struct Scenario {
     nonce: Nonce,
     members: Vec<Member>,
     departures: Departures,
-    /// The extension in this worker's own record. With `None`, it counts as a legacy worker and gets no extension.
-    own_extension_ms: Option<u64>,
+    /// This worker's lease extension.
+    extension_ms: u64,
     wanted: Vec<Unit>,
     /// The wanted units that have been delivered to the control plane.
     delivered: Vec<Unit>,
@@ -87,22 +88,7 @@ fn unit(name: &str, task_set: i64) -> Unit {
 }
 
 fn member(id: &str, incarnation: i64, nonce: Nonce) -> Member {
-    Member {
-        id: id.into(),
-        incarnation: Incarnation(incarnation),
-        nonce,
-        state: MemberState::Joined,
-        settled: true,
-        fence_ms: None,
-        lease_ms: None,
-        extension_ms: None,
-        isolation_ms: None,
-        address: None,
-        group_id: None,
-        plugins: None,
-        chain_plugins: None,
-        profile: None,
-    }
+    Member { nonce, ..Member::for_tests(id, incarnation) }
 }
 
 fn record(incarnation: i64, claim: u64, held: bool, config_offset: i64, task_set: i64) -> OwnershipRecord {
@@ -141,19 +127,23 @@ impl Scenario {
     }
 
     fn with_rules(rules: Rules) -> Self {
-        Self::with_delay_and_rules(0, rules)
+        Self::with(0, 0, rules)
     }
 
     fn with_delay(return_delay_ms: u64) -> Self {
-        Self::with_delay_and_rules(return_delay_ms, Rules::ALL)
+        Self::with(return_delay_ms, 0, Rules::ALL)
     }
 
-    fn with_delay_and_rules(return_delay_ms: u64, rules: Rules) -> Self {
+    fn extending_with(rules: Rules) -> Self {
+        Self::with(0, EXTENSION_MS, rules)
+    }
+
+    fn with(return_delay_ms: u64, extension_ms: u64, rules: Rules) -> Self {
         let settings = ControlPlaneSettings {
             worker_id: "me".into(),
             group_id: "ours".into(),
             fence_ms: 1000,
-            extension_ms: EXTENSION_MS,
+            extension_ms,
             isolation_ms: ISOLATION_MS,
             session_ms: SESSION_MS,
             address: Some("here".into()),
@@ -167,7 +157,7 @@ impl Scenario {
             nonce: Nonce(0),
             members: Vec::new(),
             departures: Departures::default(),
-            own_extension_ms: None,
+            extension_ms,
             wanted: Vec::new(),
             delivered: Vec::new(),
             config: 0,
@@ -198,7 +188,7 @@ impl Scenario {
     fn fold_own_record(&mut self, incarnation: i64) -> Vec<String> {
         let nonce = self.nonce;
         self.members.retain(|member| member.id != "me".into());
-        self.members.push(Member { extension_ms: self.own_extension_ms, ..member("me", incarnation, nonce) });
+        self.members.push(Member { extension_ms: self.extension_ms, ..member("me", incarnation, nonce) });
         self.config = incarnation;
         self.fold()
     }
@@ -252,9 +242,7 @@ impl Scenario {
                 (format!("ask {worker} for {}", request.duration_ms), Some(token))
             }
             Action::AppendNotice(notice) => (format!("notice {} for {}", notice.number, notice.duration_ms), None),
-            Action::AppendHorizon(horizon) => {
-                (format!("{} {}", if horizon.is_upgraded { "upgraded" } else { "horizon" }, horizon.position), None)
-            }
+            Action::AppendHorizon(horizon) => (format!("horizon {}", horizon.position), None),
             Action::AppendJoined { token, nonce, lease_ms, confirms } => {
                 assert_eq!(lease_ms, 1000, "an unsettled worker advertises the full fence timeout");
                 self.nonce = nonce;

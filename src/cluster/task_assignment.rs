@@ -108,7 +108,7 @@ impl<'a> TaskAssigner<'a> {
 
         for member in members {
             let next_zone = zones.len();
-            let zone = *zones.entry(member.profile.as_ref().and_then(|profile| profile.zone())).or_insert(next_zone);
+            let zone = *zones.entry(member.profile.zone()).or_insert(next_zone);
 
             slots.push(Slot { member, seed: member.id.digest(), zone, load: 0, is_new: false });
         }

@@ -63,11 +63,13 @@ pub(super) struct UnitTable {
     is_balance_outdated: bool,
     /// Whether the last assignment placed a unit that no accepting member held or had just released.
     had_free_units: bool,
-    /// Whether each assignment also determines `is_below_share`.
-    pub(super) checks_balance: bool,
-    /// Whether this worker is settled, but had less than its share in the last assignment.
-    pub(super) is_below_share: bool,
     rebalance_delay: RebalanceDelay,
+    /// The lost holders for which units waited in the last assignment.
+    awaited_holders: BTreeSet<Incarnation>,
+}
+
+fn accepting_incarnations(members: &[Member]) -> BTreeSet<Incarnation> {
+    members.iter().filter(accepts_units).map(|member| member.incarnation).collect()
 }
 
 /// The index entries of one unit.
@@ -444,41 +446,19 @@ impl UnitTable {
         let delayed_claim_at = now.plus(second_choice_delay_ms);
         let holders =
             self.states.values().filter_map(|state| state.holder_for_assignment(self.own_incarnation).flatten());
-        let awaited = self.rebalance_delay.update(holders, members, now);
-        let assignable_holder = |state: &UnitState| {
-            let holder = state.holder_for_assignment(self.own_incarnation)?;
-            holder.is_none_or(|incarnation| !awaited.contains(&incarnation)).then_some(holder)
-        };
-        let eligible: BTreeSet<Incarnation> =
-            members.iter().filter(accepts_units).map(|member| member.incarnation).collect();
-        let mut wanted: Vec<AssignableUnit<'_>> = Vec::with_capacity(self.states.len());
-        wanted.extend(self.states.iter().filter_map(|(name, state)| {
-            let (Unit { plugin, chain_plugins, constraints, pinned_to, .. }, parent_connector) =
-                (state.wanted.as_ref()?, state.parent_connector.as_ref());
-            let held_here = self.own_incarnation.is_some() && state.holder() == self.own_incarnation;
-            let home_worker = home_worker(&state.record, |incarnation| eligible.contains(&incarnation));
-            Some(AssignableUnit {
-                name,
-                parent_connector,
-                plugin,
-                chain_plugins,
-                constraints,
-                pinned_to: pinned_to.as_deref(),
-                holder: assignable_holder(state)?,
-                last_holder: state.last_holder(self.own_incarnation),
-                held_here,
-                home_worker,
-            })
-        }));
-        self.had_free_units = wanted.iter().any(|unit| unit.last_holder.is_none_or(|it| !eligible.contains(&it)));
+        self.awaited_holders = self.rebalance_delay.update(holders, members, now);
 
-        self.is_below_share = self.checks_balance && is_below_share(members, &wanted, self.own_incarnation, rules);
+        let wanted = self.assignable_units(members);
+        let eligible = accepting_incarnations(members);
+        let had_free_units = wanted.iter().any(|unit| unit.last_holder.is_none_or(|it| !eligible.contains(&it)));
 
         let (owners, share) = assign_owners(members, &wanted, self.own_incarnation, rules);
+        self.had_free_units = had_free_units;
+
         let mut owners = owners.into_iter();
         let mut changed = Vec::new();
         for (name, state) in &self.states {
-            let owner = assignable_holder(state).and_then(|_| owners.next().flatten());
+            let owner = self.assignable_holder(state).and_then(|_| owners.next().flatten());
             let reclaimer = self.own_incarnation.filter(|_| reclaimed.contains(name));
             let owner = reclaimer.map(|incarnation| Owner { incarnation, second_choice: false }).or(owner);
             let incarnation = owner.map(|owner| owner.incarnation);
@@ -494,6 +474,43 @@ impl UnitTable {
             self.change(&name, |state| (state.owner, state.claim_at) = (incarnation, claim_at));
         }
         share
+    }
+
+    /// Returns whether this worker would take units from others if it were a new member.
+    pub(super) fn is_below_share(&self, members: &[Member], rules: Rules) -> bool {
+        is_below_share(members, &self.assignable_units(members), self.own_incarnation, rules)
+    }
+
+    /// Returns the unit's holder, or `None` if the unit is not assigned at all.
+    fn assignable_holder(&self, state: &UnitState) -> Option<Option<Incarnation>> {
+        let holder = state.holder_for_assignment(self.own_incarnation)?;
+
+        holder.is_none_or(|incarnation| !self.awaited_holders.contains(&incarnation)).then_some(holder)
+    }
+
+    fn assignable_units(&self, members: &[Member]) -> Vec<AssignableUnit<'_>> {
+        let eligible = accepting_incarnations(members);
+        let mut wanted: Vec<AssignableUnit<'_>> = Vec::with_capacity(self.states.len());
+        wanted.extend(self.states.iter().filter_map(|(name, state)| {
+            let (Unit { plugin, chain_plugins, constraints, pinned_to, .. }, parent_connector) =
+                (state.wanted.as_ref()?, state.parent_connector.as_ref());
+            let held_here = self.own_incarnation.is_some() && state.holder() == self.own_incarnation;
+            let home_worker = home_worker(&state.record, |incarnation| eligible.contains(&incarnation));
+            Some(AssignableUnit {
+                name,
+                parent_connector,
+                plugin,
+                chain_plugins,
+                constraints,
+                pinned_to: pinned_to.as_deref(),
+                holder: self.assignable_holder(state)?,
+                last_holder: state.last_holder(self.own_incarnation),
+                held_here,
+                home_worker,
+            })
+        }));
+
+        wanted
     }
 
     /// Sets this worker's incarnation, and rebuilds the indexes that depend on it.

@@ -7,14 +7,10 @@ use std::collections::BTreeSet;
 
 use connect_api::Props;
 use connect_config::{ClientKind, WorkerConfig};
-use connect_storage::ClusterState;
 use connect_storage::records::RawConfig;
 
 /// The key in a task configuration, and its only value.
 pub const RULE: (&str, &str) = ("connect.node.task.assignment", "spread");
-
-/// The first release that reads [`RULE`], as its major and minor version.
-const FIRST_RELEASE: (u32, u32) = (0, 6);
 
 /// Kafka's assignors that balance across topics.
 const BALANCING_ASSIGNORS: [&str; 3] = [
@@ -34,17 +30,6 @@ pub fn is_requested(worker: &WorkerConfig, connector: &Props) -> bool {
     let preferred = consumer.get("partition.assignment.strategy").and_then(|list| list.split(',').next());
 
     preferred.is_some_and(|class| BALANCING_ASSIGNORS.contains(&class.trim()))
-}
-
-/// Returns whether all workers of the group would follow the decision.
-pub fn is_supported(state: &ClusterState) -> bool {
-    state.members().all(|(_, member)| knows_rule(&member.record.node_version))
-}
-
-fn knows_rule(version: &str) -> bool {
-    let mut numbers = version.split('.').map(|number| number.parse::<u32>().ok());
-
-    numbers.next().flatten().zip(numbers.next().flatten()).is_some_and(|release| release >= FIRST_RELEASE)
 }
 
 /// Stores the decision in task configurations. It replaces what a plugin has copied from the connector's settings.
@@ -87,13 +72,6 @@ mod tests {
 
         let inheriting = worker(&[("consumer.partition.assignment.strategy", round_robin)]);
         assert!(is_requested(&inheriting, &props([("topics", "a,b")])));
-    }
-
-    #[test]
-    fn earlier_releases_do_not_know_the_rule() {
-        let versions = ["", "0.5.0", "0.6.0", "0.10.1", "1.0.0", env!("CARGO_PKG_VERSION")];
-
-        assert_eq!(versions.map(knows_rule), [false, false, true, true, true, true]);
     }
 
     #[test]

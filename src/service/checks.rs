@@ -184,10 +184,8 @@ impl RequestContext {
             return Vec::new();
         }
         let remedy = "Remove the cause, after which the worker returns to transactions by itself";
-        let finding = match (self.stores.config.write_denied_reason(), self.stores.config.no_transactions()) {
-            (Some(reason), _) => Some(Check::failure(TRANSACTIONS, format!("changes are rejected: {reason}"), remedy)),
-            (None, cause) => cause.map(|cause| kafka::no_transactions(&self.deps.config, &cause.reason, remedy)),
-        };
+        let cause = self.stores.config.no_transactions();
+        let finding = cause.map(|cause| kafka::no_transactions(&self.deps.config, &cause.reason, remedy));
         Check::or_ok(TRANSACTIONS, finding)
     }
 

@@ -62,16 +62,9 @@ impl Measurements for GatheredLoads {
 impl RequestContext {
     pub(super) async fn rebalance_plan(&self, caller: &Caller) -> HerderResult<RebalancePlan> {
         let view = self.placement(caller);
-        if !view.outdated_workers.is_empty() {
-            let workers = view.outdated_workers.join(", ");
-            let message =
-                format!("tasks cannot be moved while workers of an older version accept them; upgrade {workers}");
-            return Err(HerderError::Conflict(message));
-        }
-
         let (cluster, gathered) = tokio::join!(self.cluster(None), self.gather(ReadFreshCpu {}));
         let joining = cluster?.members.into_iter().filter(|member| member.state == "joined" && !member.settled);
-        let joining = joining.map(|member| format!("{} has just joined, and is still taking tasks", member.worker_id));
+        let joining = joining.map(|member| format!("{} is still taking its share of the tasks", member.worker_id));
         let missing = gathered.missing.iter().map(|it| format!("{} is left out: {}", it.worker_id, it.reason));
         let warnings: Vec<String> = joining.chain(missing).collect();
 

@@ -276,8 +276,8 @@ async fn connectors_by_worker(node: &TestNode) -> Option<BTreeMap<String, Vec<St
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn strict_workers_even_out_their_load_after_deletions() {
-    let setup = setup(true);
+async fn workers_even_out_their_load_after_deletions() {
+    let setup = Setup::memory();
     let nodes = [setup.start().await, setup.start().await];
     let node = &nodes[0];
     let wait_for_loads = async |expected: [usize; 2]| {

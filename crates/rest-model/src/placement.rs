@@ -19,9 +19,6 @@ pub struct PlacementView {
     pub workers: Vec<WorkerPlacement>,
     /// The names of the drained workers, including those that are not running.
     pub drains: Vec<String>,
-    /// The ids of the workers that accept units, but whose version does not support placement. While there are any,
-    /// labels and pins have no effect, and moves are rejected.
-    pub outdated_workers: Vec<String>,
     /// The distinct sets of worker ids on which connectors may run.
     pub pools: Vec<Vec<String>>,
     /// Sorted by name.

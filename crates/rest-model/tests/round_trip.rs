@@ -141,7 +141,7 @@ fn nulls_and_older_field_names_are_accepted() {
 fn placement_bodies_round_trip() {
     round_trip::<PlacementView>(
         r#"{"workers":[{"worker_id":"w:1","name":"a","labels":{"zone":"x"},"state":"joined","connectors":1,"tasks":1}],
-        "drains":["b"],"outdated_workers":[],"pools":[["w:1"]],
+        "drains":["b"],"pools":[["w:1"]],
         "connectors":[{"name":"c","selector":"zone=x","pool":0,"worker_id":"w:1",
         "tasks":[{"task":0,"worker_id":"w:1","pinned_to":"a"},{"task":1,"worker_id":null}]}]}"#,
     );

@@ -8,7 +8,6 @@ use super::log::{ConfigRecord, MemberRecord, StatusRecord, TaskSet};
 use super::messages::{CONFIG_SLOT, ConditionalWrite, Message, ProcessId, ProcessMessage, Record, Transaction};
 use super::names::{UnitNumber, connector_of, connector_unit, partition_of, task_of, worker_number};
 use super::process::RunningUnit;
-use super::version::Version;
 use super::world::World;
 use connect_cluster::{
     Action, AppendFailure, Event, Incarnation, MemberState, Nonce, OwnershipRecord, Token, WorkerId,
@@ -41,11 +40,7 @@ impl World {
                 self.send(at, message);
             }
             Action::CheckJavaGroup => {
-                // The old version skips the startup wait whenever it starts alone, which is unsafe. A slow response
-                // makes it wait anyway.
-                let is_old_version = self.processes[index].version.is_old();
-                let at = self.arrival_time() + if is_old_version { 2 * self.fence_timeout() } else { 0 };
-
+                let at = self.arrival_time();
                 self.send(at, Message::To(pid, ProcessMessage::Event(Event::JavaGroup { live: false })));
             }
             Action::Probe { worker, incarnation, nonce, via } => {
@@ -66,14 +61,14 @@ impl World {
             | Action::AppendMemberTombstone { .. } => self.write_own_member_record(pid, &action),
             Action::AppendLease { incarnation, nonce, lease_ms } => {
                 // This is no activity, because it requires no reaction and may also happen in an idle cluster.
-                let record = self.member_record(pid, nonce, Some(incarnation));
-                self.rewrite_member_record(pid, MemberRecord { lease_ms: Some(lease_ms), ..record });
+                let record = self.member_record(pid, nonce, Some(incarnation), lease_ms);
+                self.rewrite_member_record(pid, record);
             }
             Action::AppendOffer { incarnation, nonce, lease_ms, settled } => {
                 self.record_activity("publishes its offer");
 
-                let record = self.member_record(pid, nonce, Some(incarnation));
-                self.rewrite_member_record(pid, MemberRecord { lease_ms: Some(lease_ms), settled, ..record });
+                let record = self.member_record(pid, nonce, Some(incarnation), lease_ms);
+                self.rewrite_member_record(pid, MemberRecord { settled, ..record });
             }
             Action::AppendNotice(notice) => self.append_notice(pid, notice),
             Action::AppendWriteCheck { token, partition } => {
@@ -139,8 +134,13 @@ impl World {
         }
     }
 
-    /// Returns a member record of this process that advertises no lease duration.
-    pub(super) fn member_record(&self, pid: ProcessId, nonce: Nonce, incarnation: Option<Incarnation>) -> MemberRecord {
+    pub(super) fn member_record(
+        &self,
+        pid: ProcessId,
+        nonce: Nonce,
+        incarnation: Option<Incarnation>,
+        lease_ms: u64,
+    ) -> MemberRecord {
         let process = &self.processes[pid.index];
 
         MemberRecord {
@@ -150,9 +150,9 @@ impl World {
             // A member is settled once it has received its share of the units. Only the record with which a worker
             // joins, which has no incarnation yet, says that it is not settled.
             settled: incarnation.is_some(),
-            lease_ms: None,
-            extension_ms: (!process.version.is_old()).then_some(self.profile.extension_ms),
-            isolation_ms: (process.version == Version::Current).then_some(self.profile.isolation_ms),
+            lease_ms,
+            extension_ms: self.profile.extension_ms,
+            isolation_ms: self.profile.isolation_ms,
             address: process.address,
             confirms: None,
             traits: process.traits,
@@ -161,11 +161,7 @@ impl World {
 
     fn write_own_member_record(&mut self, pid: ProcessId, action: &Action) {
         let worker = self.processes[pid.index].worker;
-        let version = self.processes[pid.index].version;
-        let record = |nonce, incarnation, lease_ms| MemberRecord {
-            lease_ms: version.advertises_leases().then_some(lease_ms),
-            ..self.member_record(pid, nonce, incarnation)
-        };
+        let record = |nonce, incarnation, lease_ms| self.member_record(pid, nonce, incarnation, lease_ms);
         let with_value = |record| ConfigRecord::Worker(worker, Some(record));
 
         let (token, record) = match *action {
@@ -183,9 +179,6 @@ impl World {
             }
             Action::AppendSettled { token, incarnation, nonce, lease_ms } => {
                 (token, with_value(record(nonce, Some(incarnation), lease_ms)))
-            }
-            Action::AppendMemberTombstone { token, .. } if version.is_old() => {
-                (token, ConfigRecord::Worker(worker, None))
             }
             Action::AppendMemberTombstone { token, incarnation } => (token, ConfigRecord::Left(worker, incarnation)),
             // The caller passes no other actions.

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use super::log::TaskSet;
 use super::messages::{CONFIG_SLOT, status_slot_of};
 use super::names::{MAX_TASKS, UnitNumber, connector_of, connector_unit, task_of, task_unit};
+use super::process::Process;
 use super::world::World;
 use connect_cluster::{Incarnation, MemberState, OwnershipRecord};
 
@@ -233,7 +234,7 @@ impl World {
                 return Some(format!("w{worker} does not run exactly once"));
             };
             let incarnation = process.incarnation();
-            let is_drained = process.traits.is_some() && self.true_state.placement.drains.contains(&worker);
+            let is_drained = self.true_state.placement.drains.contains(&worker);
             let state = if is_drained { MemberState::Drained } else { MemberState::Joined };
 
             match self.true_state.members.get(&worker) {
@@ -255,6 +256,40 @@ impl World {
             let unit = process.running.keys().find(lacks_plugin)?;
             Some(format!("w{} runs {} but lacks its plugin", process.worker, self.names.name(*unit)))
         })
+    }
+
+    /// Describes the first worker that is going to take units from the others, if any.
+    pub(super) fn first_worker_below_share(&self) -> Option<String> {
+        let process = self.processes.iter().find(|it| it.plane.as_ref().is_some_and(|plane| plane.is_below_share()))?;
+
+        Some(format!("w{} has less than its share", process.worker))
+    }
+
+    /// Checks, independently of the control plane, that each worker runs at least three fifths of the mean number of
+    /// connectors and of tasks. That is as much as a worker is content with if the units have returned to it.
+    pub(super) fn check_balance(&mut self) {
+        let placement = &self.true_state.placement;
+        if self.deployment.is_changing || self.setup.mixed_plugins || !placement.pins.is_empty() {
+            return;
+        }
+
+        let workers: Vec<usize> = self.true_state.accepting_workers().collect();
+        let wanted = self.true_state.all_wanted();
+
+        for counts_tasks in [false, true] {
+            let is_counted = |unit: &UnitNumber| task_of(*unit).is_some() == counts_tasks;
+            let mean = wanted.iter().filter(|(unit, _)| is_counted(unit)).count() / workers.len().max(1);
+            let is_underloaded = |process: &&Process| {
+                let load = process.running.keys().filter(|unit| is_counted(unit)).count();
+
+                workers.contains(&process.worker) && self.switches.rebalances(process.worker) && 5 * load < 3 * mean
+            };
+
+            if let Some(worker) = self.processes.iter().filter(|it| it.is_up()).find(is_underloaded).map(|it| it.worker)
+            {
+                return self.fail(|_| format!("the load is uneven: w{worker} runs too few units"));
+            }
+        }
     }
 
     /// Checks that each control plane's memory is bounded by the number of units and members.

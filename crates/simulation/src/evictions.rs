@@ -31,9 +31,9 @@ impl World {
         let member = self.true_state.members.get(&worker).filter(|member| Some(member.incarnation) == incarnation);
         let Some(member) = member else { return };
         // The late record advertises the longest lease duration.
-        let lease_ms = member.lease_ms.map(|_| self.setup.fence_ms);
+        let lease_ms = self.setup.fence_ms;
         let (nonce, state) = (member.nonce, member.state);
-        let late_record = MemberRecord { state, lease_ms, ..self.member_record(pid, nonce, incarnation) };
+        let late_record = MemberRecord { state, ..self.member_record(pid, nonce, incarnation, lease_ms) };
 
         self.evicted_incarnations.extend(incarnation);
         self.store_record(Record::Config(ConfigRecord::Worker(worker, None)));

@@ -157,18 +157,16 @@ pub(super) struct FaultProfile {
     pub(super) return_delay: Micros,
     /// `worker.lease.extension.ms`.
     pub(super) extension_ms: u64,
-    /// The isolation limit of the current version.
+    /// The isolation limit.
     pub(super) isolation_ms: u64,
-    /// Processes per thousand that run version 0.3.0 instead of the current one.
-    pub(super) downgrade_rate: u32,
+    /// Whether every notice is lost.
+    pub(super) loses_notices: bool,
     /// The duration of a promise.
     pub(super) promise_ms: u64,
     /// The longest time until a worker that has exited starts again.
     pub(super) restart_delay: Micros,
     /// `session.timeout.ms`.
     pub(super) session_ms: u64,
-    /// The number of workers that start with an older version. These are the workers with the lowest numbers.
-    old_version_workers: usize,
     /// The mean time between two faults.
     mean_fault_interval: Micros,
     weights: [u32; FAULTS.len()],
@@ -195,8 +193,7 @@ impl FaultProfile {
             return FaultProfile {
                 extension_ms,
                 isolation_ms: one_of(rng, &[3 * setup.fence_ms, isolation_ms]),
-                downgrade_rate: one_of(rng, &[0, 0, 400]),
-                old_version_workers: 0,
+                loses_notices: false,
                 ..outages
             };
         }
@@ -211,12 +208,11 @@ impl FaultProfile {
                 gossip_loss_rate: 0,
                 return_delay: 0,
                 extension_ms: if rng.u8(0..4) == 0 { 0 } else { extension_ms },
-                isolation_ms,
-                downgrade_rate: 1000,
+                isolation_ms: extension_ms,
+                loses_notices: true,
                 promise_ms: one_of(rng, &[1, 4]) * setup.fence_ms,
                 restart_delay: one_of(rng, &[4, 20]) * setup.fence_timeout(),
                 session_ms: one_of(rng, &[setup.fence_ms, long_session_ms]),
-                old_version_workers: usize::from(rng.u8(0..8) == 0),
                 mean_fault_interval: one_of(rng, &[300, 800, 1_500]) * MS,
                 weights: FAULTS.map(|(fault, _)| fault.outage_focus_weight() * one_of(rng, &[0, 1, 1, 3])),
             };
@@ -233,11 +229,10 @@ impl FaultProfile {
                 return_delay: one_of(rng, &[0, 4]) * setup.fence_ms * MS,
                 extension_ms: 0,
                 isolation_ms,
-                downgrade_rate: 0,
+                loses_notices: false,
                 promise_ms: setup.fence_ms,
                 restart_delay: 4 * setup.fence_timeout(),
                 session_ms: 0,
-                old_version_workers: 0,
                 mean_fault_interval: 100 * MS,
                 weights: FAULTS.map(|(fault, _)| fault.lease_focus_weight()),
             };
@@ -253,11 +248,10 @@ impl FaultProfile {
                 return_delay: 0,
                 extension_ms: 0,
                 isolation_ms,
-                downgrade_rate: 0,
+                loses_notices: false,
                 promise_ms: setup.fence_ms,
                 restart_delay: 4 * setup.fence_timeout(),
                 session_ms: 0,
-                old_version_workers: 0,
                 mean_fault_interval: 150 * MS,
                 weights: FAULTS.map(|(fault, _)| fault.task_set_focus_weight()),
             };
@@ -273,30 +267,20 @@ impl FaultProfile {
             return_delay: one_of(rng, &[0, 0, 0, 4]) * setup.fence_ms * MS,
             extension_ms: one_of(rng, &[0, extension_ms]),
             isolation_ms,
-            downgrade_rate: 0,
+            loses_notices: false,
             promise_ms: one_of(rng, &[1, 4]) * setup.fence_ms,
             restart_delay: 4 * setup.fence_timeout(),
             session_ms: one_of(rng, &[0, setup.fence_ms, long_session_ms]),
-            old_version_workers: one_of(rng, &[0, 0, 1, 2]),
             mean_fault_interval: one_of(rng, &[80, 150, 400]) * MS,
             weights,
         }
     }
 
-    pub(super) fn starts_with_old_version(&self, worker: usize) -> bool {
-        worker < self.old_version_workers
-    }
-
-    pub(super) fn has_old_versions(&self) -> bool {
-        self.old_version_workers > 0
-    }
-
-    /// Returns whether the settings and versions are those with which slowness must do no harm.
+    /// Returns whether the settings are those with which slowness must do no harm.
     pub(super) fn tolerates_slowness(&self, setup: &SimulationSetup) -> bool {
         self.extension_ms > 0
-            && self.isolation_ms == ISOLATION_FENCE_TIMEOUTS * setup.fence_ms
+            && self.isolation_ms >= ISOLATION_FENCE_TIMEOUTS * setup.fence_ms
             && self.session_ms == LONG_SESSION_FENCE_TIMEOUTS * setup.fence_ms
-            && !self.has_old_versions()
     }
 
     /// Returns a random delay until the next fault.

@@ -5,6 +5,7 @@ use super::fault_profile::Fault;
 use super::log::{ConfigRecord, MemberRecord, StatusRecord, TaskSet};
 use super::messages::{CONFIG_SLOT, ConditionalWrite, Message, ProcessId, ProcessMessage, Record, SLOTS, Transaction};
 use super::names::{MAX_TASKS, UnitNumber, connector_unit, task_unit};
+use super::placement::Traits;
 use super::world::World;
 use connect_cluster::{Event, Incarnation, MemberState, NO_SET, Nonce, OwnershipFields, OwnershipRecord};
 
@@ -24,19 +25,18 @@ impl World {
 
     fn seed_topics(&mut self) {
         let (worker, nonce) = (self.rng.usize(0..=self.setup.workers), Nonce(self.rng.u64(..)));
-        // Workers of the old version can join only a group that had one before, as during an upgrade.
         let extension_ms = if self.rng.u8(0..4) == 0 { self.profile.extension_ms } else { 0 };
         let dead = MemberRecord {
             nonce,
             incarnation: None,
             state: MemberState::Joined,
             settled: true,
-            lease_ms: None,
-            extension_ms: (!self.profile.has_old_versions()).then_some(extension_ms),
-            isolation_ms: None,
+            lease_ms: self.setup.fence_ms,
+            extension_ms,
+            isolation_ms: extension_ms,
             address: 0,
             confirms: None,
-            traits: None,
+            traits: Traits::default(),
         };
         self.store_record(Record::Config(ConfigRecord::Worker(worker, Some(dead))));
         while self.true_state.all_wanted().len() + 2 * (1 + MAX_TASKS as usize) <= self.setup.units {
@@ -229,11 +229,6 @@ impl World {
     }
 
     pub(super) fn compact(&mut self, slot: usize) {
-        // Without the records of the old version, new workers would take the upgrade for complete.
-        if slot == CONFIG_SLOT && self.profile.has_old_versions() && self.profile.extension_ms > 0 {
-            return;
-        }
-
         let lag = self.compaction_lag();
         let up = self.processes.iter().filter(|process| process.is_up());
         let read_by_all = up.map(|process| process.positions[slot]).min().unwrap_or(0);

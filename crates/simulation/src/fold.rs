@@ -99,7 +99,7 @@ impl ConfigState {
     }
 
     fn apply_member(&mut self, offset: i64, worker: usize, record: Option<MemberRecord>) {
-        let traits = record.and_then(|record| record.traits);
+        let traits = record.map(|record| record.traits);
 
         self.placement.traits.remove(&worker);
         self.placement.traits.extend(traits.map(|traits| (worker, traits)));
@@ -110,14 +110,15 @@ impl ConfigState {
             nonce: record.nonce,
             state: record.state,
             settled: record.settled,
+            outdated_version: None,
             fence_ms: None,
-            lease_ms: record.lease_ms,
+            lease_ms: Some(record.lease_ms),
             extension_ms: record.extension_ms,
             isolation_ms: record.isolation_ms,
             address: Some(record.address.to_string().into()),
             plugins: None,
             chain_plugins: None,
-            profile: traits.map(|traits| traits.profile(worker)),
+            profile: record.traits.profile(worker),
             group_id: None,
         });
         let next_incarnation = member.as_ref().map(|member| member.incarnation);

@@ -68,8 +68,8 @@ pub struct SimulationStats {
     pub conflicting_claims: usize,
     /// Requests for drains, pins and labels.
     pub placement_requests: usize,
-    /// Workers that were restarted with another version.
-    pub version_changes: usize,
+    /// Deliberate changes after which a worker had less than its share.
+    pub rebalances: usize,
     /// Control plane reports whose wait reasons were checked.
     pub reason_checks: u64,
     /// Waiting units found in those reports.
@@ -99,7 +99,7 @@ impl SimulationStats {
         self.changes += other.changes;
         self.conflicting_claims += other.conflicting_claims;
         self.placement_requests += other.placement_requests;
-        self.version_changes += other.version_changes;
+        self.rebalances += other.rebalances;
         self.reason_checks += other.reason_checks;
         self.waits += other.waits;
         self.units_healed_ms = self.units_healed_ms.max(other.units_healed_ms);

@@ -45,7 +45,6 @@ mod setup;
 mod slowness;
 mod stale_leaders;
 mod transactions;
-mod version;
 mod wait_reasons;
 mod world;
 mod writes;

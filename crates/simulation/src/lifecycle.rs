@@ -4,7 +4,6 @@ use super::clock::MS;
 use super::messages::{Message, ProcessId, ProcessMessage, SLOTS};
 use super::names::worker_id;
 use super::process::Process;
-use super::version::Version;
 use super::world::World;
 use connect_cluster::{Action, ControlPlaneSettings, Event};
 
@@ -23,24 +22,14 @@ impl World {
         self.last_generation += 1;
         self.stats.boots += 1;
         let (nonce_seed, address) = (self.rng.u64(..), self.next_address(worker));
-        let version = self.next_version(worker);
-        let is_old_version = version.is_old();
         let settings = ControlPlaneSettings {
             worker_id: worker_id(worker),
             group_id: "simulated".into(),
             fence_ms: self.setup.fence_ms,
-            extension_ms: if is_old_version || !self.switches.lease_extension() {
-                0
-            } else {
-                self.profile.extension_ms
-            },
-            isolation_ms: if version == Version::Current {
-                self.profile.isolation_ms
-            } else {
-                self.profile.extension_ms
-            },
+            extension_ms: if self.switches.lease_extension() { self.profile.extension_ms } else { 0 },
+            isolation_ms: self.profile.isolation_ms,
             session_ms: if self.switches.session_timeout() { self.profile.session_ms } else { 0 },
-            address: (!is_old_version).then_some(address.to_string().into()),
+            address: Some(address.to_string().into()),
             return_delay_ms: self.profile.return_delay / MS,
             members_max: usize::MAX,
             nonce_seed,
@@ -48,12 +37,9 @@ impl World {
         let generation = self.last_generation;
         self.processes[index] = Process::new(worker, generation, self.clocks[worker], settings, self.switches);
         self.processes[index].address = address;
-        self.processes[index].version = version;
-        self.processes[index].traits = self.deployment.traits_of(worker);
+        self.processes[index].traits = self.deployment.traits[worker];
         self.processes[index].update_offer();
-        if !is_old_version {
-            self.processes[index].pace_moves();
-        }
+        self.processes[index].pace_moves();
         self.processes[index].override_promise_ms(self.profile.promise_ms);
         self.log_event(|_| format!("w{worker}/{generation} starts"));
         let pid = ProcessId { index, generation };
@@ -63,13 +49,6 @@ impl World {
         self.processes[index].is_read_scheduled = [true; SLOTS];
         let at = self.arrival_time();
         self.send(at, Message::To(pid, ProcessMessage::Opened(end_offsets)));
-    }
-
-    fn next_version(&mut self, worker: usize) -> Version {
-        match (self.deployment.versions[worker], self.profile.downgrade_rate) {
-            (Version::Current, rate @ 1..) if rate == 1000 || self.chance(rate) => Version::WithoutNotices,
-            (version, _) => version,
-        }
     }
 
     /// Returns the address of a worker's next process. It is often the previous one, if that is free.

@@ -15,18 +15,16 @@ pub(super) struct MemberRecord {
     pub(super) incarnation: Option<Incarnation>,
     pub(super) state: MemberState,
     pub(super) settled: bool,
-    /// The advertised lease duration, or `None` if an older version wrote the record.
-    pub(super) lease_ms: Option<u64>,
-    /// The lease extension, or `None` if an older version wrote the record.
-    pub(super) extension_ms: Option<u64>,
-    /// The isolation limit, or `None` if an older version wrote the record.
-    pub(super) isolation_ms: Option<u64>,
+    /// The advertised lease duration.
+    pub(super) lease_ms: u64,
+    pub(super) extension_ms: u64,
+    pub(super) isolation_ms: u64,
     /// The number of the address at which the process listens.
     pub(super) address: u64,
     /// The earlier incarnation at the same address, whose departure this record confirms.
     pub(super) confirms: Option<Incarnation>,
-    /// What the worker's profile says, if it publishes one.
-    pub(super) traits: Option<Traits>,
+    /// What the worker's profile says.
+    pub(super) traits: Traits,
 }
 
 /// A connector's task set.

@@ -4,7 +4,6 @@ use super::hidden_takeover::HiddenStep;
 use super::log::ConfigRecord;
 use super::messages::{Message, ProcessId, ProcessMessage, Record};
 use super::setup::FaultFocus;
-use super::version::Version;
 use super::world::World;
 use connect_cluster::{Event, Notice, ProbeResult};
 
@@ -28,7 +27,7 @@ impl World {
     }
 
     pub(super) fn append_notice(&mut self, pid: ProcessId, notice: Notice) {
-        if !self.switches.notices() {
+        if self.profile.loses_notices || !self.switches.notices() {
             return;
         }
 
@@ -53,11 +52,8 @@ impl World {
             && self.true_state.has_incarnation(notice.from)
     }
 
-    /// Delivers a notice, unless the process's version ignores it.
     pub(super) fn read_notice(&mut self, pid: ProcessId, index: usize) {
-        if self.processes[pid.index].version == Version::Current {
-            self.step(pid.index, Event::NoticeRead(self.notices[index].clone()));
-        }
+        self.step(pid.index, Event::NoticeRead(self.notices[index].clone()));
     }
 
     /// Stores the process's last withdrawal again, as a delayed request would.

@@ -1,15 +1,12 @@
-//! Simulates an operator who labels and drains workers, moves tasks, and rolls upgrades out and back, while the faults
-//! go on.
+//! Simulates an operator who labels and drains workers, moves tasks and restarts workers while the faults go on.
 
 use super::clock::{MS, Micros};
-use super::fault_profile::FaultProfile;
 use super::log::ConfigRecord;
 use super::messages::{Message, ProcessId, Record};
 use super::names::{MAX_TASKS, task_of, task_unit};
 use super::phase::{Change, ExpectedEffect};
 use super::placement::{POOLS, PlacementRequest, Traits};
 use super::setup::{OperatorActivity, SimulationSetup};
-use super::version::Version;
 use super::world::World;
 
 /// The longest time between two of the operator's actions.
@@ -22,40 +19,19 @@ const ZONES: u8 = 3;
 
 /// What each worker starts with next, by worker number.
 pub(super) struct Deployment {
-    pub(super) versions: Vec<Version>,
-    traits: Vec<Traits>,
-    has_profiles: bool,
+    pub(super) traits: Vec<Traits>,
     /// Whether the operator does anything in this history.
     pub(super) is_changing: bool,
-    /// The version that the operator is rolling out.
-    target_version: Version,
 }
 
 impl Deployment {
-    pub(super) fn random(rng: &mut fastrand::Rng, setup: &SimulationSetup, profile: &FaultProfile) -> Self {
+    pub(super) fn random(rng: &mut fastrand::Rng, setup: &SimulationSetup) -> Self {
         let may_change = setup.operator == OperatorActivity::Sometimes && !setup.mixed_plugins;
         let is_changing = setup.operator == OperatorActivity::Always || (may_change && rng.bool());
 
-        // An old worker that joined as the final change would switch profiles off, which can move any unit.
-        let has_profiles = setup.operator != OperatorActivity::NoProfiles;
-        let is_old = |worker| profile.starts_with_old_version(worker) && (worker < setup.workers || !has_profiles);
-
-        let old_version = if is_changing { Version::Previous } else { Version::WithFixedLeases };
-        let version = |worker| if is_old(worker) { old_version } else { Version::Current };
         let traits = |_| if is_changing { random_traits(rng) } else { Traits::default() };
 
-        Deployment {
-            versions: (0..=setup.workers).map(version).collect(),
-            traits: (0..=setup.workers).map(traits).collect(),
-            has_profiles,
-            is_changing,
-            target_version: Version::Current,
-        }
-    }
-
-    /// Returns the traits that the worker's next process publishes.
-    pub(super) fn traits_of(&self, worker: usize) -> Option<Traits> {
-        (self.has_profiles && !self.versions[worker].is_old()).then_some(self.traits[worker])
+        Deployment { traits: (0..=setup.workers).map(traits).collect(), is_changing }
     }
 }
 
@@ -79,7 +55,7 @@ impl World {
         let pool = self.rng.u8(0..POOLS);
         let is_set = self.rng.bool();
 
-        match self.rng.u8(0..10) {
+        match self.rng.u8(0..9) {
             0 | 1 => self.request(PlacementRequest::Drain(worker, is_set)),
             2 => self.request(PlacementRequest::Drain(worker, false)),
             3 | 4 => self.request(PlacementRequest::Pin(task, Some(worker))),
@@ -89,7 +65,7 @@ impl World {
                 self.deployment.traits[worker] = random_traits(&mut self.rng);
                 self.restart(worker);
             }
-            _ => self.continue_rollout(),
+            _ => self.restart(worker),
         }
     }
 
@@ -106,46 +82,10 @@ impl World {
         }
     }
 
-    /// Restarts the next worker with the target version. Once all workers have it, the operator may turn back.
-    fn continue_rollout(&mut self) {
-        // An older version may join only a group that had one recently.
-        if !self.profile.has_old_versions() {
-            return;
-        }
-
-        let target = self.deployment.target_version;
-
-        match self.deployment.versions[..self.setup.workers].iter().position(|version| *version != target) {
-            Some(worker) => {
-                self.log_event(|_| format!("-- w{worker} gets version {target:?}"));
-                self.stats.version_changes += 1;
-                self.deployment.versions[worker] = target;
-                self.restart(worker);
-            }
-            None if target.is_old() => self.deployment.target_version = Version::Current,
-            None if self.rng.bool() => self.deployment.target_version = Version::Previous,
-            None => {}
-        }
-    }
-
     /// Ends one drain if all workers are drained, because no worker would remove the statuses of deleted connectors.
     pub(super) fn leave_one_worker_undrained(&mut self) {
         if self.true_state.placement.drains.len() == self.setup.workers {
             self.request(PlacementRequest::Drain(0, false));
-        }
-    }
-
-    /// An old process with the id of a drained worker does not exit by itself. It takes the drain for a shutdown, and
-    /// waits for that to end.
-    pub(super) fn stop_old_duplicates_of_drained_workers(&mut self) {
-        for index in 0..self.processes.len() {
-            let process = &self.processes[index];
-            let is_drained = self.true_state.placement.drains.contains(&process.worker);
-            let process_count = self.processes.iter().filter(|it| it.is_up() && it.worker == process.worker).count();
-
-            if process.is_up() && process.version.is_old() && is_drained && process_count > 1 {
-                self.terminate(index, "is stopped as a duplicate");
-            }
         }
     }
 
@@ -155,7 +95,7 @@ impl World {
         let state = &self.true_state;
         let worker = process.worker;
 
-        if process.traits.is_none() || self.setup.mixed_plugins {
+        if self.setup.mixed_plugins {
             return None;
         }
 
@@ -165,7 +105,7 @@ impl World {
 
                 (PlacementRequest::Drain(worker, true), process.running.len())
             }
-            1 if state.uses_profiles() => {
+            1 => {
                 let task = process.running.keys().copied().find(|unit| task_of(*unit).is_some())?;
                 let target = state.eligible_workers(task).into_iter().find(|other| *other != worker)?;
 
@@ -184,7 +124,6 @@ impl World {
         after.members.remove(&process.worker);
 
         after.accepting_workers().next().is_some()
-            && after.uses_profiles() == self.true_state.uses_profiles()
             && process.running.keys().all(|unit| !after.eligible_workers(*unit).is_empty())
     }
 
@@ -204,10 +143,6 @@ impl World {
         let wanted = self.true_state.all_wanted();
         let tasks = wanted.iter().filter(|(unit, _)| task_of(*unit).is_some()).count();
 
-        match self.true_state.uses_profiles() {
-            false => wanted.len() / members,
-            true if self.deployment.is_changing => 0,
-            true => tasks / members + (wanted.len() - tasks) / members,
-        }
+        if self.deployment.is_changing { 0 } else { tasks / members + (wanted.len() - tasks) / members }
     }
 }

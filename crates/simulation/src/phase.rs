@@ -65,6 +65,8 @@ pub(super) enum Change {
     SlowBrokers,
     /// A worker is frozen briefly.
     Pause,
+    /// Workers that the deliberate change has left with less than their share take units from the others.
+    Rebalance,
 }
 
 impl Change {

@@ -30,10 +30,7 @@ impl World {
     /// Ends the fault phase.
     pub(super) fn stop_faults(&mut self) {
         self.cut_until.clear();
-        // Version 0.3.0 needs the connections to get through slowness.
-        self.are_connections_blocked &= self.profile.downgrade_rate == 0;
         self.leave_one_worker_undrained();
-        self.stop_old_duplicates_of_drained_workers();
         let started_at = self.now + PROBE_TIMEOUT.max(FAULT_AFTERMATH_FENCE_TIMEOUTS * self.fence_timeout());
         self.log_event(|_| "-- no more faults".into());
         self.phase = Phase::Healing { started_at, since: started_at };
@@ -45,7 +42,7 @@ impl World {
 
     /// Returns the maximum time until all units run, once the faults have stopped and all members are present.
     fn recovery_timeout(&self) -> Micros {
-        let longest_waits = (2 * self.profile.session_ms + self.profile.extension_ms) * MS;
+        let longest_waits = (3 * self.profile.session_ms + self.profile.extension_ms) * MS;
 
         self.setup.recovery_timeout() + self.profile.return_delay + longest_waits
     }
@@ -68,6 +65,8 @@ impl World {
             }
             Phase::Changing { since, expected } => {
                 let problem = self.first_unit_problem().or_else(|| self.first_membership_problem());
+                let awaits_balance = expected.change == Change::Rebalance;
+                let problem = problem.or_else(|| awaits_balance.then(|| self.first_worker_below_share())?);
                 match problem {
                     Some(reason) if self.now > since + self.recovery_timeout() => {
                         self.fail(|world| {
@@ -83,6 +82,7 @@ impl World {
                     return self.fail(|world| format!("not idle: {reason}{}", world.describe_waiting_units()));
                 }
                 self.check_state_size();
+                self.check_balance();
                 match changed {
                     true => self.phase = Phase::Finished,
                     false => self.make_random_change(),
@@ -106,7 +106,7 @@ impl World {
         if awaits_rejoin {
             self.phase.members_changed(self.now);
         }
-        match (unit_problem, self.first_membership_problem()) {
+        match (unit_problem, self.first_membership_problem().or_else(|| self.first_worker_below_share())) {
             (None, None) => {
                 self.stats.healed_ms = self.now.saturating_sub(started_at) / MS;
                 self.enter_idle_phase(Phase::Idle { changed: false });
@@ -201,7 +201,7 @@ impl World {
             (Change::Create, _) => self.submit_write(pid, ConditionalWrite::Create(self.names.connector_count() - 1)),
             (Change::Delete, Some(connector)) => self.submit_write(pid, ConditionalWrite::Delete(connector)),
             (Change::Tasks, Some(connector)) => self.notify_task_count_changed(connector),
-            (Change::Delete | Change::Tasks, None) => {}
+            (Change::Delete | Change::Tasks, None) | (Change::Rebalance, _) => {}
             (Change::Placement(request), _) => self.request(request),
             (Change::Outage | Change::SlowBrokers | Change::Pause, _) => {
                 let since = self.start_trouble(change, pid);
@@ -210,23 +210,40 @@ impl World {
         }
     }
 
+    /// Lets the workers even out the load if the change has made that necessary, and starts the last idle period.
+    fn finish_change(&mut self) {
+        if self.first_worker_below_share().is_none() {
+            return self.enter_idle_phase(Phase::Idle { changed: true });
+        }
+
+        self.log_event(|_| "-- Rebalance".into());
+        self.phase =
+            Phase::Changing { since: self.now, expected: ExpectedEffect { change: Change::Rebalance, units: 0 } };
+        self.affected_units.clear();
+        self.stats.rebalances += 1;
+        self.send(self.now + CHECK_INTERVAL, Message::CheckPhase);
+    }
+
     fn check_change_effect(&mut self, since: Micros, expected: &ExpectedEffect) {
         let affected = self.affected_units.len();
-        let uses_profiles = self.true_state.uses_profiles();
 
         // With two starts, the first would have ended without a commit.
         let has_started_twice =
             self.affected_units.iter().any(|(unit, starts)| task_of(*unit).is_some() && *starts > 1);
-        if has_started_twice && uses_profiles && matches!(expected.change, Change::Placement(_)) {
+        if has_started_twice && matches!(expected.change, Change::Placement(_) | Change::Rebalance) {
             return self.fail(|_| format!("{:?} started a task twice", expected.change));
         }
 
-        let taken = if uses_profiles { self.units_taken_by_new_worker() } else { 0 };
+        if expected.change == Change::Rebalance {
+            return self.enter_idle_phase(Phase::Idle { changed: true });
+        }
+
+        let taken = self.units_taken_by_new_worker();
         let expected = ExpectedEffect { units: expected.units.max(taken), ..*expected };
 
         if affected == expected.units {
             self.stats.conflicting_claims += usize::from(self.affected_units.values().any(|starts| *starts > 1));
-            return self.enter_idle_phase(Phase::Idle { changed: true });
+            return self.finish_change();
         }
         // If fewer units than expected are affected, the change is still in progress.
         if affected < expected.units && self.now <= since + self.recovery_timeout() {

@@ -78,7 +78,7 @@ pub(super) struct PlacementState {
     pub(super) drains: BTreeSet<usize>,
     pub(super) pins: BTreeMap<UnitNumber, usize>,
     selectors: BTreeMap<usize, u8>,
-    /// The traits of the members that publish a profile.
+    /// The traits of the members.
     pub(super) traits: BTreeMap<usize, Traits>,
 }
 
@@ -109,15 +109,9 @@ impl ConfigState {
         self.members.iter().filter(|(_, member)| member.state == MemberState::Joined).map(|(worker, _)| *worker)
     }
 
-    /// Returns whether labels and pins are in effect.
-    pub(super) fn uses_profiles(&self) -> bool {
-        self.accepting_workers().all(|worker| self.placement.traits.contains_key(&worker))
-    }
-
     /// Returns the workers that may run a unit, whether or not it is pinned.
     pub(super) fn eligible_workers(&self, unit: UnitNumber) -> Vec<usize> {
         let connector = connector_of(unit);
-        let uses_profiles = self.uses_profiles();
 
         let is_allowed = |worker: &usize| {
             let Traits { pool, excludes_team, .. } = self.placement.traits[worker];
@@ -126,13 +120,13 @@ impl ConfigState {
             is_in_pool && !(excludes_team && connector == TEAM_CONNECTOR)
         };
 
-        self.accepting_workers().filter(|worker| !uses_profiles || is_allowed(worker)).collect()
+        self.accepting_workers().filter(is_allowed).collect()
     }
 
     /// Returns whether a unit belongs on this worker: the worker is eligible, and no pin in effect names another.
     pub(super) fn may_stay_on(&self, unit: UnitNumber, worker: usize) -> bool {
         let eligible = self.eligible_workers(unit);
-        let pin = self.placement.pins.get(&unit).filter(|pin| self.uses_profiles() && eligible.contains(pin));
+        let pin = self.placement.pins.get(&unit).filter(|pin| eligible.contains(pin));
 
         eligible.contains(&worker) && pin.is_none_or(|pin| *pin == worker)
     }

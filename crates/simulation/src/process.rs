@@ -15,7 +15,6 @@ use super::rules::RuleSwitches;
 use super::setup::wait_ms;
 use super::slowness::Slowness;
 use super::stale_leaders::StaleLeaders;
-use super::version::Version;
 use connect_cluster::{
     Action, ControlPlane, ControlPlaneSettings, Event, Incarnation, Member, Millis, Nonce, Offer, OwnershipRecord,
     Peer, PromiseRequest,
@@ -48,9 +47,8 @@ pub(super) struct Process {
     pub(super) generation: u64,
     /// The number of the address at which the process listens.
     pub(super) address: u64,
-    pub(super) version: Version,
-    /// What the process publishes in its profile, if it has one.
-    pub(super) traits: Option<Traits>,
+    /// What the process publishes in its profile.
+    pub(super) traits: Traits,
     pub(super) plane: Option<Box<ControlPlane>>,
     #[cfg(test)]
     shadow_plane: Option<Box<ControlPlane>>,
@@ -112,7 +110,7 @@ impl Process {
         Process {
             worker,
             generation,
-            plane: Some(Box::new(switches.control_plane(settings.clone()))),
+            plane: Some(Box::new(switches.control_plane(settings.clone(), worker))),
             #[cfg(test)]
             shadow_plane: switches.shadow_plane.then(|| {
                 let rules = connect_cluster::Rules { only_due: false, ..switches.rules };
@@ -207,9 +205,8 @@ impl Process {
 
     /// Gives the control plane the process's profile, and its drain according to the records read so far.
     pub(super) fn update_offer(&mut self) {
-        let Some(traits) = self.traits else { return };
         let is_drained = self.fold.placement.drains.contains(&self.worker);
-        let offer = Offer { is_drained, profile: Some(traits.profile(self.worker)), ..Offer::default() };
+        let offer = Offer { is_drained, profile: self.traits.profile(self.worker), ..Offer::default() };
 
         self.planes().for_each(|plane| plane.set_offer(offer.clone()));
     }

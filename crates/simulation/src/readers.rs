@@ -105,13 +105,13 @@ impl World {
                     process.update_offer();
 
                     // All units of the connector are delivered again, with their new constraints.
-                    if let Some(connector) = request.connector().filter(|_| process.traits.is_some()) {
+                    if let Some(connector) = request.connector() {
                         before.insert(connector, WantedUnits::NONE);
                     }
                 } else if record.connector().is_none() {
                     let member_view = |(worker, member): (&usize, &Member)| Member {
                         plugins: self.setup.published_plugins(*worker),
-                        ..process.version.decode(member)
+                        ..member.clone()
                     };
                     process.members = process.fold.members.iter().map(member_view).collect();
                     process.observations.read_members(&process.members, self.setup.fence_ms);
@@ -127,15 +127,14 @@ impl World {
                 changes.extend(wanted_changes(&self.names, *connector, *before, after));
             }
 
-            for change in changes.iter_mut().filter(|_| process.traits.is_some()) {
+            for change in &mut changes {
                 if let WantedChange::Wanted(unit) = change {
                     process.fold.placement.constrain(self.names.number(&unit.name).unwrap_or_default(), unit);
                 }
             }
 
             let members = process.members.clone();
-            let departures =
-                if process.version.is_old() { Default::default() } else { process.fold.departures.clone() };
+            let departures = process.fold.departures.clone();
             self.step(pid.index, Event::Folded { position: offset as i64 + 1, members, departures, changes });
             for connector in std::mem::take(&mut before).into_keys() {
                 self.on_connector_changed(pid, connector);

@@ -38,6 +38,9 @@ pub(super) struct RuleSwitches {
     /// Live processes have different addresses. If disabled, one takes the other for its predecessor.
     #[cfg(test)]
     pub(super) distinct_addresses: bool,
+    /// Whether the first worker rebalances. A worker of version 0.6.0 does not, by default.
+    #[cfg(test)]
+    pub(super) first_worker_rebalances: bool,
     /// Falsifies the wait reason that starts with this prefix, either by omitting it (`true`) or by replacing it with
     /// another reason (`false`).
     #[cfg(test)]
@@ -61,13 +64,22 @@ impl RuleSwitches {
         session_timeout: true,
         notices: true,
         distinct_addresses: true,
+        first_worker_rebalances: true,
         falsified_reason: None,
         shadow_plane: false,
     };
 
-    pub(super) fn control_plane(self, settings: ControlPlaneSettings) -> ControlPlane {
+    /// Returns whether this worker is expected to take its share after it has settled.
+    pub(super) fn rebalances(self, worker: usize) -> bool {
+        worker > 0 || self.first_worker_rebalances()
+    }
+
+    pub(super) fn control_plane(self, settings: ControlPlaneSettings, _worker: usize) -> ControlPlane {
         #[cfg(test)]
-        return ControlPlane::with_rules(settings, self.rules);
+        return ControlPlane::with_rules(
+            settings,
+            Rules { rebalance: self.rules.rebalance && self.rebalances(_worker), ..self.rules },
+        );
         #[cfg(not(test))]
         ControlPlane::new(settings)
     }
@@ -98,4 +110,6 @@ macro_rules! getters {
     )* } };
 }
 
-getters! { transaction owner_check repeated_release lease_extension session_timeout notices distinct_addresses }
+getters! {
+    first_worker_rebalances transaction owner_check repeated_release lease_extension session_timeout notices distinct_addresses
+}

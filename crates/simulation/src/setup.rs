@@ -15,18 +15,18 @@ pub(super) enum FaultFocus {
     TaskSets,
     /// Live workers are evicted without noticing, and change their lease durations in the meantime.
     Leases,
-    /// Workers lose the brokers and run on extended leases, while members come and go and late records arrive. They
-    /// run version 0.3.0, so that no notice makes up for a missing promise.
+    /// Workers lose the brokers and run on extended leases, while members come and go and late records arrive. All
+    /// notices are lost, so that none makes up for a missing promise.
     Outages,
-    /// Like `Outages`, with current or mixed versions, and with workers that often cannot connect to each other.
+    /// Like `Outages`, with notices, and with workers that often cannot connect to each other.
     KafkaOnly,
 }
 
-/// How often an operator labels and drains workers, moves tasks and changes versions.
+/// How often an operator labels and drains workers, and moves tasks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum OperatorActivity {
-    /// Never, and no worker publishes a profile. The assignment is then the one that all versions have in common.
-    NoProfiles,
+    #[cfg(test)]
+    Never,
     /// In half of the histories.
     Sometimes,
     Always,

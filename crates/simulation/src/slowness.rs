@@ -104,8 +104,7 @@ impl World {
     pub(super) fn answer_promise_request(&mut self, from: ProcessId, token: Token, request: &PromiseRequest) {
         let requester = self.processes[from.index].worker;
         let promiser = (0..self.processes.len()).find(|it| self.processes[*it].incarnation() == Some(request.to));
-        let promiser =
-            promiser.filter(|index| self.is_reachable(requester, *index) && !self.processes[*index].version.is_old());
+        let promiser = promiser.filter(|index| self.is_reachable(requester, *index));
         let promiser = promiser.filter(|_| !self.are_connections_blocked);
 
         let is_granted = promiser.is_some_and(|index| self.processes[index].grant_promise(request, self.now));

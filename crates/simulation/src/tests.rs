@@ -31,7 +31,7 @@ const KAFKA_ONLY_PAIR: SimulationSetup = SimulationSetup { workers: 2, ..KAFKA_O
 /// Like `SMALL`, with different plugins on each worker.
 const MIXED_PLUGINS: SimulationSetup = SimulationSetup { mixed_plugins: true, ..SMALL };
 
-/// Like `SMALL`, with labels, drains and moves in every history, and with rolling upgrades in those with old versions.
+/// Like `SMALL`, with labels, drains and moves in every history.
 const PLACEMENT: SimulationSetup = SimulationSetup { operator: OperatorActivity::Always, ..SMALL };
 
 /// The number of threads per seed search. Kept low because other tests run concurrently.
@@ -82,13 +82,20 @@ seed_range_tests! {
 }
 
 #[test]
-fn invariants_hold_with_labels_drains_moves_and_rolling_upgrades() {
+fn invariants_hold_with_labels_drains_and_moves() {
     let seeds = seeds(40_000..42_000, 20);
     let histories = (seeds.end - seeds.start) as usize;
 
     let stats = check_all(seeds, PLACEMENT, RuleSwitches::ALL);
 
-    assert!(stats.placement_requests > 10 * histories && stats.version_changes > histories / 2, "{stats:?}");
+    assert!(stats.placement_requests > 10 * histories, "{stats:?}");
+}
+
+#[test]
+fn invariants_hold_beside_a_worker_that_does_not_rebalance() {
+    let switches = RuleSwitches { first_worker_rebalances: false, ..RuleSwitches::ALL };
+
+    check_all(seeds(50_000..51_000, 20), SMALL, switches);
 }
 
 #[test]
@@ -131,7 +138,7 @@ fn same_seed_gives_same_history() {
 /// Asserts that disabling a rule makes one of the seeds fail with `symptom`. Other failures are ignored.
 ///
 /// For rare symptoms, the range starts at a known failing seed. The search is then short, and still finds another seed
-/// if the simulation changes. The workers have no profiles, so that changes to the assignment leave those seeds valid.
+/// if the simulation changes. There is no operator, whose requests would only make such a symptom rarer.
 #[track_caller]
 fn assert_rule_needed(seeds: Range<u64>, symptom: &str, disable: impl Fn(&mut RuleSwitches)) {
     assert_rule_needed_in(SMALL, seeds, symptom, disable);
@@ -144,18 +151,7 @@ fn assert_rule_needed_in(
     symptom: &str,
     disable: impl Fn(&mut RuleSwitches),
 ) {
-    let setup = SimulationSetup { operator: OperatorActivity::NoProfiles, ..setup };
-
-    assert_symptom_appears(setup, seeds, symptom, disable);
-}
-
-#[track_caller]
-fn assert_symptom_appears(
-    setup: SimulationSetup,
-    seeds: Range<u64>,
-    symptom: &str,
-    disable: impl Fn(&mut RuleSwitches),
-) {
+    let setup = SimulationSetup { operator: OperatorActivity::Never, ..setup };
     let mut switches = RuleSwitches::ALL;
     disable(&mut switches);
     let shows_symptom = |failure: &Violation| failure.text.contains(symptom);
@@ -184,12 +180,12 @@ fn unit_runs_twice_if_shorter_lease_applies_only_when_read() {
 /// Compaction removes a worker's eviction, which only other workers have read.
 #[test]
 fn unit_runs_twice_if_longer_lease_applies_immediately() {
-    assert_rule_needed_in(LEASES, 5_236..10_236, "two runners", |switches| switches.rules.longer_lease_delayed = false);
+    assert_rule_needed_in(LEASES, 5_919..10_919, "two runners", |switches| switches.rules.longer_lease_delayed = false);
 }
 
 #[test]
 fn unit_runs_twice_without_peer_positions() {
-    assert_rule_needed(798..2_798, "two runners", |switches| switches.rules.peer_positions = false);
+    assert_rule_needed(837..2_837, "two runners", |switches| switches.rules.peer_positions = false);
 }
 
 #[test]
@@ -230,31 +226,29 @@ macro_rules! extension_rule_tests {
 }
 
 extension_rule_tests! {
-    promises: OUTAGES_OF_PAIR 57,
-    extension_limit: OUTAGES_OF_PAIR 143,
-    no_extension_after_departure: OUTAGES 1_667,
-    no_extension_beside_legacy: OUTAGES_OF_PAIR 217,
-    promise_wait: OUTAGES_OF_PAIR 120,
-    promise_needs_replacements: OUTAGES_OF_PAIR 666,
-    promise_needs_first_read: OUTAGES_OF_PAIR 1_255,
-    promise_needs_members: OUTAGES 1_702,
-    admission: OUTAGES_OF_PAIR 5,
+    promises: OUTAGES_OF_PAIR 90,
+    extension_limit: OUTAGES_OF_PAIR 357,
+    no_extension_after_departure: OUTAGES 2_698,
+    promise_wait: OUTAGES_OF_PAIR 394,
+    promise_needs_replacements: OUTAGES_OF_PAIR 848,
+    promise_needs_first_read: OUTAGES_OF_PAIR 1_646,
+    promise_needs_members: OUTAGES 2_797,
+    admission: OUTAGES_OF_PAIR 8,
     admission_counts_departures: OUTAGES_OF_PAIR 39,
-    horizon_needs_admission: OUTAGES_OF_PAIR 9,
-    horizon_waits_for_promises: OUTAGES 100,
-    lone_startup_wait: OUTAGES_OF_PAIR 12,
-    notice_wait: KAFKA_ONLY_PAIR 1,
-    notice_needs_catch_up: KAFKA_ONLY_PAIR 8,
-    notice_needs_support: KAFKA_ONLY_PAIR 327,
-    notice_covers_first_read: KAFKA_ONLY_PAIR 1,
-    notice_series: KAFKA_ONLY_PAIR 299,
-    notice_withdrawal: KAFKA_ONLY_PAIR 293,
-    notice_order: KAFKA_ONLY_PAIR 198,
-    notice_outlasts_eviction: KAFKA_ONLY_PAIR 16,
-    horizon_waits_for_notices: KAFKA_ONLY 35,
-    isolation_limit: KAFKA_ONLY_PAIR 49,
-    announcement_ends_contact: KAFKA_ONLY_PAIR 216,
-    announcement: KAFKA_ONLY_PAIR 216,
+    horizon_needs_admission: OUTAGES_OF_PAIR 28,
+    horizon_waits_for_promises: OUTAGES 127,
+    lone_startup_wait: OUTAGES_OF_PAIR 148,
+    notice_wait: KAFKA_ONLY_PAIR 19,
+    notice_needs_catch_up: KAFKA_ONLY_PAIR 10,
+    notice_covers_first_read: KAFKA_ONLY_PAIR 130,
+    notice_series: KAFKA_ONLY_PAIR 319,
+    notice_withdrawal: KAFKA_ONLY_PAIR 329,
+    notice_order: KAFKA_ONLY_PAIR 216,
+    notice_outlasts_eviction: KAFKA_ONLY_PAIR 55,
+    horizon_waits_for_notices: KAFKA_ONLY 36,
+    isolation_limit: KAFKA_ONLY_PAIR 50,
+    announcement_ends_contact: KAFKA_ONLY_PAIR 240,
+    announcement: KAFKA_ONLY_PAIR 240,
 }
 
 #[test]
@@ -266,7 +260,7 @@ fn unit_runs_twice_if_live_processes_share_an_address() {
 fn slow_brokers_pause_unconnected_workers_without_notices() {
     let symptom = "SlowBrokers does harm: a worker pauses";
 
-    assert_rule_needed_in(KAFKA_ONLY, 205..705, symptom, |switches| switches.notices = false);
+    assert_rule_needed_in(KAFKA_ONLY, 218..718, symptom, |switches| switches.notices = false);
 }
 
 #[test]
@@ -311,7 +305,7 @@ fn two_sets_run_without_barrier() {
 
 #[test]
 fn two_sets_run_without_barrier_wait() {
-    assert_rule_needed(2_076..7_076, "two sets", |switches| switches.rules.barrier_wait = false);
+    assert_rule_needed(2_286..7_286, "two sets", |switches| switches.rules.barrier_wait = false);
 }
 
 #[test]
@@ -321,7 +315,7 @@ fn new_set_never_starts_without_releasing_old_claims() {
 
 #[test]
 fn unit_stays_stopped_without_repeated_release() {
-    assert_rule_needed(141..1_141, "does not heal", |switches| switches.repeated_release = false);
+    assert_rule_needed(195..1_195, "does not heal", |switches| switches.repeated_release = false);
 }
 
 #[test]
@@ -345,8 +339,8 @@ fn units_are_misplaced_without_plugin_rule() {
 }
 
 #[test]
-fn versions_disagree_about_owners_without_common_assignment() {
-    assert_symptom_appears(PLACEMENT, 0..500, "does not heal", |switches| switches.rules.common_assignment = false);
+fn load_stays_uneven_without_rebalancing() {
+    assert_rule_needed(0..100, "the load is uneven", |switches| switches.rules.rebalance = false);
 }
 
 #[test]

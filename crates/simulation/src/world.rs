@@ -83,7 +83,7 @@ impl World {
     pub(super) fn new(seed: u64, setup: SimulationSetup, switches: RuleSwitches, logs_events: bool) -> Self {
         let mut rng = fastrand::Rng::with_seed(seed);
         let profile = FaultProfile::random(&mut rng, &setup);
-        let deployment = Deployment::random(&mut rng, &setup, &profile);
+        let deployment = Deployment::random(&mut rng, &setup);
         // One extra clock for the worker that may join after healing.
         let clocks = (0..=setup.workers).map(|_| Clock::random(&mut rng)).collect();
         // Two processes may run under one worker ID for a while.

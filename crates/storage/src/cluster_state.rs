@@ -207,14 +207,6 @@ impl ClusterState {
         set.applied == Some(connector.fingerprint)
     }
 
-    /// Returns whether all members run the same version of connect-node.
-    pub(super) fn has_single_version(&self) -> bool {
-        let mut versions = self.members().map(|(_, member)| &member.record.node_version);
-        let first = versions.next();
-
-        versions.all(|version| Some(version) == first)
-    }
-
     pub(super) fn connector_version(&self, name: &str) -> ConnectorVersion {
         [self.connector(name).map(|entry| entry.offset), self.target_state_offset(name), self.last_commit(name)]
     }

@@ -30,6 +30,9 @@ pub(super) const WORKER: &str = "worker-";
 const WRITE_LOCK: &str = "turn-";
 const PLACEMENT: &str = "placement";
 
+/// The major and minor version of the oldest release that can share a group with this one.
+const OLDEST_PEER_RELEASE: (u32, u32) = (0, 6);
+
 /// The state that an operator requested for a connector (Java: `TargetState`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
@@ -161,10 +164,10 @@ pub struct MemberRecord {
     pub fence_ms: Option<u64>,
     /// The worker's advertised lease duration in milliseconds, if recorded.
     pub lease_ms: Option<u64>,
-    /// The worker's `worker.lease.extension.ms`. `None` if its version does not know extended leases.
-    pub extension_ms: Option<u64>,
+    /// The worker's `worker.lease.extension.ms`.
+    pub extension_ms: u64,
     /// As in [`connect_cluster::Member::isolation_ms`].
-    pub isolation_ms: Option<u64>,
+    pub isolation_ms: u64,
     /// The Kafka cluster id and the config topic that the worker uses, as `ID/TOPIC`. It shows whether the record is a
     /// copy. Empty if not recorded.
     pub origin: String,
@@ -173,10 +176,8 @@ pub struct MemberRecord {
     /// The converter, transformation and predicate names that the worker can resolve, each prefixed with its kind, if
     /// recorded.
     pub chain_plugins: Option<Arc<BTreeSet<String>>>,
-    /// The worker's name, labels and exclusions. `None` if its version does not know them.
+    /// The worker's name, labels and exclusions, if recorded.
     pub profile: Option<Arc<WorkerProfile>>,
-    /// Whether the worker waits for other workers' write leases. See [`crate::write_lease`].
-    pub respects_write_leases: bool,
     /// The worker's connect-node version.
     pub node_version: String,
 }
@@ -196,14 +197,13 @@ impl MemberRecord {
             settled: false,
             fence_ms: None,
             lease_ms: None,
-            extension_ms: None,
-            isolation_ms: None,
+            extension_ms: 0,
+            isolation_ms: 0,
             origin: String::new(),
             plugins: None,
             chain_plugins: None,
             profile: None,
-            respects_write_leases: true,
-            node_version: "0".to_owned(),
+            node_version: env!("CARGO_PKG_VERSION").to_owned(),
         }
     }
 
@@ -212,10 +212,12 @@ impl MemberRecord {
         (!self.listens_at.is_empty()).then(|| self.listens_at.as_str().into())
     }
 
-    /// Returns whether this worker executes writes on behalf of other workers, including the headers of their records.
-    /// Support was added in the same versions as the advertised lease duration and write leases, respectively.
-    pub(super) fn supports_delegated_writes(&self) -> bool {
-        self.lease_ms.is_some() && self.respects_write_leases
+    /// Returns whether the worker's version is too old to share a group with this one.
+    pub fn is_outdated(&self) -> bool {
+        let mut numbers = self.node_version.split('.').map(|number| number.parse::<u32>().ok());
+        let release = numbers.next().flatten().zip(numbers.next().flatten());
+
+        release.is_none_or(|release| release < OLDEST_PEER_RELEASE)
     }
 }
 
@@ -453,6 +455,9 @@ fn decode_member(value: &Object) -> Result<MemberRecord, Reason> {
         // removed for some readers.
         _ => MemberState::Draining,
     };
+    let duration = |field| optional_int(value, field).map(|ms| ms.and_then(|ms| u64::try_from(ms).ok()));
+    let extension_ms = duration("extension_ms")?.unwrap_or_default();
+
     Ok(MemberRecord {
         state,
         nonce: decode_nonce(&string_field(value, "nonce")?)?,
@@ -462,15 +467,14 @@ fn decode_member(value: &Object) -> Result<MemberRecord, Reason> {
         gossip_address: optional_string(value, "gossip_address")?.unwrap_or_default(),
         listens_at: optional_string(value, "listens_at")?.unwrap_or_default(),
         settled: value.get("settled") == Some(&Json::Boolean(true)),
-        fence_ms: optional_int(value, "fence_ms")?.and_then(|ms| u64::try_from(ms).ok()),
-        lease_ms: optional_int(value, "lease_ms")?.and_then(|ms| u64::try_from(ms).ok()),
-        extension_ms: optional_int(value, "extension_ms")?.and_then(|ms| u64::try_from(ms).ok()),
-        isolation_ms: optional_int(value, "isolation_ms")?.and_then(|ms| u64::try_from(ms).ok()),
+        fence_ms: duration("fence_ms")?,
+        lease_ms: duration("lease_ms")?,
+        extension_ms,
+        isolation_ms: duration("isolation_ms")?.unwrap_or(extension_ms),
         origin: optional_string(value, "origin")?.unwrap_or_default(),
         plugins: decode_plugins(value.get("plugins")),
         chain_plugins: decode_plugins(value.get("chain")),
         profile: value.get("profile").and_then(decode_profile).map(Arc::new),
-        respects_write_leases: value.get("write_leases") == Some(&Json::Boolean(true)),
         node_version: optional_string(value, "node_version")?.unwrap_or_default(),
     })
 }
@@ -502,8 +506,8 @@ fn member_value(member: &MemberRecord) -> Object {
     let durations = [
         ("fence_ms", member.fence_ms),
         ("lease_ms", member.lease_ms),
-        ("extension_ms", member.extension_ms),
-        ("isolation_ms", member.isolation_ms),
+        ("extension_ms", Some(member.extension_ms)),
+        ("isolation_ms", Some(member.isolation_ms)),
     ];
 
     for (field, ms) in durations {
@@ -514,9 +518,8 @@ fn member_value(member: &MemberRecord) -> Object {
     if let Some(profile) = &member.profile {
         value.insert("profile", profile_value(profile));
     }
-    if member.respects_write_leases {
-        value.insert("write_leases", true);
-    }
+    // Version 0.6.0 neither delegates writes to a member without this field, nor uses write leases beside it.
+    value.insert("write_leases", true);
     for (field, text) in [("listens_at", &member.listens_at), ("origin", &member.origin)] {
         if !text.is_empty() {
             value.insert(field, text.as_str());

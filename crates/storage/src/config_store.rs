@@ -29,7 +29,7 @@ use super::topic_log::{
     send_to_all,
 };
 use super::unconfirmed_writes::UnconfirmedWrites;
-use super::write_lease::{WriteLeases, unsupported_member_reason};
+use super::write_lease::WriteLeases;
 use connect_backend::{Backend, ClientSettings, ConsumerRecord, Isolation, ProducerRecord, ReadBatch};
 use connect_cluster::Incarnation;
 use connect_failpoints::Failpoint;
@@ -334,13 +334,7 @@ impl ConfigStore {
             return Ok(Vec::new());
         }
 
-        let may_delegate = {
-            let state = self.state.borrow();
-
-            // Version 0.3.0 ignores requests with task records.
-            state.has_single_version() && !state.has_current_tasks(connector)
-        };
-
+        let may_delegate = !self.state.borrow().has_current_tasks(connector);
         let number = self.unconfirmed_task_sets.lock().begin(connector);
         let result = if may_delegate { self.put_for_connector(connector, check).await } else { self.put(check).await };
         if result.is_ok() || self.snapshot().connector(connector).is_none() {
@@ -375,13 +369,6 @@ impl ConfigStore {
     pub async fn acquire_transactional_id(&self) -> Result<(), CheckedWriteError<Infallible>> {
         let acquires_transactional_id = true;
         self.writes.put(&self.log, acquires_transactional_id, |_| Ok(Vec::new())).await.map(drop)
-    }
-
-    /// Returns the reason why this worker cannot perform checked writes, or `None` if it can or has not tried yet.
-    pub fn write_denied_reason(&self) -> Option<Arc<str>> {
-        let (NoTransactions { reason, .. }, member) =
-            (self.no_transactions()?, unsupported_member_reason(&self.snapshot())?);
-        Some(format!("{member}. Transactions are unavailable: {reason}").into())
     }
 
     /// Returns the reason why this worker writes without transactions, or `None` if it uses them or has not tried yet.
@@ -518,18 +505,17 @@ impl ConfigStore {
         self.writes.put(&self.log, acquires_transactional_id, check).await.map(|_| ())
     }
 
-    /// Returns whether another worker that supports delegated writes appears to hold the transactional id, or is next
-    /// in line for it. Without transactions, returns whether another member requested the last write lease.
+    /// Returns whether another member appears to hold the transactional id, or is next in line for it. Without
+    /// transactions, returns whether another member requested the last write lease.
     fn can_delegate(&self) -> bool {
         let (state, Some(own_id)) = (self.snapshot(), self.writer.as_deref()) else { return false };
         if self.transactions.support.is_unavailable() {
             let is_other_member = |worker: Arc<str>| *worker != *own_id && state.member(&worker).is_some();
-            return self.leases.last_writer().is_some_and(is_other_member) && self.write_denied_reason().is_none();
+            return self.leases.last_writer().is_some_and(is_other_member);
         }
         let queue = state.write_lock_queue();
         let mut others = queue.holder().into_iter().chain(queue.waiting().iter().map(|waiting| &**waiting));
-        let holder = others.find(|worker| *worker != own_id).and_then(|worker| state.member(worker));
-        holder.is_some_and(|member| member.record.supports_delegated_writes())
+        others.find(|worker| *worker != own_id).is_some_and(|worker| state.member(worker).is_some())
     }
 
     async fn take_over(&self, timeout: Duration) -> Result<(), LogError> {

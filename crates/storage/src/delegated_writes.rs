@@ -53,11 +53,10 @@ const REQUEST_ID_HEADER: &str = "errand-of";
 /// The JSON fields that hold the connector version.
 const VERSION_FIELDS: [&str; 3] = ["config", "target_state", "commit"];
 
-/// The JSON field that holds the records, if none of them has headers.
+/// The JSON field that holds the records.
 const RECORDS_FIELD: &str = "records";
 
-/// The JSON field that holds the records otherwise. The first 0.2.0 release would write them without their headers, but
-/// it ignores a request that lacks [`RECORDS_FIELD`].
+/// The field that version 0.6.0 writes instead if a record has headers.
 const RECORDS_WITH_HEADERS_FIELD: &str = "records_with_headers";
 
 /// Maximum number of pending requests. Additional requests are ignored, and their senders write directly.
@@ -203,9 +202,8 @@ impl DelegatedWrite {
         for (name, offset) in VERSION_FIELDS.into_iter().zip(self.version) {
             request.insert(name, offset);
         }
-        let has_headers = self.records.iter().any(|record| !record.headers.is_empty());
-        let field = if has_headers { RECORDS_WITH_HEADERS_FIELD } else { RECORDS_FIELD };
-        let request = request.with(field, self.records.iter().map(RequestedRecord::to_json).collect::<Vec<_>>());
+        let request =
+            request.with(RECORDS_FIELD, self.records.iter().map(RequestedRecord::to_json).collect::<Vec<_>>());
         self.tombstone(topic, REQUEST_HEADER, to_bytes(request))
     }
 
@@ -511,15 +509,19 @@ mod tests {
     }
 
     #[test]
-    fn headers_are_delegated_in_a_field_that_older_workers_ignore() {
+    fn headers_are_delegated_in_either_field() {
         let records = [ConfigRecord::Connector("a".into(), None).with_header("h", "x".into())];
         let request = DelegatedWrite::new(7, "w", &ClusterState::default(), "a", &records).unwrap();
-        let published = read(request.request_record(TOPIC), 0);
-        let expected =
-            r#""commit":null,"records_with_headers":[{"key":"connector-a","value":null,"headers":{"h":"x"}}]}"#;
-        assert!(header(&published, REQUEST_HEADER).unwrap().ends_with(expected.as_bytes()));
-        let written = DelegatedWrite::decode(&published).unwrap().records_to_write(TOPIC).remove(0);
-        assert_eq!(written.headers, [("h".into(), Some("x".into())), ("errand-of".into(), Some("7".into()))]);
+        let mut published = read(request.request_record(TOPIC), 0);
+        let json = String::from_utf8(header(&published, REQUEST_HEADER).unwrap().to_vec()).unwrap();
+        assert!(json.ends_with(r#""records":[{"key":"connector-a","value":null,"headers":{"h":"x"}}]}"#), "{json}");
+
+        for field in [RECORDS_FIELD, RECORDS_WITH_HEADERS_FIELD] {
+            published.headers[0].1 = Some(json.replace(RECORDS_FIELD, field).into());
+
+            let written = DelegatedWrite::decode(&published).unwrap().records_to_write(TOPIC).remove(0);
+            assert_eq!(written.headers, [("h".into(), Some("x".into())), ("errand-of".into(), Some("7".into()))]);
+        }
     }
 
     #[test]

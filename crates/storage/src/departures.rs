@@ -1,9 +1,8 @@
 //! Encodes and folds the records that say which former members may still be running units. See
 //! [`connect_cluster::Departures`].
 //!
-//! A *horizon record* is a tombstone for a non-existent member, `worker-<position> horizon` or
-//! `worker-<position> upgraded`. A member record or tombstone confirms departures with the header `ended`. Older
-//! versions and Java workers ignore both.
+//! A *horizon record* is a tombstone for a non-existent member, `worker-<position> horizon`. A member record or
+//! tombstone confirms departures with the header `ended`. Java workers ignore both.
 
 use std::sync::Arc;
 
@@ -16,8 +15,7 @@ use connect_cluster::{Departure, Departures, Horizon, Incarnation};
 /// Lists incarnations that run no units any more, separated by commas.
 const ENDED_HEADER: &str = "ended";
 
-const HORIZON_SUFFIX: &str = "horizon";
-const UPGRADED_SUFFIX: &str = "upgraded";
+const HORIZON_SUFFIX: &str = " horizon";
 
 impl ClusterState {
     pub fn departures(&self) -> &Arc<Departures> {
@@ -26,10 +24,8 @@ impl ClusterState {
 }
 
 /// Returns a horizon record, to be written with a plain append.
-pub fn horizon_record(Horizon { position, is_upgraded }: Horizon) -> ConfigRecord {
-    let suffix = if is_upgraded { UPGRADED_SUFFIX } else { HORIZON_SUFFIX };
-
-    config_writes::member_tombstone(&format!("{position} {suffix}"))
+pub fn horizon_record(Horizon { position }: Horizon) -> ConfigRecord {
+    config_writes::member_tombstone(&format!("{position}{HORIZON_SUFFIX}"))
 }
 
 /// Makes a member record or tombstone confirm the departure of these incarnations.
@@ -74,14 +70,7 @@ fn confirmed_by(record: &ConsumerRecord) -> impl Iterator<Item = Incarnation> {
 }
 
 fn parse_horizon(id: &str) -> Option<Horizon> {
-    let (position, suffix) = id.split_once(' ')?;
-    let is_upgraded = match suffix {
-        HORIZON_SUFFIX => false,
-        UPGRADED_SUFFIX => true,
-        _ => return None,
-    };
-
-    Some(Horizon { position: position.parse().ok()?, is_upgraded })
+    Some(Horizon { position: id.strip_suffix(HORIZON_SUFFIX)?.parse().ok()? })
 }
 
 #[cfg(test)]
@@ -100,7 +89,7 @@ mod tests {
 
     #[test]
     fn eviction_is_unconfirmed_until_horizon_passes_it() {
-        let horizon = |position| horizon_record(Horizon { position, is_upgraded: false });
+        let horizon = |position| horizon_record(Horizon { position });
         let records = [member_joined("a", member(1)), member_tombstone("a"), horizon(1), horizon(2)];
 
         assert_eq!(unconfirmed(&records[..3]), [0]);

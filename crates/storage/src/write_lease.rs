@@ -166,14 +166,6 @@ impl Queue {
     }
 }
 
-/// Returns the reason why leases cannot protect a write, if a member runs a version that ignores them.
-pub fn unsupported_member_reason(state: &ClusterState) -> Option<String> {
-    let (worker, _) = state.members().find(|(_, member)| !member.record.respects_write_leases)?;
-    Some(format!(
-        "worker {worker} runs a version that can write to the config topic only in transactions; upgrade or stop it"
-    ))
-}
-
 pub(crate) fn request_record(topic: &str, id: LeaseId, worker: &str) -> ProducerRecord {
     let headers = vec![(ByteString::from_static(REQUEST_HEADER), Some(Bytes::copy_from_slice(worker.as_bytes())))];
     ProducerRecord { headers, ..end_record(topic, id) }

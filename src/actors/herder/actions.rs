@@ -191,16 +191,15 @@ impl Herder {
             listens_at: self.shared.identity.listens_at.clone(),
             // `incarnation` is `None` only in the join record. Later records mark the worker as settled.
             settled: incarnation.is_some(),
-            respects_write_leases: true,
             node_version: env!("CARGO_PKG_VERSION").into(),
             fence_ms: Some(self.deps.config.worker_fence_timeout.as_millis() as u64),
             lease_ms: Some(lease_ms),
-            extension_ms: Some(lease_extension_ms(&self.deps, &self.shared)),
-            isolation_ms: Some(isolation_ms(&self.deps.config)),
+            extension_ms: lease_extension_ms(&self.deps, &self.shared),
+            isolation_ms: isolation_ms(&self.deps.config),
             origin: self.origin(),
             plugins,
             chain_plugins,
-            profile: self.plane.offer().profile.clone(),
+            profile: Some(self.plane.offer().profile.clone()),
         }
     }
 

@@ -19,19 +19,19 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// The connector names, and the names of the other plugins.
 type PluginNames = [Arc<BTreeSet<String>>; 2];
 
-/// Returns this worker's profile. A worker that replays a dead letter queue has none, because it must run its connector
-/// wherever the command was started.
-pub(super) fn own_profile(deps: &Deps, worker_id: &str) -> Option<Arc<WorkerProfile>> {
-    let profile = WorkerProfile {
+/// Returns this worker's profile. A worker that replays a dead letter queue excludes nothing, because it must run its
+/// connector wherever the command was started.
+pub(super) fn own_profile(deps: &Deps, worker_id: &str) -> Arc<WorkerProfile> {
+    let excluded = deps.replay.is_none().then(|| deps.config.teams.excluded_connectors(&deps.config.labels));
+
+    Arc::new(WorkerProfile {
         name: deps.config.name.as_deref().unwrap_or(worker_id).into(),
         deployment: deps.config.deployment.as_deref().map(Into::into),
         labels: deps.config.labels.clone(),
-        excluded: NamePatterns::new(deps.config.teams.excluded_connectors(&deps.config.labels)),
+        excluded: NamePatterns::new(excluded.unwrap_or_default()),
         is_loading: false,
         has_slow_link: false,
-    };
-
-    deps.replay.is_none().then(|| Arc::new(profile))
+    })
 }
 
 /// Adds the `published` names that the `running` units need, even if their plugins have been removed. Withdrawing such
@@ -108,8 +108,7 @@ impl Herder {
     pub(super) fn update_offer(&mut self) {
         let Offer { is_drained: was_drained, profile, has_unpublished_plugins } = self.plane.offer().clone();
         let worker_id = &self.shared.identity.worker_id;
-        let name = profile.as_ref().map_or(&**worker_id, |profile| &profile.name);
-        let is_drained = self.topic_state.state.placement().is_drained(name, worker_id);
+        let is_drained = self.topic_state.state.placement().is_drained(&profile.name, worker_id);
 
         match (was_drained, is_drained) {
             (false, true) => tracing::info!("this worker is drained, and runs no connectors or tasks"),
@@ -124,13 +123,15 @@ impl Herder {
     pub(super) fn update_offered_link(&mut self) {
         let has_slow_link = self.plane.has_slow_link();
         let mut offer = self.plane.offer().clone();
-        let Some(profile) = offer.profile.as_mut().filter(|it| it.has_slow_link != has_slow_link) else { return };
+        if offer.profile.has_slow_link == has_slow_link {
+            return;
+        }
 
         if has_slow_link {
             tracing::info!("the brokers respond slowly; workers with a faster link keep their tasks until that ends");
         }
 
-        Arc::make_mut(profile).has_slow_link = has_slow_link;
+        Arc::make_mut(&mut offer.profile).has_slow_link = has_slow_link;
         self.plane.set_offer(offer);
     }
 

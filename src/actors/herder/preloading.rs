@@ -66,9 +66,7 @@ impl Herder {
         self.background.preloading = preloading;
 
         let mut offer = self.plane.offer().clone();
-        if let Some(profile) = &mut offer.profile {
-            Arc::make_mut(profile).is_loading = preloading != Preloading::Idle;
-        }
+        Arc::make_mut(&mut offer.profile).is_loading = preloading != Preloading::Idle;
         self.plane.set_offer(offer);
     }
 

@@ -39,17 +39,10 @@ impl Handler<GetHealth> for Herder {
         }
         // The remaining problems only change the message. If the check failed, a liveness probe would kill the worker
         // and its running units.
-        let write_problems =
-            self.stores.as_ref().map(|stores| (stores.config.write_denied_reason(), stores.config.no_transactions()));
         let ready = "Worker has completed startup and is ready to handle requests.";
-        let ready = match write_problems.unwrap_or_default() {
-            (Some(rejection), _) => {
-                format!("Worker has completed startup and can only handle read requests; {rejection}")
-            }
-            (None, Some(cause)) => {
-                format!("{ready} It writes to the config topic without transactions: {}", cause.reason)
-            }
-            (None, None) => ready.into(),
+        let ready = match self.stores.as_ref().and_then(|stores| stores.config.no_transactions()) {
+            Some(cause) => format!("{ready} It writes to the config topic without transactions: {}", cause.reason),
+            None => ready.into(),
         };
         let cleanup_warning = || {
             self.stores.as_ref()?.topics().find_map(TopicLog::cleanup_policy_warning).map(|warning| warning.to_string())

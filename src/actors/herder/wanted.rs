@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::runtime::chain_plugins::chain_plugins;
 use connect_backend::partitioner::partition_for_key;
-use connect_cluster::{Constraints, Member, NO_SET, Unit, WantedChange};
+use connect_cluster::{Constraints, Member, NO_SET, Unit, WantedChange, WorkerProfile};
 use connect_config::labels::{WORKER_SELECTOR, parse_labels};
 use connect_storage::ClusterState;
 use connect_storage::cluster_state::{ConnectorEntry, MemberEntry};
@@ -41,12 +41,14 @@ pub(super) fn connector_of_task(unit: &UnitId) -> Option<Arc<str>> {
 
 /// Returns the members whose records are at the accepted offsets.
 pub(crate) fn members(state: &ClusterState, includes_record_at: impl Fn(i64) -> bool) -> Arc<[Member]> {
+    let default_profile = |id: &str| Arc::new(WorkerProfile { name: id.into(), ..WorkerProfile::default() });
     let member = |(id, entry): (&str, &Arc<MemberEntry>)| Member {
         id: id.into(),
         incarnation: entry.incarnation(),
         nonce: entry.record.nonce,
         state: entry.record.state,
         settled: entry.record.settled,
+        outdated_version: entry.record.is_outdated().then(|| entry.record.node_version.as_str().into()),
         fence_ms: entry.record.fence_ms,
         lease_ms: entry.record.lease_ms,
         extension_ms: entry.record.extension_ms,
@@ -55,7 +57,7 @@ pub(crate) fn members(state: &ClusterState, includes_record_at: impl Fn(i64) -> 
         group_id: (!entry.record.group_id.is_empty()).then(|| entry.record.group_id.as_str().into()),
         plugins: entry.record.plugins.clone(),
         chain_plugins: entry.record.chain_plugins.clone(),
-        profile: entry.record.profile.clone(),
+        profile: entry.record.profile.clone().unwrap_or_else(|| default_profile(id)),
     };
     state.members().filter(|(_, entry)| includes_record_at(entry.offset)).map(member).collect()
 }

@@ -221,6 +221,7 @@ fn replay_connector_config(connector: &str, config: &RawConfig) -> ConnectorFile
     config.remove(connect_positions::ENABLE_SETTING);
     // A failure should end the replay rather than restart the task.
     config.remove("restart.policy");
+    config.remove(connect_config::labels::WORKER_SELECTOR);
     ConnectorFile { name: Some(connector.to_owned()), config, initial_state: None, former_name: None }
 }
 

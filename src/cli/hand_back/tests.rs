@@ -60,7 +60,7 @@ impl TestCluster {
     }
 
     async fn join(&self, id: &str, url: &str, nonce: u64) {
-        let record = MemberRecord { respects_write_leases: false, ..MemberRecord::for_tests(Nonce(nonce), url) };
+        let record = MemberRecord::for_tests(Nonce(nonce), url);
         self.store().await.append(&config_writes::member_joined(id, record), TIMEOUT).await.unwrap();
     }
 }

@@ -3,31 +3,13 @@
 
 mod reference;
 
-use std::collections::BTreeSet;
-
 use proptest::prelude::*;
 
-use super::super::member::{Nonce, OwnershipFields, WorkerId};
+use super::super::member::{OwnershipFields, WorkerId};
 use super::*;
 
 fn member(number: usize, settled: bool, state: MemberState) -> Member {
-    let id = WorkerId::from(format!("connect-{number}.example:8083").as_str());
-    Member {
-        id,
-        incarnation: Incarnation(1000 + number as i64),
-        nonce: Nonce(0),
-        state,
-        settled,
-        fence_ms: None,
-        lease_ms: None,
-        extension_ms: None,
-        isolation_ms: None,
-        address: None,
-        group_id: None,
-        plugins: None,
-        chain_plugins: None,
-        profile: None,
-    }
+    Member { state, settled, ..Member::for_tests(&format!("connect-{number}.example:8083"), 1000 + number as i64) }
 }
 
 fn members(count: usize, settled: bool) -> Vec<Member> {
@@ -37,7 +19,6 @@ fn members(count: usize, settled: bool) -> Vec<Member> {
 #[derive(Debug, Clone)]
 struct Unit {
     name: String,
-    parent_connector: Option<Arc<str>>,
     last: OwnershipRecord,
 }
 
@@ -66,23 +47,13 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn add(&mut self, connector: usize, tasks: usize) {
-        let parent_connector: Arc<str> = format!("c{connector}").as_str().into();
-        self.units.push(Unit {
-            name: format!("connector-{parent_connector}"),
-            parent_connector: None,
-            last: OwnershipRecord::Empty,
-        });
-        let task = |task| {
-            let (name, parent_connector) = (format!("task-{parent_connector}-{task}"), Some(parent_connector.clone()));
-            Unit { name, parent_connector, last: OwnershipRecord::Empty }
-        };
-        self.units.extend((0..tasks).map(task));
+    fn add(&mut self, connector: usize) {
+        self.units.push(Unit { name: format!("connector-c{connector}"), last: OwnershipRecord::Empty });
     }
 
-    fn with_connectors(connectors: usize, tasks: usize) -> Self {
+    fn with_connectors(connectors: usize) -> Self {
         let mut cluster = Cluster::default();
-        (0..connectors).for_each(|connector| cluster.add(connector, tasks));
+        (0..connectors).for_each(|connector| cluster.add(connector));
         cluster
     }
 
@@ -91,10 +62,10 @@ impl Cluster {
             |incarnation| members.iter().filter(accepts_units).any(|member| member.incarnation == incarnation);
         let units = self.units.iter();
         units
-            .map(|Unit { name, parent_connector, last }| {
+            .map(|Unit { name, last }| {
                 let holder = last.holder().map(|held| held.incarnation);
-                let (parent_connector, home_worker) = (parent_connector.as_ref(), home_worker(last, accepts));
-                AssignableUnit { name, parent_connector, holder, home_worker, ..AssignableUnit::default() }
+                let home_worker = home_worker(last, accepts);
+                AssignableUnit { name, holder, home_worker, ..AssignableUnit::default() }
             })
             .collect()
     }
@@ -171,10 +142,10 @@ fn scores_are_frozen() {
         (seed, score("task-orders-0", seed), score("task-orders-0", 0)),
         (10205077493722466069, 16821845765258223382, 15801650369797473146)
     );
-    let mut cluster = Cluster::with_connectors(4, 2);
+    let mut cluster = Cluster::with_connectors(12);
     cluster.apply_assignment(&members(3, true));
     let owners: Vec<i64> = cluster.units.iter().map(|unit| unit.holder().unwrap().0).collect();
-    assert_eq!(owners, [1000, 1001, 1002, 1000, 1000, 1001, 1002, 1000, 1001, 1001, 1002, 1000]);
+    assert_eq!(owners, [1000, 1000, 1002, 1001, 1002, 1002, 1001, 1000, 1001, 1000, 1000, 1002]);
 }
 
 /// Other workers may read the release before the leaving worker's `draining` record, so the release itself must name
@@ -211,27 +182,10 @@ fn leaving_worker_is_home_of_units_it_released() {
 
 #[test]
 fn units_have_no_owner_without_eligible_members() {
-    let cluster = Cluster::with_connectors(2, 1);
+    let cluster = Cluster::with_connectors(4);
     assert_eq!(cluster.owners(&[]), [None; 4]);
     assert_eq!(cluster.owners(&[member(0, true, MemberState::Draining)]), [None; 4]);
     assert_eq!(highest_scoring(&[], "task-c0-0"), None);
-}
-
-#[test]
-fn tasks_of_one_connector_are_spread_first() {
-    let members = members(4, true);
-    let mut cluster = Cluster::with_connectors(20, 4);
-    cluster.apply_assignment(&members);
-    for connector in 0..20 {
-        let parent_connector = format!("c{connector}");
-        let holders: BTreeSet<_> = cluster
-            .units
-            .iter()
-            .filter(|unit| unit.parent_connector.as_deref() == Some(&parent_connector))
-            .map(Unit::holder)
-            .collect();
-        assert!(holders.len() >= 3, "{parent_connector} is on {holders:?}");
-    }
 }
 
 #[test]
@@ -246,24 +200,22 @@ proptest! {
     #[test]
     fn assignment_is_balanced_and_stable(
         count in 1usize..20,
-        connectors in 0usize..60,
-        tasks in 0usize..4,
+        connectors in 0usize..240,
         settled: bool
     ) {
         let members = members(count, settled);
-        let mut cluster = Cluster::with_connectors(connectors, tasks);
+        let mut cluster = Cluster::with_connectors(connectors);
         cluster.apply_assignment(&members);
         let max_load = (11 * cluster.units.len()).div_ceil(10 * count);
         prop_assert!(cluster.loads(&members).into_iter().all(|load| load <= max_load));
         prop_assert_eq!(cluster.apply_assignment(&members), 0);
     }
 
-    /// Covers live, ended and missing holders; settled, new and draining members; and connectors with any number of
-    /// tasks.
+    /// Covers live, ended and missing holders, and settled, new and draining members.
     #[test]
     fn matches_reference_implementation(
         states in prop::collection::vec(0u8..4, 0..9),
-        tasks in prop::collection::vec(0usize..7, 0..20),
+        connectors in 0usize..140,
         holders in prop::collection::vec((0usize..12, 0usize..30), 140),
         keep: bool,
         level: bool,
@@ -273,8 +225,7 @@ proptest! {
             .map(|(number, chosen)| member(number, *chosen > 1, state(*chosen)))
             .rev()
             .collect();
-        let mut cluster = Cluster::default();
-        tasks.iter().enumerate().for_each(|(connector, tasks)| cluster.add(connector, *tasks));
+        let mut cluster = Cluster::with_connectors(connectors);
         for (unit, (holder, home_worker)) in cluster.units.iter_mut().zip(holders) {
             let digest = |number| member(number, true, MemberState::Joined).id.digest();
             if holder < 10 {
@@ -293,31 +244,27 @@ proptest! {
     #[test]
     fn adding_or_deleting_connector_moves_no_other_unit(
         count in 1usize..12,
-        connectors in 1usize..40,
-        tasks in 0usize..4,
+        connectors in 1usize..160,
         gone in 0usize..40
     ) {
         let members = members(count, true);
-        let mut cluster = Cluster::with_connectors(connectors, tasks);
+        let mut cluster = Cluster::with_connectors(connectors);
         cluster.apply_assignment(&members);
-        cluster.add(connectors, tasks);
+        cluster.add(connectors);
         prop_assert_eq!(cluster.apply_assignment(&members), 0);
-        let gone = format!("c{}", gone % connectors);
-        let gone_unit = format!("connector-{gone}");
-        cluster.units.retain(|unit| unit.parent_connector.as_deref() != Some(&gone) && unit.name != gone_unit);
+        cluster.units.remove(gone % connectors);
         prop_assert_eq!(cluster.apply_assignment(&members), 0);
     }
 
     #[test]
     fn lost_or_draining_member_moves_only_its_units(
         count in 2usize..12,
-        connectors in 1usize..40,
-        tasks in 0usize..4,
+        connectors in 1usize..160,
         lost in 0usize..12,
         drains: bool
     ) {
         let mut members = members(count, true);
-        let mut cluster = Cluster::with_connectors(connectors, tasks);
+        let mut cluster = Cluster::with_connectors(connectors);
         cluster.apply_assignment(&members);
         let lost = lost % count;
         let held = cluster.loads(&members)[lost];
@@ -334,9 +281,9 @@ proptest! {
     }
 
     #[test]
-    fn new_member_takes_exactly_its_share(count in 1usize..12, connectors in 1usize..60, tasks in 0usize..4) {
+    fn new_member_takes_exactly_its_share(count in 1usize..12, connectors in 1usize..240) {
         let mut members = members(count, true);
-        let mut cluster = Cluster::with_connectors(connectors, tasks);
+        let mut cluster = Cluster::with_connectors(connectors);
         cluster.apply_assignment(&members);
         members.push(member(count, false, MemberState::Joined));
         let share = cluster.units.len() / members.len();
@@ -354,7 +301,7 @@ proptest! {
         restarts in prop::collection::vec((0usize..8, prop::bool::ANY), 1..8),
     ) {
         let mut members = members(count, true);
-        let mut cluster = Cluster::with_connectors(connectors, 1);
+        let mut cluster = Cluster::with_connectors(2 * connectors);
         cluster.apply_assignment(&members);
         let mean = cluster.units.len() / count;
         let max_load = (11 * cluster.units.len()).div_ceil(10 * count);
@@ -389,7 +336,7 @@ proptest! {
     #[test]
     fn new_member_prefers_units_of_absent_workers(connectors in 10usize..60) {
         let mut members = members(3, false);
-        let mut cluster = Cluster::with_connectors(connectors, 0);
+        let mut cluster = Cluster::with_connectors(connectors);
         cluster.apply_assignment(&members);
         members.iter_mut().for_each(|member| member.settled = true);
         let before = cluster.holders_by_worker(&members);
@@ -409,7 +356,7 @@ proptest! {
     #[test]
     fn returning_worker_takes_no_other_units_permanently(connectors in 20usize..60, late_index in 0usize..8) {
         let mut members = members(3, false);
-        let mut cluster = Cluster::with_connectors(connectors, 0);
+        let mut cluster = Cluster::with_connectors(connectors);
         cluster.apply_assignment(&members);
         members.iter_mut().for_each(|member| member.settled = true);
         let before = cluster.holders_by_worker(&members);
@@ -438,7 +385,7 @@ proptest! {
         rejoin_index in 0usize..8,
     ) {
         let mut members = members(count, false);
-        let mut cluster = Cluster::with_connectors(connectors, 1);
+        let mut cluster = Cluster::with_connectors(2 * connectors);
         cluster.apply_assignment(&members);
         members.iter_mut().for_each(|member| member.settled = true);
         let mut gone: Vec<Member> = vec![];
@@ -464,12 +411,11 @@ proptest! {
     #[test]
     fn assignment_is_stable_while_units_move_to_new_member(
         count in 1usize..8,
-        connectors in 1usize..30,
-        tasks in 0usize..3,
+        connectors in 1usize..90,
         step in 0usize..100
     ) {
         let mut members = members(count, true);
-        let mut cluster = Cluster::with_connectors(connectors, tasks);
+        let mut cluster = Cluster::with_connectors(connectors);
         cluster.apply_assignment(&members);
         members.push(member(count, false, MemberState::Joined));
         let planned = cluster.owners(&members);
@@ -501,13 +447,12 @@ fn print_balance_and_move_table() {
     for count in [1, 2, 3, 5, 10, 50, 200] {
         for units in [1, 10, 100, 1_000, 10_000, 50_000] {
             let mut members = members(count, true);
-            let mut cluster = Cluster::with_connectors(units / 2 + units % 2, 1);
-            cluster.units.truncate(units);
+            let mut cluster = Cluster::with_connectors(units);
             cluster.apply_assignment(&members);
             let mean = units as f64 / count as f64;
             let max_load = cluster.loads(&members).into_iter().max().unwrap_or(0) as f64 / mean;
             let mut with_more_units = cluster.clone();
-            with_more_units.add(units, 1);
+            with_more_units.add(units);
             let added = with_more_units.apply_assignment(&members);
             with_more_units.units.drain(..1);
             let deleted = with_more_units.apply_assignment(&members);

@@ -140,10 +140,22 @@ impl ControlPlane {
         }
     }
 
-    /// Makes this worker take units from others whenever it has less than its share, and not only after it has joined.
-    /// Call it before the first step.
-    pub fn keep_balanced(&mut self) {
-        self.units.checks_balance = true;
+    /// Returns whether this worker is settled, but would take units from others if it were new. This scans all units.
+    pub fn is_below_share(&self) -> bool {
+        self.rules.rebalance() && self.units.is_below_share(self.membership.members(), self.rules)
+    }
+
+    /// Returns whether this worker should mark itself as unsettled, in order to take units from others.
+    pub(super) fn check_balance(&mut self, now: Millis) -> bool {
+        if self.next_assignment_at().is_some() {
+            return false;
+        }
+
+        if self.balance.take_due(now) {
+            self.balance.is_below_share = self.is_below_share();
+        }
+
+        self.balance.is_below_share
     }
 
     /// Recomputes the assignment if its inputs changed. Rate-limited because it scans all units.
@@ -155,6 +167,7 @@ impl ControlPlane {
 
         let members = self.membership.members();
         self.share = self.units.assign(members, &self.hand_over.reclaimed, now, SECOND_CHOICE_DELAY_MS, self.rules);
+        self.balance.on_assigned(now);
 
         let interval_ms = assignment_interval_ms(self.units.count(), members.len());
         let interval_ms = slowed_interval_ms(interval_ms, self.hand_over.latency.usual_ms());
@@ -177,6 +190,10 @@ impl ControlPlane {
         let accepting: BTreeSet<_> = members.iter().filter(accepts_units).map(|member| member.incarnation).collect();
         let mut previous = self.membership.members().iter().filter(accepts_units);
         let has_lost_member = previous.any(|member| !accepting.contains(&member.incarnation));
+
+        if has_lost_member {
+            self.balance.on_member_lost(now);
+        }
 
         if has_lost_member || self.units.had_free_units() || count_new(members) <= 1 {
             self.assign_soon(now);

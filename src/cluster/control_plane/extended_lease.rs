@@ -7,8 +7,6 @@
 //!   former member, which could start a unit until its own lease ended.
 //! * The caught-up time of its partition is at most `worker.lease.extension.ms` old.
 //! * The contact time is at most the isolation limit old.
-//! * The group has no *legacy worker*, and has had none for some minutes. Such a worker runs a version that does not
-//!   know extended leases, and so does not wait for them.
 
 use std::collections::BTreeSet;
 
@@ -58,12 +56,9 @@ impl ControlPlane {
     }
 
     fn extension_limit_of(&self, partition: i32) -> Option<Millis> {
-        let has_legacy_worker = self.has_legacy_member || self.admission.departures().legacy_end().is_some();
-
         let is_possible = self.extension.limit_ms() > 0
             && self.membership.incarnation().is_some()
-            && !self.membership.has_java_workers()
-            && (!has_legacy_worker || !self.rules.no_extension_beside_legacy());
+            && !self.membership.has_java_workers();
         let caught_up_at = self.lease.caught_up_at(partition).filter(|_| is_possible)?;
 
         if !self.rules.extension_limit() {
@@ -88,8 +83,6 @@ impl ControlPlane {
         if before != after {
             self.require_current_position(members, now);
         }
-
-        self.has_legacy_member = members.iter().any(|member| member.extension_ms.is_none());
     }
 
     /// Records that an incarnation has begun or ended, which every worker with an extended lease must learn.

@@ -47,11 +47,11 @@ fn movable_run(state: &UnitState, receiver: Incarnation) -> Option<LocalRun> {
 }
 
 fn is_loading(member: &Member) -> bool {
-    member.profile.as_ref().is_some_and(|profile| profile.is_loading)
+    member.profile.is_loading
 }
 
 fn has_slow_link(member: &Member) -> bool {
-    member.profile.as_ref().is_some_and(|profile| profile.has_slow_link)
+    member.profile.has_slow_link
 }
 
 impl ControlPlane {

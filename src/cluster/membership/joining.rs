@@ -42,7 +42,7 @@ impl Membership {
                 Liveness::Dead { .. } => {}
             }
         }
-        if !self.probe_foreign_members(now, actions)? {
+        if !self.probe_incompatible_members(now, actions)? {
             return Ok(());
         }
         let may_join = match self.detector.check_reachability(now, actions) {
@@ -83,38 +83,55 @@ impl Membership {
             || self.members.iter().any(|member| member.fence_ms.is_some_and(|theirs| theirs != self.fence_ms))
     }
 
-    /// Returns the members that have a different `group.id`.
-    fn foreign_members(&self) -> impl Iterator<Item = (&Member, &Arc<str>)> {
-        let members = self.members.iter().filter_map(|member| Some((member, member.group_id.as_ref()?)));
-        members.filter(|(_, theirs)| **theirs != self.group_id)
+    /// Returns why this worker cannot share the internal topics with a member, if that is the case.
+    fn incompatibility(&self, member: &Member) -> Option<ExitReason> {
+        let worker = || member.id.clone();
+
+        if let Some(theirs) = member.group_id.as_ref().filter(|theirs| **theirs != self.group_id) {
+            return Some(ExitReason::ForeignGroup {
+                worker: worker(),
+                theirs: theirs.clone(),
+                own: self.group_id.clone(),
+            });
+        }
+
+        member.outdated_version.clone().map(|version| ExitReason::OutdatedMember { worker: worker(), version })
     }
 
-    fn foreign_group_error(&self, member: &Member, theirs: &Arc<str>) -> ExitReason {
-        ExitReason::ForeignGroup { worker: member.id.clone(), theirs: theirs.clone(), own: self.group_id.clone() }
-    }
-
-    /// Probes the members of other groups. Returns whether all are known to be dead, and fails if one responds.
-    fn probe_foreign_members(&mut self, now: Millis, actions: &mut Vec<Action>) -> Result<bool, ExitReason> {
-        let foreign_members: Vec<(Member, Arc<str>)> =
-            self.foreign_members().map(|(member, theirs)| (member.clone(), theirs.clone())).collect();
+    /// Probes the incompatible members. Returns whether all are known to be dead, and fails if one responds.
+    fn probe_incompatible_members(&mut self, now: Millis, actions: &mut Vec<Action>) -> Result<bool, ExitReason> {
         let mut all_dead = true;
-        for (member, theirs) in &foreign_members {
+
+        for member in self.members.clone().iter() {
+            let Some(reason) = self.incompatibility(member) else { continue };
+
             match self.detector.verdict(member, now, actions) {
-                Liveness::Alive => return Err(self.foreign_group_error(member, theirs)),
+                Liveness::Alive => return Err(reason),
                 Liveness::Unknown => all_dead = false,
-                Liveness::Dead { .. } => _ = self.dead_foreign_members.insert(member.incarnation),
+                Liveness::Dead { .. } => {
+                    self.dead_incompatible.insert(member.incarnation);
+                }
             }
         }
+
         Ok(all_dead)
     }
 
-    /// Fails if a member of another group joined before this worker. This resolves the race in which two groups start
-    /// at the same time without seeing each other.
-    pub(super) fn check_foreign_members(&self, own: Incarnation) -> Result<(), ExitReason> {
+    /// Fails if an incompatible member may be alive, unless it is a later one of another group, which exits by itself.
+    /// This resolves the race in which two groups start at the same time without seeing each other.
+    pub(super) fn check_incompatible_members(&self, own: Incarnation) -> Result<(), ExitReason> {
         let is_gone =
-            |incarnation| self.dead_foreign_members.contains(&incarnation) && !self.detector.is_alive(incarnation);
-        let first = self.foreign_members().find(|(member, _)| member.incarnation < own && !is_gone(member.incarnation));
-        first.map_or(Ok(()), |(member, theirs)| Err(self.foreign_group_error(member, theirs)))
+            |incarnation| self.dead_incompatible.contains(&incarnation) && !self.detector.is_alive(incarnation);
+
+        for member in self.members.iter() {
+            match self.incompatibility(member) {
+                Some(ExitReason::ForeignGroup { .. }) if member.incarnation > own => {}
+                Some(reason) if !is_gone(member.incarnation) => return Err(reason),
+                Some(_) | None => {}
+            }
+        }
+
+        Ok(())
     }
 
     /// Fails if a responding member has a different fence timeout.

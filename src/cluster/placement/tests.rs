@@ -1,12 +1,10 @@
 //! Tests that units are assigned to workers that have their plugins. A unit's *chain* is its converters,
 //! transformations and predicates.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use proptest::prelude::*;
 
-use super::super::member::{MemberState, Nonce, WorkerId};
 use super::*;
 
 const PLUGINS: [&str; 3] = ["File", "Orders", "Audit"];
@@ -25,22 +23,9 @@ fn member(number: usize, plugin_set: PluginSet, settled: bool) -> Member {
     let names = |plugin_set: [bool; 3]| -> BTreeSet<String> {
         PLUGINS.iter().zip(plugin_set).filter(|(_, has)| *has).map(|(name, _)| String::from(*name)).collect()
     };
-    Member {
-        id: WorkerId::from(format!("connect-{number}.example:8083").as_str()),
-        incarnation: incarnation_of(number),
-        nonce: Nonce(0),
-        state: MemberState::Joined,
-        settled,
-        fence_ms: None,
-        lease_ms: None,
-        extension_ms: None,
-        isolation_ms: None,
-        address: None,
-        group_id: None,
-        plugins: plugin_set.map(|plugin_set| Arc::new(names(plugin_set))),
-        chain_plugins: None,
-        profile: None,
-    }
+    let member = Member::for_tests(&format!("connect-{number}.example:8083"), incarnation_of(number).0);
+
+    Member { settled, plugins: plugin_set.map(|plugin_set| Arc::new(names(plugin_set))), ..member }
 }
 
 fn members(plugin_sets: &[PluginSet], settled: bool) -> Vec<Member> {
@@ -152,7 +137,6 @@ proptest! {
         prop_assert_eq!(hand_over(&members, &mut after), Vec::<usize>::new());
     }
 
-    /// A member that does not publish its plugins assigns all units across all members, so the others must do the same.
     #[test]
     fn plugins_are_ignored_if_any_member_does_not_publish_them(
         plugin_sets in prop::collection::vec(any::<PluginSet>(), 0..6),
@@ -185,8 +169,7 @@ proptest! {
 
 #[test]
 fn release_changes_no_owner_while_many_members_join() {
-    let current_member = |number| Member { isolation_ms: Some(9_000), ..member(number, None, number < 3) };
-    let members: Vec<Member> = (0..9).map(current_member).collect();
+    let members: Vec<Member> = (0..9).map(|number| member(number, None, number < 3)).collect();
     let names: Vec<String> = (0..90).map(|number| format!("connector-{number}")).collect();
 
     let mut units = Vec::new();
@@ -203,5 +186,36 @@ fn release_changes_no_owner_while_many_members_join() {
 
         units[index].holder = owner.map(|owner| owner.incarnation);
         assert_eq!(assign_owners(&members, &units, None, Rules::ALL).0, planned);
+    }
+}
+
+#[test]
+fn units_that_could_return_count_only_for_a_member_below_the_mean() {
+    let members = members(&[None, None], true);
+    let (own, other) = (Some(incarnation_of(0)), Some(incarnation_of(1)));
+    let home_worker = Some(members[0].id.digest());
+
+    for (holders, expected) in [([other; 4], true), ([own, own, other, other], false)] {
+        let unit = |(name, holder)| AssignableUnit {
+            name,
+            holder,
+            held_here: holder == own,
+            home_worker,
+            ..AssignableUnit::default()
+        };
+        let units: Vec<_> = ["a", "b", "c", "d"].into_iter().zip(holders).map(unit).collect();
+
+        assert_eq!(is_below_share(&members, &units, own, Rules::ALL), expected, "{holders:?}");
+    }
+}
+
+#[test]
+fn units_stay_unless_all_members_publish_their_plugins() {
+    let unit = |name| AssignableUnit { name, holder: Some(incarnation_of(1)), ..AssignableUnit::default() };
+
+    for (other, expected) in [(Some([true; 3]), true), (None, false)] {
+        let members = members(&[Some([true; 3]), other], true);
+
+        assert_eq!(is_below_share(&members, &["a", "b"].map(unit), Some(incarnation_of(0)), Rules::ALL), expected);
     }
 }

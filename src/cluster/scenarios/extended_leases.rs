@@ -8,13 +8,19 @@ use crate::protocol::PromiseRequest;
 const UNIT: &str = "connector-c";
 
 pub(super) fn current_member(id: &str, incarnation: i64) -> Member {
-    Member { extension_ms: Some(EXTENSION_MS), ..member(id, incarnation, Nonce(99)) }
+    Member { extension_ms: EXTENSION_MS, isolation_ms: ISOLATION_MS, ..member(id, incarnation, Nonce(99)) }
 }
 
 pub(super) fn departure(incarnation: i64, address: &str) -> Departure {
     let (incarnation, address) = (Incarnation(incarnation), Some(address.into()));
 
-    Departure { incarnation, offset: incarnation.0 + 1, extension_ms: Some(EXTENSION_MS), isolation_ms: None, address }
+    Departure {
+        incarnation,
+        offset: incarnation.0 + 1,
+        extension_ms: EXTENSION_MS,
+        isolation_ms: EXTENSION_MS,
+        address,
+    }
 }
 
 pub(super) fn without_probes(mut output: Vec<String>) -> Vec<String> {
@@ -24,7 +30,7 @@ pub(super) fn without_probes(mut output: Vec<String>) -> Vec<String> {
 
 impl Scenario {
     fn extending() -> Self {
-        Scenario { own_extension_ms: Some(EXTENSION_MS), ..Scenario::new() }
+        Scenario::extending_with(Rules::ALL)
     }
 
     /// Returns a member that runs [`UNIT`], beside this many newer members.
@@ -42,7 +48,7 @@ impl Scenario {
 
     /// Folds a horizon record that covers all earlier records.
     pub(super) fn confirm_horizon(&mut self) -> Vec<String> {
-        self.departures.apply_horizon(Horizon { position: self.config, is_upgraded: false }, self.config);
+        self.departures.apply_horizon(Horizon { position: self.config }, self.config);
 
         without_probes(self.fold())
     }
@@ -123,7 +129,7 @@ fn status_partition_without_announcement_allows_the_full_extension() {
 
 #[test]
 fn new_member_waits_for_isolation_limit_after_its_announcement_is_stored() {
-    let departure = Departure { isolation_ms: Some(ISOLATION_MS), ..departure(3, "elsewhere") };
+    let departure = Departure { isolation_ms: ISOLATION_MS, ..departure(3, "elsewhere") };
     let mut worker = Scenario::after_departure(departure);
 
     assert_eq!(worker.wait(250), ["nothing in 0"]);
@@ -336,21 +342,4 @@ fn restart_at_same_address_confirms_departure_without_waiting() {
     worker.report_java_group(false);
 
     assert_eq!(worker.catch_up(), ["join after 3"]);
-}
-
-#[test]
-fn lease_is_not_extended_until_upgrade_is_complete() {
-    let mut worker = Scenario::beside(0);
-    let is_extended = |worker: &Scenario| worker.plane.extension_limit(Millis(worker.now)).is_some();
-
-    worker.departures.add(Departure { extension_ms: None, ..departure(3, "elsewhere") });
-    worker.confirm_horizon();
-
-    assert_eq!(worker.wait(299_999), NO_ACTIONS);
-    assert!(!is_extended(&worker));
-    assert_eq!(worker.wait(1), ["upgraded 8"]);
-
-    worker.departures.apply_horizon(Horizon { position: 8, is_upgraded: true }, worker.config);
-    worker.fold();
-    assert!(is_extended(&worker));
 }

@@ -23,8 +23,8 @@ fn task(number: u64) -> String {
     format!("task-c-{number}")
 }
 
-fn profile(name: &str, is_loading: bool) -> Option<Arc<WorkerProfile>> {
-    Some(Arc::new(WorkerProfile { name: name.into(), is_loading, ..WorkerProfile::default() }))
+fn profile(name: &str, is_loading: bool) -> Arc<WorkerProfile> {
+    Arc::new(WorkerProfile { name: name.into(), is_loading, ..WorkerProfile::default() })
 }
 
 /// Returns the numbers of the tasks that are stopped gracefully.
@@ -118,7 +118,7 @@ fn receiver_cannot_block_moves_forever() {
 /// Makes the receiver a new member that lacks its share, and returns the tasks that stop.
 fn unsettle_receiver(worker: &mut Scenario, has_slow_link: bool) -> Vec<u64> {
     let profile = WorkerProfile { name: "other".into(), has_slow_link, ..WorkerProfile::default() };
-    worker.members[1].profile = Some(Arc::new(profile));
+    worker.members[1].profile = Arc::new(profile);
     worker.members[1].settled = false;
 
     stopped(worker.fold())
@@ -186,15 +186,14 @@ fn task_is_not_reclaimed_at_the_end_of_a_broker_outage() {
 
 /// Returns a new member that waits for the first task. Its lease is extended without promises.
 fn receiver() -> Scenario {
-    let worker = Scenario::with_rules(Rules { promises: false, ..Rules::ALL });
-    let mut worker = Scenario { own_extension_ms: Some(EXTENSION_MS), ..worker }.join();
+    let mut worker = Scenario::extending_with(Rules { promises: false, ..Rules::ALL }).join();
     worker.plane.pace_moves(LIMITS);
     worker.plane.set_offer(Offer { profile: profile("me", false), ..Offer::default() });
     worker.members[0].profile = profile("me", false);
     worker.members[0].settled = false;
 
     let profile = profile("other", false);
-    worker.members.push(Member { profile, extension_ms: Some(EXTENSION_MS), ..member("other", DONOR, Nonce(99)) });
+    worker.members.push(Member { profile, extension_ms: EXTENSION_MS, ..member("other", DONOR, Nonce(99)) });
     worker.fold();
     worker.read(&task(1), record(DONOR, 1, HELD, 7, TASK_SET));
     worker.wanted = vec![unit(&task(1), TASK_SET)];
@@ -226,7 +225,7 @@ fn receiver_returns_a_claim_that_it_cannot_use() {
     worker.read(&task(1), record(INCARNATION, 1, RELEASED, 8, TASK_SET));
 
     assert!(!has_action(&worker.wait(LIMITS.claim_timeout_ms - 1), "claim"));
-    assert!(has_action(&worker.wait(1), "claim"), "an older version does not reclaim the task");
+    assert!(has_action(&worker.wait(1), "claim"), "the last holder has not reclaimed the task");
 }
 
 #[test]

@@ -13,12 +13,12 @@ fn only(word: &str, mut output: Vec<String>) -> Vec<String> {
 }
 
 impl Scenario {
-    /// Returns a member that runs a unit, beside a member that reads notices.
+    /// Returns a member that runs a unit, beside one other member.
     fn beside_reader() -> Self {
         let mut worker = Scenario::beside(0);
 
         worker.config = OTHER;
-        worker.members.push(Member { isolation_ms: Some(ISOLATION_MS), ..current_member("n", OTHER) });
+        worker.members.push(current_member("n", OTHER));
         worker.fold();
         worker.confirm_horizon();
         worker.wait(250);
@@ -162,7 +162,7 @@ fn notice_covers_member_that_joins_later() {
     worker.read_notice(INCARNATION, 1, NOTICE_MS);
     worker.wait(250);
 
-    worker.members.push(Member { isolation_ms: Some(ISOLATION_MS), ..current_member("o", worker.config) });
+    worker.members.push(current_member("o", worker.config));
     worker.fold();
 
     assert_eq!(worker.remaining_lease_ms(), ISOLATION_MS);
@@ -185,7 +185,7 @@ fn large_group_pauses_requests_while_notice_is_recent() {
 
     for number in 0..10 {
         let member = current_member(&format!("o{number}"), worker.config);
-        worker.members.push(Member { isolation_ms: Some(ISOLATION_MS), ..member });
+        worker.members.push(member);
         worker.fold();
     }
 
@@ -198,7 +198,7 @@ fn large_group_writes_notices_while_several_members_join() {
     let mut worker = Scenario::beside_reader();
     let mut join = |number: u32, settled| {
         let member = current_member(&format!("o{number}"), worker.config);
-        worker.members.push(Member { settled, isolation_ms: Some(ISOLATION_MS), ..member });
+        worker.members.push(Member { settled, ..member });
 
         only("notice", worker.fold())
     };

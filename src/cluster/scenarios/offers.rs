@@ -1,10 +1,10 @@
 //! Tests that a worker publishes its drain and its profile, and acts on them once it has read them back.
 
 use super::*;
-use crate::profile::{Constraints, Labels, Offer, WorkerProfile};
+use crate::profile::{Constraints, Labels, Offer};
 
 fn offer(is_drained: bool) -> Offer {
-    Offer { is_drained, profile: Some(Arc::new(WorkerProfile::default())), ..Offer::default() }
+    Offer { is_drained, ..Offer::default() }
 }
 
 impl Scenario {

@@ -183,7 +183,7 @@ fn exits_if_member_has_different_fence_timeout() {
         output
     };
     assert!(try_to_join(Some(1000)).contains(&"join".to_owned()));
-    assert!(try_to_join(None).contains(&"join".to_owned()), "the member's version does not publish its fence timeout");
+    assert!(try_to_join(None).contains(&"join".to_owned()), "the member's record has no fence timeout");
     let output = try_to_join(Some(5000));
     let expected = "exit: worker other has worker.fence.timeout.ms=5000, but this worker has 1000";
     assert!(output.len() == 1 && output[0].starts_with(expected), "{output:?}");
@@ -205,6 +205,51 @@ fn exits_if_group_is_full() {
     assert_eq!(try_to_join(4), ["join"]);
     let output = try_to_join(5);
     assert!(output.len() == 1 && output[0].starts_with("exit: the group has 5 members"), "{output:?}");
+}
+
+fn outdated_member() -> Member {
+    Member { outdated_version: Some("0.5.0".into()), ..member("other", 3, Nonce(99)) }
+}
+
+const OUTDATED_MEMBER_EXIT: &str = "exit: worker other runs connect-node 0.5.0, which is too old";
+
+#[test]
+fn joins_beside_an_outdated_member_only_if_that_is_dead() {
+    let try_to_join = |result| {
+        let mut worker = Scenario::new();
+        worker.report_java_group(false);
+        worker.members = vec![outdated_member()];
+        worker.fold();
+        worker.catch_up();
+
+        let mut output = worker.wait(1250);
+        for _ in 0..3 {
+            output.extend(worker.complete_probe("other", 3, result));
+            output.extend(worker.wait(250));
+        }
+        output.retain(|action| !action.starts_with("probe"));
+        (worker, output)
+    };
+
+    let (_, output) = try_to_join(ALIVE);
+    assert!(output.len() == 1 && output[0].starts_with(OUTDATED_MEMBER_EXIT), "{output:?}");
+
+    let (mut worker, output) = try_to_join(GONE);
+    assert_eq!(output, ["join"]);
+    worker.ack("join");
+    assert!(!worker.fold_own_record(INCARNATION).iter().any(|action| action.starts_with("exit")));
+}
+
+#[test]
+fn stops_its_units_and_exits_if_an_outdated_member_joins() {
+    let mut worker = Scenario::running("connector-c", NO_SET);
+    worker.members.push(Member { incarnation: Incarnation(30), ..outdated_member() });
+
+    let output = worker.fold();
+
+    assert!(
+        matches!(&output[..], [stop, exit] if stop == "kill connector-c #1" && exit.starts_with(OUTDATED_MEMBER_EXIT))
+    );
 }
 
 fn foreign_member(id: &str, incarnation: i64) -> Member {

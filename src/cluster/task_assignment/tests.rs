@@ -5,7 +5,7 @@ use std::sync::Arc;
 use proptest::prelude::*;
 
 use super::super::assignment::{accepts_units, home_of_claim, home_worker};
-use super::super::member::{MemberState, Nonce, OwnershipFields, OwnershipRecord};
+use super::super::member::{MemberState, OwnershipFields, OwnershipRecord};
 use super::super::placement::assign_owners;
 use super::super::profile::{Constraints, Labels, NamePatterns, WorkerProfile};
 use super::*;
@@ -50,22 +50,9 @@ impl Group {
         let profile = WorkerProfile { name: format!("w{number}").into(), labels: labels(label_text), ..<_>::default() };
 
         self.last_incarnation += 1;
-        self.members.push(Member {
-            id: format!("w{number}:8083").as_str().into(),
-            incarnation: Incarnation(self.last_incarnation),
-            nonce: Nonce(0),
-            state: MemberState::Joined,
-            settled: false,
-            fence_ms: None,
-            lease_ms: None,
-            extension_ms: None,
-            isolation_ms: None,
-            address: None,
-            group_id: None,
-            plugins: None,
-            chain_plugins: None,
-            profile: Some(Arc::new(profile)),
-        });
+        let member = Member::for_tests(&format!("w{number}:8083"), self.last_incarnation);
+
+        self.members.push(Member { settled: false, profile: Arc::new(profile), ..member });
     }
 
     /// Creates a connector with its instance and tasks, and lets the workers claim them.
@@ -340,7 +327,7 @@ fn worker_gives_up_connectors_that_it_excludes() {
     group.create("web-a", 2, "");
 
     let excluded = NamePatterns::new(vec!["shop-*".into()]);
-    group.members[0].profile = Some(Arc::new(WorkerProfile { excluded, ..WorkerProfile::default() }));
+    group.members[0].profile = Arc::new(WorkerProfile { excluded, ..WorkerProfile::default() });
 
     assert_eq!(group.settle(), 1);
     assert_eq!([group.tasks(Some("shop-a")), group.tasks(Some("web-a"))], [[0, 2], [1, 1]]);
@@ -384,28 +371,6 @@ fn new_worker_gets_tasks_although_the_busiest_are_pinned() {
     assert_eq!(group.tasks(None), [20, 4, 4]);
 }
 
-/// The older worker computes its own assignment, which must be the same.
-#[test]
-fn profiles_are_ignored_beside_an_older_version() {
-    let mut group = Group::of(&["zone=a", "zone=b,pool=big"]);
-    group.create("big", 4, "pool=big");
-    group.create("other", 3, "");
-    group.pin("other", "w0");
-    group.join(2, "");
-    group.members[2].profile = None;
-
-    let mut as_older_version_sees_it = group.clone();
-    as_older_version_sees_it.members.iter_mut().for_each(|member| member.profile = None);
-
-    assert_eq!(group.assign(None), as_older_version_sees_it.assign(None));
-
-    group.settle();
-    group.members[2].state = MemberState::Draining;
-    group.settle();
-
-    assert_eq!([group.tasks(Some("big")), group.tasks(Some("other"))], [[0, 4, 0], [3, 0, 0]]);
-}
-
 /// A group with one zone label for each worker, and connectors with these numbers of tasks.
 fn any_group(zones: u8) -> impl Strategy<Value = Group> {
     (prop::collection::vec(0..zones, 2..6), prop::collection::vec(1usize..7, 1..9)).prop_map(|(zones, task_counts)| {
@@ -419,7 +384,7 @@ fn any_group(zones: u8) -> impl Strategy<Value = Group> {
 
 impl std::fmt::Debug for Group {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let zones: Vec<_> = self.members.iter().map(|member| member.profile.as_ref()?.zone()).collect();
+        let zones: Vec<_> = self.members.iter().map(|member| member.profile.zone()).collect();
         let units: Vec<&str> = self.units.iter().map(|unit| &*unit.name).collect();
 
         write!(f, "{zones:?} {units:?}")

@@ -17,8 +17,7 @@ pub fn cluster() -> Vec<Operation> {
             .returns(200, typed::<ClusterChecks>(), "The findings, also if checks have failed."),
         Operation::new("GET /cluster/rebalance", "planRebalance", "Plan the moves that even out the CPU load")
             .details("Changes nothing. To carry out the plan, send its moves to `POST /cluster/moves`.")
-            .returns(200, typed::<RebalancePlan>(), "The plan, which may have no moves.")
-            .fails(409, "A worker of an older version accepts tasks."),
+            .returns(200, typed::<RebalancePlan>(), "The plan, which may have no moves."),
         Operation::new("POST /cluster/members/{member}/evict", "evictMember", "Remove a stuck worker from the cluster")
             .details("Does not check whether the member is alive. A live member stops its units and joins again.")
             .returns(200, typed::<EvictedWorker>(), "The member was evicted.")

@@ -17,7 +17,7 @@ pub fn placement() -> Vec<Operation> {
             .query("force", flag(false), "Whether to drain the worker even if a connector can run nowhere else.")
             .returns(200, typed::<DrainResponse>(), "The drain is stored. The units may still be moving.")
             .fails(404, "The member does not exist.")
-            .fails(409, "The member is the last for a connector, runs an older version, or shares its name."),
+            .fails(409, "The member is the last for a connector, or shares its name."),
         Operation::new("DELETE /cluster/members/{member}/drain", "undrainMember", "End the drain of a worker")
             .details("The member may also be given by its `worker.name`, and need not be running.")
             .returns(200, typed::<DrainResponse>(), "The worker is no longer drained, and takes its share again.")
@@ -27,7 +27,7 @@ pub fn placement() -> Vec<Operation> {
             .body(typed::<MoveTasksRequest>(), example)
             .returns(200, typed::<PinsResponse>(), "The pins are stored. The tasks may still be moving.")
             .fails(404, "A connector, task or worker does not exist.")
-            .fails(409, "A worker may not run its task, a worker runs an older version, or there are too many pins."),
+            .fails(409, "A worker may not run its task, or there are too many pins."),
         Operation::new("DELETE /cluster/moves", "unpinTasks", "Remove the pins of tasks")
             .query("connector", text(), "The connector whose pins to remove. By default, all pins are removed.")
             .returns(200, typed::<PinsResponse>(), "The pins are removed. No task moves."),

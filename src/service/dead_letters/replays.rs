@@ -246,10 +246,6 @@ impl RequestContext {
         }
         match self.state.member(&worker) {
             None => Err(format!("task 0 is moving away from {worker}")),
-            // Replays were added in the same release as write leases.
-            Some(member) if !member.record.respects_write_leases => {
-                Err(format!("task 0 runs on {worker}, whose release cannot replay; upgrade that worker"))
-            }
             Some(_) => Ok(worker),
         }
     }

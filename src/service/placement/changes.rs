@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use connect_cluster::{Member, MemberState, Pools, outdated_members};
+use connect_cluster::{Member, MemberState, Pools};
 use connect_rest_model::{DrainResponse, PINS_MAX, PinsResponse, TaskMove};
 use connect_storage::ClusterState;
 use connect_storage::config_records::ConfigRecord;
@@ -53,7 +53,7 @@ pub(super) fn records_to_write(state: &ClusterState, mut record: PlacementRecord
 fn expected_members(state: &ClusterState) -> Vec<Member> {
     let mut members = members(state).to_vec();
 
-    for member in members.iter_mut().filter(|it| it.profile.is_some() && it.state != MemberState::Draining) {
+    for member in members.iter_mut().filter(|it| it.state != MemberState::Draining) {
         let is_drained = state.placement().is_drained(member.name(), &member.id.0);
 
         member.state = if is_drained { MemberState::Drained } else { MemberState::Joined };
@@ -94,12 +94,6 @@ pub(super) fn drain(
     let members = expected_members(state);
     let member = find_member(&members, worker)?;
     let name = unique_name(&members, member)?;
-
-    if member.profile.is_none() {
-        return Err(HerderError::Conflict(format!(
-            "{name} runs an older version, which cannot be drained; upgrade it, or stop it with SIGTERM"
-        )));
-    }
 
     let stranded = connectors_only_on(state, &members, member);
 
@@ -165,14 +159,6 @@ pub(super) fn pin(
     }
 
     let members = expected_members(state);
-
-    if outdated_members(&members).next().is_some() {
-        return Err(HerderError::Conflict(format!(
-            "tasks cannot be moved while a worker runs an older version; upgrade or stop {}",
-            list(outdated_members(&members).map(Member::name))
-        )));
-    }
-
     let mut seen = BTreeSet::new();
     let mut changed = 0;
 

@@ -1,6 +1,6 @@
-//! Explains why no worker may run a connector, or why its constraints are ignored. The functions are pure.
+//! Explains why no worker may run a connector. The functions are pure.
 
-use connect_cluster::{Constraints, Member, MemberState, outdated_members};
+use connect_cluster::{Constraints, Member, MemberState};
 use connect_config::labels::WORKER_SELECTOR;
 use connect_rest_model::{ConditionSeverity, ConditionView};
 
@@ -10,10 +10,6 @@ const NAMES_MAX: usize = 3;
 /// Returns the problem with a connector's placement, if it has one. The caller sets the time at which it began.
 pub(in crate::service) fn placement_problem(members: &[Member], constraints: &Constraints) -> Option<ConditionView> {
     let in_state = |state| members.iter().filter(move |member| member.state == state);
-
-    if outdated_members(members).next().is_some() {
-        return ignored_constraints(members, constraints);
-    }
 
     if in_state(MemberState::Joined).any(|member| constraints.allow(member)) {
         return None;
@@ -53,20 +49,6 @@ pub(in crate::service) fn placement_problem(members: &[Member], constraints: &Co
     let setting = setting.map(str::to_owned);
 
     Some(ConditionView { severity: ConditionSeverity::Blocked, message, setting, ..ConditionView::default() })
-}
-
-fn ignored_constraints(members: &[Member], constraints: &Constraints) -> Option<ConditionView> {
-    if !constraints.requires_labels() && !members.iter().any(|member| constraints.is_excluded_from(member)) {
-        return None;
-    }
-
-    let message = format!(
-        "it may run on any worker, because an older version knows neither {WORKER_SELECTOR} nor the workers of teams; \
-         upgrade or stop {}",
-        list(outdated_members(members).map(Member::name))
-    );
-
-    Some(ConditionView { severity: ConditionSeverity::Warning, message, ..ConditionView::default() })
 }
 
 /// Lists the first few names.

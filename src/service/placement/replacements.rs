@@ -51,9 +51,9 @@ impl Absences {
     }
 }
 
-/// Returns the member that writes these changes: the oldest, preferably one whose version is known to support them.
+/// Returns the member that writes these changes: the oldest.
 pub(super) fn responsible_member(members: &[Member]) -> Option<&Member> {
-    members.iter().min_by_key(|member| (deployment(member).is_none(), member.incarnation))
+    members.iter().min_by_key(|member| member.incarnation)
 }
 
 /// Makes `replaceable` match the drains and pins of a record that is about to be written.
@@ -65,15 +65,11 @@ pub(super) fn update_replaceable(state: &ClusterState, record: &mut PlacementRec
         let previous = record.replaceable.remove(member.name());
         let offset = previous.map_or(state.next_offset(), |worker| worker.offset);
 
-        if let Some(deployment) = deployment(member) {
+        if let Some(deployment) = member.profile.deployment.as_deref() {
             let worker = ReplaceableWorker { deployment: deployment.to_owned(), offset };
             record.replaceable.insert(member.name().to_owned(), worker);
         }
     }
-}
-
-fn deployment(member: &Member) -> Option<&str> {
-    member.profile.as_ref()?.deployment.as_deref()
 }
 
 fn stored_names(record: &PlacementRecord) -> impl Iterator<Item = &str> {
@@ -100,7 +96,8 @@ fn find_replacement<'a>(
     members
         .iter()
         .filter(|member| {
-            deployment(member) == Some(worker.deployment.as_str()) && member.incarnation.0 >= worker.offset
+            member.profile.deployment.as_deref() == Some(worker.deployment.as_str())
+                && member.incarnation.0 >= worker.offset
         })
         .filter(|member| member.state == MemberState::Joined && !taken.contains(member.name()))
         .max_by_key(|member| member.incarnation)

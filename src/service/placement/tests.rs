@@ -162,20 +162,6 @@ fn shared_name_is_rejected() {
 }
 
 #[test]
-fn older_version_prevents_its_own_drain_and_all_moves() {
-    let mut cluster = Cluster::new();
-    cluster.join("old:1", "joined", &Value::Null);
-
-    assert_conflict(cluster.drain("old:1", true), "older version");
-    assert_conflict(cluster.pin(&[("any", 0, "small")]), "upgrade or stop old:1");
-    assert!(cluster.drain("small", false).is_ok());
-
-    let (severity, message) = cluster.problem("heavy").unwrap();
-    assert!(severity == ConditionSeverity::Warning && message.ends_with("upgrade or stop old:1"), "{message}");
-    assert_eq!(cluster.problem("any"), None);
-}
-
-#[test]
 fn moves_are_accepted_together_or_not_at_all() {
     let mut cluster = Cluster::new();
     cluster.create("shop-a", "", 1);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use connect_cluster::{Incarnation, Member, Pools, Unit, outdated_members};
+use connect_cluster::{Incarnation, Member, Pools, Unit};
 use connect_rest_model::{ConnectorPlacement, PlacementView, TaskPlacement, WorkerPlacement};
 use connect_storage::ClusterState;
 use connect_storage::status_records::UnitId;
@@ -45,7 +45,6 @@ pub(super) fn placement_view(
     PlacementView {
         workers: workers(&members, statuses),
         drains: state.placement().drains.iter().cloned().collect(),
-        outdated_workers: outdated_members(&members).map(|member| member.id.to_string()).collect(),
         pools: pools.members().iter().map(|pool| pool.iter().map(|member| member.id.to_string()).collect()).collect(),
         connectors,
     }
@@ -66,7 +65,7 @@ fn workers(members: &[Member], statuses: &StatusState) -> Vec<WorkerPlacement> {
         WorkerPlacement {
             worker_id: member.id.to_string(),
             name: member.name().to_owned(),
-            labels: member.profile.as_ref().map(|profile| profile.labels.clone()).unwrap_or_default(),
+            labels: member.profile.labels.clone(),
             state: member.state.as_str().to_owned(),
             connectors: count(false),
             tasks: count(true),

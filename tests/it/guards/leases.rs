@@ -46,18 +46,18 @@ pub const GUARDS: &[Guard] = &[
         test: "storage::tests::write_lease::stuck_append_is_discarded_when_its_lease_expires",
     },
     Guard {
-        name: "write leases are not used while a member ignores them",
+        name: "the fencing of tasks is not recorded under a write lease",
         file: "crates/storage/src/write_lease/writer.rs",
-        guard: "if let Some(reason) = refusal {",
-        removed: "if let Some(reason) = refusal.filter(|_| false) {",
-        test: "storage::tests::write_lease::older_member_blocks_all_writes_except_evictions",
+        guard: "if needs_transaction {",
+        removed: "if false {",
+        test: "storage::tests::write_lease::fencing_of_exactly_once_tasks_is_never_recorded_under_a_lease",
     },
     Guard {
         name: "a write that needs a transaction waits for open write leases",
         file: "crates/storage/src/committer.rs",
         guard: "|| !needs_transaction(",
         removed: "|| needs_transaction(",
-        test: "storage::tests::write_lease::abandoned_lease_does_not_block_transactions_beside_an_older_member",
+        test: "storage::tests::write_lease::fencing_of_exactly_once_tasks_is_never_recorded_under_a_lease",
     },
     Guard {
         name: "a change with several appends does not start late in its write lease",

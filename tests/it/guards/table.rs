@@ -281,9 +281,16 @@ pub(super) const GUARDS: &[Guard] = &[
     Guard {
         name: "one of two groups that start concurrently backs off",
         file: "src/cluster/membership.rs",
-        guard: "self.check_foreign_members(incarnation)?;",
+        guard: "self.check_incompatible_members(incarnation)?;",
         removed: "",
         test: "cluster::scenarios::safeguards::later_of_two_concurrently_starting_groups_exits",
+    },
+    Guard {
+        name: "a worker runs nothing beside a member that is too old",
+        file: "src/cluster/membership/joining.rs",
+        guard: "member.outdated_version.clone().map(",
+        removed: "member.outdated_version.clone().filter(|_| false).map(",
+        test: "cluster::scenarios::safeguards::stops_its_units_and_exits_if_an_outdated_member_joins",
     },
     Guard {
         name: "a worker that gossip reports as dead is probed by all workers in parallel",

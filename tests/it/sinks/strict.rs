@@ -23,31 +23,29 @@ async fn round_robin_assignor_gives_each_task_a_topic() {
     let tables = ["orders", "customers", "products", "payments", "invoices", "shipments", "users", "events"];
     let topics = tables.map(|table| format!("shop.public.{table}"));
 
-    for (is_strict, expected_tasks) in [(true, 8), (false, 6)] {
-        let setup = Setup::memory().with(STRICT, is_strict);
-        for topic in &topics {
-            setup.create_topic(topic, 1).await;
-            write(&setup, topic, 0, 0..2).await;
-        }
-        let sink = unique("spread");
-        let assignor = "org.apache.kafka.clients.consumer.RoundRobinAssignor";
-        let config = [
-            ("connector.class", SINK),
-            ("topics", &topics.join(",")),
-            ("tasks.max", "8"),
-            ("consumer.override.partition.assignment.strategy", assignor),
-        ];
-        let node = setup.start().await;
-
-        node.create(&sink, &config).await;
-
-        for topic in &topics {
-            wait_for_numbers(&node, &sink, (topic, 0), &[0, 1]).await;
-        }
-        node.until("all partitions have a lag", async || tasks_with_partitions(&node, &sink).await.len() == 8).await;
-        assert_eq!(BTreeSet::from_iter(tasks_with_partitions(&node, &sink).await).len(), expected_tasks);
-        node.stop().await;
+    let setup = Setup::memory();
+    for topic in &topics {
+        setup.create_topic(topic, 1).await;
+        write(&setup, topic, 0, 0..2).await;
     }
+    let sink = unique("spread");
+    let assignor = "org.apache.kafka.clients.consumer.RoundRobinAssignor";
+    let config = [
+        ("connector.class", SINK),
+        ("topics", &topics.join(",")),
+        ("tasks.max", "8"),
+        ("consumer.override.partition.assignment.strategy", assignor),
+    ];
+    let node = setup.start().await;
+
+    node.create(&sink, &config).await;
+
+    for topic in &topics {
+        wait_for_numbers(&node, &sink, (topic, 0), &[0, 1]).await;
+    }
+    node.until("all partitions have a lag", async || tasks_with_partitions(&node, &sink).await.len() == 8).await;
+    assert_eq!(BTreeSet::from_iter(tasks_with_partitions(&node, &sink).await).len(), 8);
+    node.stop().await;
 }
 
 #[tokio::test]

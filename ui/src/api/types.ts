@@ -135,7 +135,6 @@ export interface HolderView {
 export interface PlacementView {
   workers: WorkerPlacement[];
   drains: string[];
-  outdated_workers: string[];
   pools: string[][];
   connectors: ConnectorPlacement[];
 }

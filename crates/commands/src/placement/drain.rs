@@ -248,7 +248,7 @@ mod tests {
                             "tasks": [{"task": 0, "worker_id": holders[0]}, {"task": 1, "worker_id": holders[1]}]});
         let unrelated = json!({"name": "unplaced", "pool": 0, "worker_id": null, "tasks": []});
 
-        from_value(json!({"workers": [worker], "drains": [], "outdated_workers": [], "pools": [pool],
+        from_value(json!({"workers": [worker], "drains": [], "pools": [pool],
                           "connectors": [orders, unrelated]}))
         .unwrap()
     }

@@ -13,8 +13,7 @@ fn worker_with_plan(holder: &str) -> MockWorker {
     let plan = json!({"moves": [planned], "workers": [load("a:1", 1.2), load("b:1", 0.0)], "warnings": []});
 
     let orders = json!({"name": "orders", "pool": 0, "worker_id": "a:1", "tasks": [{"task": 0, "worker_id": holder}]});
-    let placement =
-        json!({"workers": [], "drains": ["old"], "outdated_workers": [], "pools": [["b:1"]], "connectors": [orders]});
+    let placement = json!({"workers": [], "drains": ["old"], "pools": [["b:1"]], "connectors": [orders]});
 
     let worker = MockWorker::start().with_sink("orders");
     worker.state.lock().responses = [

@@ -79,14 +79,15 @@ impl Topics {
             nonce,
             state: MemberState::Joined,
             settled,
+            outdated_version: None,
             fence_ms: Some(FENCE_MS),
             lease_ms: Some(FENCE_MS),
             group_id: None,
             plugins: None,
             chain_plugins: None,
-            profile: Some(profile(id)),
-            extension_ms: Some(EXTENSION_MS),
-            isolation_ms: Some(EXTENSION_MS),
+            profile: profile(id),
+            extension_ms: EXTENSION_MS,
+            isolation_ms: EXTENSION_MS,
             address: None,
         };
 

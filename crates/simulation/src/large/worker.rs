@@ -37,7 +37,7 @@ impl Worker {
             nonce_seed: id.digest(),
         });
         plane.pace_moves(connect_cluster::MoveLimits::DEFAULT);
-        plane.set_offer(Offer { profile: Some(profile(&id)), ..Offer::default() });
+        plane.set_offer(Offer { profile: profile(&id), ..Offer::default() });
 
         let status_positions = [0; STATUS_PARTITIONS];
 

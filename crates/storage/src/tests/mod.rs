@@ -82,24 +82,15 @@ async fn open_as(backend: Arc<dyn Backend>, worker: Option<&str>) -> ConfigStore
     ConfigStore::open(backend, "configs", settings).await.unwrap()
 }
 
-/// Opens a store whose worker has joined the cluster and supports delegated writes and write leases.
+/// Opens a store whose worker has joined the cluster.
 async fn open_member(backend: Arc<dyn Backend>, worker: &str) -> ConfigStore {
     let store = open_as(backend, Some(worker)).await;
-    store.append(&config_writes::member_joined(worker, current_member()), TIMEOUT).await.unwrap();
+    store.append(&config_writes::member_joined(worker, member(1)), TIMEOUT).await.unwrap();
     store
 }
 
-fn current_member() -> MemberRecord {
-    MemberRecord { lease_ms: Some(500), respects_write_leases: true, ..member(1) }
-}
-
-/// Returns the member record of an older worker version, which has no `lease_ms` and does not support delegated writes.
 pub(crate) fn member(nonce: u64) -> MemberRecord {
-    MemberRecord {
-        gossip_address: "h:7".into(),
-        respects_write_leases: false,
-        ..MemberRecord::for_tests(Nonce(nonce), "http://h/")
-    }
+    MemberRecord { gossip_address: "h:7".into(), ..MemberRecord::for_tests(Nonce(nonce), "http://h/") }
 }
 
 /// A write check that creates a connector, or rejects the write if the connector exists.

@@ -20,10 +20,22 @@ fn assert_round_trip(record: ConfigRecord, key: &str, value: Option<&str>) {
 fn joined() -> MemberRecord {
     MemberRecord {
         gossip_address: "h:7946".into(),
-        respects_write_leases: false,
         node_version: "0.1.0".into(),
         ..MemberRecord::for_tests(Nonce(0xfedc_ba98_7654_3210), "http://h:8083/")
     }
+}
+
+#[test]
+fn member_record_of_the_first_release_is_decoded_and_outdated() {
+    let value = r#"{"v":1,"state":"joined","nonce":"fedcba9876543210","group_id":"workers","rest_url":"http://h:8083/",
+        "gossip_address":"h:7946","settled":false,"node_version":"0.1.0"}"#;
+
+    let decoded = ConfigRecord::decode(0, Some(&"worker-h".into()), Some(&value.into()));
+    assert_eq!(decoded, Ok(ConfigRecord::Member("h".into(), Some(joined()))));
+
+    let is_outdated = |version: &str| MemberRecord { node_version: version.to_owned(), ..joined() }.is_outdated();
+    assert!(["", "0.1.0", "0.5.0"].into_iter().all(is_outdated));
+    assert!(!["0.6.0", "0.10.1", "1.0.0", env!("CARGO_PKG_VERSION")].into_iter().any(is_outdated));
 }
 
 #[test]
@@ -32,7 +44,8 @@ fn config_record_extensions_round_trip() {
         ConfigRecord::Member("h:8083".into(), Some(joined())),
         "worker-h:8083",
         Some(concat!(
-            r#"{"v":1,"state":"joined","nonce":"fedcba9876543210","group_id":"workers","#,
+            r#"{"v":1,"state":"joined","nonce":"fedcba9876543210","extension_ms":0,"isolation_ms":0,"#,
+            r#""write_leases":true,"group_id":"workers","#,
             r#""rest_url":"http://h:8083/","gossip_address":"h:7946","settled":false,"#,
             r#""node_version":"0.1.0"}"#
         )),
@@ -52,6 +65,7 @@ fn config_record_extensions_round_trip() {
         Some(concat!(
             r#"{"v":1,"state":"draining","nonce":"fedcba9876543210","incarnation":17,"#,
             r#""plugins":["File","a.File"],"chain":["converter Avro"],"fence_ms":1000,"lease_ms":500,"#,
+            r#""extension_ms":0,"isolation_ms":0,"write_leases":true,"#,
             r#""group_id":"workers","rest_url":"http://h:8083/","gossip_address":"h:7946","#,
             r#""settled":false,"node_version":"0.1.0"}"#
         )),

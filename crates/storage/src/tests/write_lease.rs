@@ -71,7 +71,6 @@ async fn each_cause_is_reported_and_transactions_resume_once_it_is_gone() {
         store.put(increment).await.unwrap();
         assert!(started_at.elapsed() < SEND_WINDOW, "{remedy}: {:?}", started_at.elapsed());
         assert!(store.no_transactions().unwrap().reason.contains(remedy), "{remedy}");
-        assert_eq!(store.write_denied_reason(), None);
         *slot.lock() = None;
         sleep(TIMEOUT).await;
         assert_eq!(store.no_transactions(), None, "{remedy}");
@@ -274,34 +273,6 @@ async fn stuck_append_is_discarded_when_its_lease_expires() {
     cluster.faults().hold_appends(false);
     sleep(TIMEOUT).await;
     assert_eq!(final_counter(&cluster).await, 0);
-}
-
-#[tokio::test(start_paused = true)]
-async fn older_member_blocks_all_writes_except_evictions() {
-    let cluster = TestCluster::new().await;
-    let store = open_denied(&cluster, "w").await;
-    store.append(&config_writes::member_joined("old", member(2)), TIMEOUT).await.unwrap();
-    let error = store.put(increment).await.unwrap_err();
-    assert!(matches!(&error, CheckedWriteError::NotWritten(error) if error.is_retriable()), "{error}");
-    for message in [error.to_string(), store.write_denied_reason().unwrap().to_string()] {
-        assert!(message.contains("worker old") && message.contains("upgrade"), "{message}");
-    }
-    let old = store.snapshot().member("old").unwrap().incarnation();
-    let (refused, evicted) = tokio::join!(biased; store.put(increment), store.evict(("w", None), ("old", old), "dead"));
-    assert!(refused.is_err() && evicted.is_ok(), "{refused:?} {evicted:?}");
-    store.put(increment).await.unwrap();
-}
-
-#[tokio::test(start_paused = true)]
-async fn abandoned_lease_does_not_block_transactions_beside_an_older_member() {
-    let cluster = TestCluster::new().await;
-    let store = open_member(cluster.backend.clone(), "w").await;
-    let other = open_member(cluster.backend.clone(), "other").await;
-    store.append(&config_writes::member_joined("old", member(2)), TIMEOUT).await.unwrap();
-    store.log().append(vec![request_record("configs", 1, "dead")], TIMEOUT).await.unwrap();
-    tokio::try_join!(store.log().read_to_end(TIMEOUT), other.log().read_to_end(TIMEOUT)).unwrap();
-    tokio::try_join!(store.put(increment), other.put(increment)).unwrap();
-    assert_eq!(final_counter(&cluster).await, 2);
 }
 
 #[tokio::test(start_paused = true)]

@@ -194,13 +194,11 @@ async fn put_task(store: &ConfigStore, name: &str, setting: &'static str) -> usi
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_first_task_sets_are_delegated_and_only_within_one_version() {
+async fn only_first_task_sets_are_delegated() {
     let cluster = TestCluster::new().await;
     let takeovers = Arc::<AtomicUsize>::default();
     let stores = open_members_with_latency(&cluster, &takeovers, &Arc::default()).await;
-    for name in ["a", "b"] {
-        stores[0].put(move |state| create(state, name)).await.unwrap();
-    }
+    stores[0].put(|state| create(state, "a")).await.unwrap();
     takeovers.store(0, Ordering::Relaxed);
 
     assert_eq!(put_task(&stores[1], "a", "first").await, 2);
@@ -209,11 +207,6 @@ async fn only_first_task_sets_are_delegated_and_only_within_one_version() {
 
     put_task(&stores[1], "a", "second").await;
     assert_eq!(takeovers.load(Ordering::Relaxed), 1);
-
-    let older = MemberRecord { node_version: "older".into(), ..current_member() };
-    stores[2].append(&config_writes::member_joined("older", older), TIMEOUT).await.unwrap();
-    put_task(&stores[2], "b", "first").await;
-    assert_eq!(takeovers.load(Ordering::Relaxed), 2);
 }
 
 #[tokio::test(start_paused = true)]
@@ -230,10 +223,10 @@ async fn holder_that_had_nothing_to_write_executes_delegated_writes() {
 }
 
 /// Returns a member that executes no delegated writes, although the other workers regard it as the last holder of the
-/// id. They go by `record` to decide whether it supports them.
-async fn unresponsive_holder(cluster: &TestCluster, record: MemberRecord) -> ConfigStore {
+/// id.
+async fn unresponsive_holder(cluster: &TestCluster) -> ConfigStore {
     let silent = open_configs(cluster.backend.clone()).await;
-    silent.append(&config_writes::member_joined("silent", record), TIMEOUT).await.unwrap();
+    silent.append(&config_writes::member_joined("silent", member(1)), TIMEOUT).await.unwrap();
     mark_as_last_holder(&silent).await;
     silent
 }
@@ -252,7 +245,7 @@ async fn timed_out_delegation_is_written_exactly_once() {
     let slow =
         FaultyBackend { take_over_delay: Duration::from_millis(300), ..FaultyBackend::new(cluster.backend.clone()) };
     let [store, third] = [open_member(cluster.backend.clone(), "w").await, open_member(Arc::new(slow), "third").await];
-    let silent = unresponsive_holder(&cluster, current_member()).await;
+    let silent = unresponsive_holder(&cluster).await;
     for (name, third_worker_writes) in [("a", false), ("b", true)] {
         mark_as_last_holder(&silent).await;
         store.log().read_to_end(TIMEOUT).await.unwrap();
@@ -287,30 +280,19 @@ async fn cancelled_delegation_is_not_written_later() {
     };
     let [store, other] =
         [open_member(Arc::new(unauthorized), "w").await, open_member(cluster.backend.clone(), "o").await];
-    // An older member keeps the requester from falling back to a write lease.
-    other.append(&config_writes::member_joined("older", member(1)), TIMEOUT).await.unwrap();
-    let _silent = unresponsive_holder(&cluster, current_member()).await;
+    let _silent = unresponsive_holder(&cluster).await;
     store.log().read_to_end(TIMEOUT).await.unwrap();
-    let written = store.put_for_connector("a", |state| create(state, "a")).await;
+    // The fallback adds a record that only a transaction may write, so it cannot use a write lease.
+    let mut is_fallback = false;
+    let check = move |state: &ClusterState| {
+        let fencing = std::mem::replace(&mut is_fallback, true).then(|| ConfigRecord::TaskCount("a".into(), 1));
+        create(state, "a").map(|records| records.into_iter().chain(fencing).collect())
+    };
+    let written = store.put_for_connector("a", check).await;
     assert!(matches!(written, Err(CheckedWriteError::Unknown(_))), "{written:?}");
     other.put(|state| create(state, "b")).await.unwrap();
     let names: Vec<_> = other.snapshot().connectors().map(|(name, _)| name.to_owned()).collect();
     assert_eq!(names, ["b"]);
-}
-
-/// Release 0.1.0 executes no delegated writes. The first 0.2.0 release ignores those whose records have headers, as
-/// every configuration has, so asking it would only add the requester's timeout to each write during a rolling upgrade.
-#[tokio::test(start_paused = true)]
-async fn write_is_not_delegated_to_older_worker() {
-    for lease_ms in [None, Some(500)] {
-        let cluster = TestCluster::new().await;
-        let store = open_member(cluster.backend.clone(), "w").await;
-        let _older = unresponsive_holder(&cluster, MemberRecord { lease_ms, ..member(1) }).await;
-        store.log().read_to_end(TIMEOUT).await.unwrap();
-        let started_at = Instant::now();
-        store.put_for_connector("a", |state| create(state, "a")).await.unwrap();
-        assert!(started_at.elapsed() <= HOLD_TIME + 2 * HANDOVER_GRACE, "{lease_ms:?}: {:?}", started_at.elapsed());
-    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -463,9 +445,9 @@ async fn lock_settles_after_all_requesters_of_a_large_group_fall_back() {
     let cluster = TestCluster::new().await;
     let takeovers = Arc::<AtomicUsize>::default();
     let stores = open_members_with_latency(&cluster, &takeovers, &Arc::default()).await;
-    let silent = unresponsive_holder(&cluster, current_member()).await;
+    let silent = unresponsive_holder(&cluster).await;
     for number in WORKERS..30 {
-        silent.append(&config_writes::member_joined(&format!("w{number}"), current_member()), TIMEOUT).await.unwrap();
+        silent.append(&config_writes::member_joined(&format!("w{number}"), member(1)), TIMEOUT).await.unwrap();
     }
 
     let mut clients = JoinSet::new();

@@ -101,15 +101,11 @@ impl WriteLock {
         self.append(log, &[tombstone(worker_id)]).await;
     }
 
-    /// Leaves the queue without becoming the holder. In a mixed group it does become the holder, so that all versions
-    /// agree on who that is.
+    /// Leaves the queue without becoming the holder.
     pub async fn withdraw(&mut self, log: &TopicLog) {
         let Some(worker_id) = self.worker_id.clone() else { return };
 
-        let mut record = tombstone(worker_id);
-        if self.state.borrow().has_single_version() {
-            record = record.with_header(WITHDRAWAL_HEADER, "true".into());
-        }
+        let record = tombstone(worker_id).with_header(WITHDRAWAL_HEADER, "true".into());
 
         self.withdrawals_left = self.withdrawals_left.saturating_sub(1);
         self.append(log, &[record]).await;
@@ -267,12 +263,11 @@ async fn read_back(log: &TopicLog, partition: i32, offset: i64, timeout: Duratio
     log.wait_until_folded(partition, offset, SLOW_READER_TIMEOUT).await
 }
 
-/// Returns whether another member holds the lock and would keep it. Version 0.3.0 takes a withdrawal for an
-/// acquisition.
+/// Returns whether another member holds the lock and would keep it.
 fn may_withdraw(state: &ClusterState, worker_id: &str) -> bool {
     let is_other_member = |holder: &str| holder != worker_id && state.member(holder).is_some();
 
-    state.write_lock_queue().holder().is_some_and(is_other_member) && state.has_single_version()
+    state.write_lock_queue().holder().is_some_and(is_other_member)
 }
 
 /// Returns the record that adds `worker` to the queue.

@@ -8,10 +8,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{
-    LEASE_DURATION, LeaseId, SEND_WINDOW, Turn, WriteLeases, end_record, request_record, unsupported_member_reason,
-    with_lease_id,
-};
+use super::{LEASE_DURATION, LeaseId, SEND_WINDOW, Turn, WriteLeases, end_record, request_record, with_lease_id};
 use crate::cluster_state::ClusterState;
 use crate::config_records::{TASK, TASK_COUNT, is_member_key, is_write_lock_key};
 use crate::delegated_writes::{CheckedBatch, DelegatedWrites, WriteCheck, WriteOutcome};
@@ -149,10 +146,8 @@ pub async fn write_under_lease(
 
 /// Returns whether any of the writes may be made only in a transaction.
 pub(crate) fn needs_transaction(log: &impl LeaseLog, checks: &mut [&mut WriteCheck]) -> bool {
-    let state = log.snapshot();
-    let unsupported = unsupported_member_reason(&state);
-    let checked = CheckedBatch::new(state, log.topic(), checks.iter_mut().map(|check| &mut **check));
-    reason_for_transaction(&checked.records, unsupported.as_deref()).is_some()
+    let checked = CheckedBatch::new(log.snapshot(), log.topic(), checks.iter_mut().map(|check| &mut **check));
+    checked.records.iter().any(is_fencing_record)
 }
 
 /// Waits until all leases that are open now have ended, and ends those that have expired.
@@ -163,14 +158,10 @@ pub(crate) async fn wait_for_open_leases(log: &mut impl LeaseLog) -> Result<(), 
     Ok(())
 }
 
-/// Returns why a lease is not enough for these records. `unsupported` describes a member that ignores leases.
-fn reason_for_transaction<'a>(records: &[ProducerRecord], unsupported: Option<&'a str>) -> Option<&'a str> {
-    // If such a record were stored late, it could declare a newer task set fenced when it is not.
-    if records.iter().any(|record| record.value.is_some() && key(record).starts_with(TASK_COUNT.as_bytes())) {
-        return Some("the fencing of exactly-once tasks can be recorded only in a transaction");
-    }
-    // Evictions stay possible, or a dead worker of an older version would block all writes forever.
-    unsupported.filter(|_| !records.iter().all(is_about_members))
+/// A lease is not enough for such a record. If it were stored late, it could declare a newer task set fenced when it is
+/// not.
+fn is_fencing_record(record: &ProducerRecord) -> bool {
+    record.value.is_some() && key(record).starts_with(TASK_COUNT.as_bytes())
 }
 
 impl Plan {
@@ -180,16 +171,16 @@ impl Plan {
         delegated: Option<&DelegatedWrites>,
     ) -> Result<Plan, WriteError> {
         let (state, topic) = (log.snapshot(), log.topic());
-        let unsupported = unsupported_member_reason(&state);
         let checked = CheckedBatch::new(state, topic, checks.iter_mut().map(|check| &mut **check));
         let (mut records, other_topics): (Vec<_>, Vec<_>) =
             checked.records.iter().cloned().partition(|record| *record.topic == *topic);
-        let refusal = reason_for_transaction(&records, unsupported.as_deref());
-        if checks.len() > 1 && (refusal.is_some() || size(&records) > MAX_APPEND_BYTES) {
+        let needs_transaction = records.iter().any(is_fencing_record);
+        if checks.len() > 1 && (needs_transaction || size(&records) > MAX_APPEND_BYTES) {
             let error = BackendError::Rejected("the writes cannot share a write lease".into());
             return Err(CheckedWriteError::NotWritten(LogError::Backend { topic: topic.into(), error }));
         }
-        if let Some(reason) = refusal {
+        if needs_transaction {
+            let reason = "the fencing of exactly-once tasks can be recorded only in a transaction";
             let error = BackendError::Retriable(format!("cannot write under a lease: {reason}"));
             return Err(CheckedWriteError::NotWritten(LogError::Backend { topic: topic.into(), error }));
         }
@@ -197,7 +188,7 @@ impl Plan {
         if let Some(pending) = delegated {
             let (closing, requested): (Vec<_>, Vec<_>) =
                 checked.delegated(pending, topic, log.now()).into_iter().partition(is_about_members);
-            if unsupported.is_some() || size(&records) + size(&requested) > MAX_APPEND_BYTES {
+            if size(&records) + size(&requested) > MAX_APPEND_BYTES {
                 pending.discard_pending();
             } else {
                 records.extend(requested);

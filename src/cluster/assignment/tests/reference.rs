@@ -53,22 +53,10 @@ impl ReferenceAssigner<'_> {
         self.load(member.incarnation) < self.share(member)
     }
 
-    fn sibling_count(&self, unit: usize, incarnation: Incarnation) -> usize {
-        let is_sibling = |other: usize| {
-            self.units[unit].parent_connector.is_some()
-                && self.units[other].parent_connector == self.units[unit].parent_connector
-        };
-        let is_on_member = |other: usize| self.owners[other].is_some_and(|owner| owner.incarnation == incarnation);
-        (0..self.units.len()).filter(|other| is_sibling(*other) && is_on_member(*other)).count()
-    }
-
     /// Returns the best member for the unit among the allowed members.
     fn best(&self, unit: usize, allowed: impl Fn(&Member) -> bool) -> Option<Incarnation> {
         let allowed = self.eligible.iter().filter(|member| allowed(member));
-        let rank = |member: &&&Member| {
-            let score = score(self.units[unit].name, member.id.digest());
-            (self.sibling_count(unit, member.incarnation), Reverse(score))
-        };
+        let rank = |member: &&&Member| Reverse(score(self.units[unit].name, member.id.digest()));
         allowed.min_by_key(rank).map(|member| member.incarnation)
     }
 
