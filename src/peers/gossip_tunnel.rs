@@ -33,7 +33,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause after a request that got no response.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// The pause after a request that was rejected, for example by an older worker that would log each request.
+/// The pause after a request that was rejected, for example by a proxy that would log each request.
 const REJECTED_DELAY: Duration = Duration::from_secs(30);
 
 /// The REST URLs of the other members, by gossip address.

@@ -37,11 +37,6 @@ const CACHED_ANSWERS_MAX: usize = 1024;
 /// The maximum number of idle connections, to all workers together.
 const IDLE_CONNECTIONS_MAX: usize = 64;
 
-/// How long a worker without the endpoint is left alone, because it logs every request.
-const UNSUPPORTED_DELAY: Duration = Duration::from_secs(30);
-
-const UNSUPPORTED: &str = "it runs an older version, which does not report this";
-
 /// The body of `POST /cluster/observe`.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct SealedQuery {
@@ -66,7 +61,6 @@ type PendingAnswer = Shared<BoxFuture<'static, (Instant, Answer)>>;
 #[derive(Default)]
 pub struct Observer {
     idle: Mutex<Vec<(Nonce, Instant, Connection)>>,
-    unsupported: Mutex<Vec<(Nonce, Instant)>>,
     /// Keyed by worker id and encoded query.
     answers: Mutex<HashMap<(String, Vec<u8>), PendingAnswer>>,
 }
@@ -104,28 +98,15 @@ impl Observer {
         (url, nonce): (&str, Nonce),
         query: &[u8],
     ) -> anyhow::Result<Vec<u8>> {
-        if self.is_unsupported(nonce) {
-            bail!(UNSUPPORTED);
-        }
         let (id, envelope) = key.seal_request(nonce.0, query)?;
         let body = Bytes::from(serde_json::to_vec(&SealedQuery { sealed: STANDARD.encode(envelope) })?);
         match self.post(client, url, nonce, body).await? {
             (StatusCode::OK, answer) => key.open_response(id, &answer).context("its response is not authentic"),
-            (StatusCode::NOT_FOUND | StatusCode::UNAUTHORIZED, _) => {
-                self.unsupported.lock().push((nonce, Instant::now()));
-                bail!(UNSUPPORTED)
-            }
             (StatusCode::FORBIDDEN, _) => {
                 bail!("it rejected the request: it has restarted, has another cluster.secret, or is not at {url}")
             }
             (status, _) => bail!("it responded with {status}"),
         }
-    }
-
-    fn is_unsupported(&self, nonce: Nonce) -> bool {
-        let mut unsupported = self.unsupported.lock();
-        unsupported.retain(|(_, since)| since.elapsed() < UNSUPPORTED_DELAY);
-        unsupported.iter().any(|(worker, _)| *worker == nonce)
     }
 
     async fn post(

@@ -46,13 +46,13 @@ pub struct WorkerIdentity {
     /// The random number of the worker's latest join attempt, or empty if it is not a member. A string, because JSON
     /// numbers lose precision.
     pub nonce: String,
-    /// A random id generated at process start, which lets the process recognize itself before it has joined. Empty in
-    /// responses from older versions.
+    /// A random id generated at process start, which lets the process recognize itself before it has joined. It is
+    /// optional, so that a worker that is too old to share the group is still found alive.
     #[serde(default)]
     pub process: String,
     /// The time since the responding worker last saw a takeover of a connector or task, or a new task set. A starting
     /// worker uses this to shorten its wait before it runs connectors and tasks. Absent if the responding worker has
-    /// not read the topics yet, has more than [`STATUS_PARTITIONS_MAX`] status partitions, or runs an older version.
+    /// not read the topics yet, or has more than [`STATUS_PARTITIONS_MAX`] status partitions.
     #[serde(
         rename = "aged",
         default,

@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// Why there is no result.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum Untested {
-    #[error("the worker at {0} has no connection test, because it is a Java worker or an older release")]
+    #[error("the worker at {0} has no connection test, because it is a Java worker")]
     Unsupported(String),
     #[error(transparent)]
     Request(Error),

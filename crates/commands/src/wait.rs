@@ -160,13 +160,13 @@ fn is_certain(goal: Goal, settled: &Settled, is_exact: bool, watched: Duration, 
 
 /// Reads the present state. Also returns whether the cluster guarantees that its statuses do not predate the change.
 fn poll(client: &Client, names: &[String], goal: Goal) -> Result<(Settled, bool), Error> {
-    let (mut current, mut is_exact) = (names.to_vec(), client.server_kind()? == ServerKind::ConnectNode);
+    let mut current = names.to_vec();
+    let is_exact = client.server_kind()? == ServerKind::ConnectNode;
+
     // The statuses are read second, so they are at least as new as these responses.
     if goal == Goal::Reconfigured && is_exact {
         let request = Request::get(&["connectors"]).query("expand", "change");
         let connectors: BTreeMap<String, ExpandedConnector> = client.fetch(&request)?;
-        // The first 0.2.0 release reports no changes.
-        is_exact = connectors.values().all(|connector| connector.change.is_some());
         let is_in_effect = |connector: &ExpandedConnector| connector.change.as_ref().is_none_or(|it| it.in_effect);
         current.retain(|name| connectors.get(name).is_some_and(is_in_effect));
     }

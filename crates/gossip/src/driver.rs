@@ -38,7 +38,7 @@ impl Driver {
         tokio::pin!(terminated);
 
         let mut random = fastrand::Rng::new();
-        let (mut send_at, mut observe_at) = (Instant::now(), Instant::now());
+        let mut round_at = Instant::now();
         loop {
             tokio::select! {
                 result = &mut terminated => {
@@ -51,20 +51,13 @@ impl Driver {
                     Ok(()) => self.publish().await,
                     Err(_) => return,
                 },
-                () = sleep_until(send_at) => {
+                () = sleep_until(round_at) => {
                     let now = Instant::now();
-                    if now >= observe_at {
-                        self.observe().await;
-                        observe_at = now + self.timing.round_interval(self.nodes.group_size());
-                    }
+                    self.observe().await;
+                    round_at = now + self.timing.round_interval(self.nodes.group_size());
 
                     self.heartbeat.increase();
                     self.contact(self.nodes.pick_targets(&mut random));
-
-                    // The extra messages for a peer of an earlier release do not count as rounds, so that the
-                    // thresholds stay the same when that peer comes or goes.
-                    let is_unpaced = self.nodes.has_unpaced_peer();
-                    send_at = if is_unpaced { now + self.timing.gossip_interval } else { observe_at };
                 }
             }
         }

@@ -47,8 +47,7 @@ pub struct ValueTooLarge {
 
 /// The metadata key that a worker sets to [`YES`] before it exits, so that peers remove it from their views.
 pub(super) const LEAVING: &str = "leaving";
-/// The key with which a worker shows that it expects rounds to be less frequent in a large group. Earlier releases lack
-/// it.
+/// Version 0.6.0 gossips at the shortest interval, in a group of any size, while a live peer lacks this key.
 pub(super) const PACED: &str = "paced";
 pub(super) const YES: &str = "1";
 const NO: &str = "0";

@@ -63,17 +63,6 @@ impl GossipKeys {
         GossipKeys { keys: vec![Arc::new(Key { id, cipher })] }
     }
 
-    /// Like [`from_secret`](Self::from_secret), for a secret read from a file that may start with a byte order mark
-    /// (BOM).
-    ///
-    /// Version 0.1.0 treated a leading BOM as part of the secret, so its workers accept only the key derived from their
-    /// exact file content. The returned keys therefore encrypt with that key. They accept the secret both with and
-    /// without a BOM, so that current workers can communicate regardless of how their files were saved.
-    pub fn from_stored_secret(secret: &str, group_id: &str) -> Self {
-        let bom_toggled = secret.strip_prefix('\u{feff}').map_or_else(|| format!("\u{feff}{secret}"), str::to_owned);
-        GossipKeys::from_secret(secret, group_id).also_accepting(&GossipKeys::from_secret(&bom_toggled, group_id))
-    }
-
     /// Adds the newest key of `older`, for decryption only. Encryption still uses the newest key of `self`.
     pub fn also_accepting(mut self, older: &GossipKeys) -> Self {
         let own_ids: Vec<KeyId> = self.keys.iter().map(|key| key.id).collect();
@@ -347,26 +336,6 @@ mod tests {
         );
         assert!(third.clone().also_accepting(&third).keys.len() == 1);
         assert_eq!(format!("{third:?}"), "Keys { count: 1, .. }");
-    }
-
-    #[test]
-    fn byte_order_mark_in_secret_does_not_split_cluster() {
-        let with_bom = format!("\u{feff}{SECRET}");
-        let sealer_with = |keys: GossipKeys| Arc::new(Sealer::new("g", keys).unwrap());
-        for (ours, theirs) in [(SECRET, &*with_bom), (&*with_bom, SECRET), (&*with_bom, &*with_bom)] {
-            let sender = sealer_with(GossipKeys::from_stored_secret(theirs, "g"));
-            assert!(
-                Opener::new(sealer_with(GossipKeys::from_stored_secret(ours, "g")))
-                    .open(&single_frame(&sender, b"1"))
-                    .is_ok()
-            );
-            // A version 0.1.0 worker with the same file.
-            assert!(
-                Opener::new(sealer_with(GossipKeys::from_secret(theirs, "g")))
-                    .open(&single_frame(&sender, b"2"))
-                    .is_ok()
-            );
-        }
     }
 
     #[test]

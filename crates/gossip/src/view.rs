@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use chitchat::ChitchatId;
 
-use super::metadata::{self, NodeMetadata, PACED};
+use super::metadata::{self, NodeMetadata};
 use super::pace::{ROUND_FANOUT, late_after_rounds};
 
 /// The live peers of this worker.
@@ -40,8 +40,6 @@ struct Node {
     missed_rounds: u32,
     version: u64,
     metadata: Option<Arc<NodeMetadata>>,
-    /// Whether the node runs a release that expects the shortest interval in a group of any size.
-    is_unpaced: bool,
     unparsable_count: u64,
 }
 
@@ -77,7 +75,6 @@ impl Nodes {
             if version != node.version {
                 let (metadata, unparsable_count) = metadata::read(&lookup);
                 newly_unparsable += unparsable_count.saturating_sub(node.unparsable_count);
-                node.is_unpaced = metadata.is_some() && lookup(PACED).is_none();
                 (node.version, node.unparsable_count) = (version, unparsable_count);
                 node.metadata = metadata.map(Arc::new);
             }
@@ -100,11 +97,6 @@ impl Nodes {
     /// Returns the number of workers that may be alive, including this one.
     pub fn group_size(&self) -> usize {
         1 + self.nodes.values().filter(|node| !self.is_lost(node)).count()
-    }
-
-    /// Returns whether a live peer would suspect this worker if its rounds were less frequent.
-    pub fn has_unpaced_peer(&self) -> bool {
-        self.live().any(|(_, node)| node.is_unpaced)
     }
 
     pub fn live_addresses(&self) -> BTreeSet<SocketAddr> {
@@ -159,7 +151,7 @@ mod tests {
 
     type Entries<'a> = &'a [(&'a str, &'a str)];
 
-    const CURRENT: Entries<'static> = &[(PACED, "1"), ("nonce", "1")];
+    const CURRENT: Entries<'static> = &[("nonce", "1")];
 
     fn id(worker: &str, generation: u16) -> ChitchatId {
         ChitchatId::new(worker, generation.into(), SocketAddr::from(([127, 0, 0, 1], generation)))
@@ -209,15 +201,14 @@ mod tests {
     }
 
     #[test]
-    fn only_a_live_peer_of_an_earlier_release_keeps_rounds_frequent() {
-        let (mut nodes, current, earlier) = (Nodes::new(2), id("a", 1), id("b", 2));
-        let mut observe = |heartbeat, earlier_heartbeat| {
-            round(&mut nodes, &[(&current, heartbeat, CURRENT), (&earlier, earlier_heartbeat, &[("nonce", "2")])]);
-            (nodes.has_unpaced_peer(), nodes.group_size())
+    fn lost_peer_does_not_count_for_the_group_size() {
+        let (mut nodes, live, silent) = (Nodes::new(2), id("a", 1), id("b", 2));
+        let mut group_size = |heartbeat, silent_heartbeat| {
+            round(&mut nodes, &[(&live, heartbeat, CURRENT), (&silent, silent_heartbeat, CURRENT)]);
+            nodes.group_size()
         };
 
-        let observed = [observe(1, 1), observe(2, 2), observe(3, 2), observe(4, 2)];
-        assert_eq!(observed, [(false, 3), (true, 3), (true, 3), (false, 2)]);
+        assert_eq!([group_size(1, 1), group_size(2, 2), group_size(3, 2), group_size(4, 2)], [3, 3, 3, 2]);
     }
 
     #[test]

@@ -134,7 +134,6 @@ impl Failure {
         status
     }
 
-    /// Versions before 0.4.0 parse this prefix, and the locations after it.
     fn trace_prefix(&self) -> String {
         format!("failed in {}: ", self.phase)
     }

@@ -65,11 +65,11 @@ pub struct ExpandedConnector {
     pub info: Option<ConnectorInfo>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub status: Option<ConnectorStatus>,
-    /// Requested with `expand=change`. Java workers and the first 0.2.0 release never send it.
+    /// Requested with `expand=change`. Java workers never send it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub change: Option<ChangeInfo>,
     /// The state that was last requested, which the status may not show yet: `RUNNING`, `PAUSED` or `STOPPED`.
-    /// Requested with `expand=target_state`. Java workers and releases before 0.6.0 never send it.
+    /// Requested with `expand=target_state`. Java workers never send it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub target_state: Option<String>,
 }

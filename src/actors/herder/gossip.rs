@@ -75,7 +75,7 @@ impl Herder {
             worker_id: self.shared.identity.worker_id.clone(),
             cluster: self.cluster_name(),
             endpoint,
-            keys: GossipKeys::from_stored_secret(&self.gossip_state.secret, &self.cluster_name()),
+            keys: GossipKeys::from_secret(&self.gossip_state.secret, &self.cluster_name()),
             seeds: self.gossip_state.seeds.clone(),
             peer_urls: self.gossip_state.peer_urls.clone(),
             metadata,

@@ -1,14 +1,4 @@
-//! Tests the health endpoints of standalone workers, on the embedded store, and with a peer that lacks them.
-
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-
-use connect_cluster::Nonce;
-use connect_gossip::EnvelopeKey;
-use connect_node::peers::observe::Observer;
-use connect_tls::TlsClient;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpListener;
+//! Tests the health endpoints of standalone workers, and on the embedded store.
 
 use super::*;
 
@@ -77,30 +67,4 @@ async fn standalone_worker_without_kafka_reports_unknown_health_until_it_is_back
         node.until(&format!("the sink is {health}"), is_reported).await;
     }
     node.stop().await;
-}
-
-#[tokio::test]
-async fn peer_without_the_endpoint_is_named_as_older_and_not_asked_again() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (url, requests) = (format!("http://{}/", listener.local_addr().unwrap()), Arc::new(AtomicUsize::new(0)));
-    let counter = requests.clone();
-    let older_worker = tokio::spawn(async move {
-        while let Ok((mut stream, _)) = listener.accept().await {
-            // The body of a query is a flat JSON object.
-            while stream.read_u8().await.unwrap() != b'}' {}
-            counter.fetch_add(1, Ordering::Relaxed);
-            stream
-                .write_all(b"HTTP/1.1 404 Not Found\r\nConnection: close\r\nContent-Length: 0\r\n\r\n")
-                .await
-                .unwrap();
-        }
-    });
-    let (observer, key) = (Observer::default(), EnvelopeKey::from_secret("secret", "group"));
-    // A worker that has been upgraded has a new nonce.
-    for (nonce, expected_requests) in [(1, 1), (1, 1), (2, 2)] {
-        let error = observer.ask(&TlsClient::default(), &key, (&url, Nonce(nonce)), b"usage\n{}").await.unwrap_err();
-        assert!(error.to_string().contains("older version"), "{error:#}");
-        assert_eq!(requests.load(Ordering::Relaxed), expected_requests);
-    }
-    older_worker.abort();
 }

@@ -118,9 +118,6 @@ fn load_secret(inline: Option<&str>, file: Option<&str>) -> Result<Option<String
             let origin = format!("cluster.secret.file={path}");
             let content = text::read(Path::new(path));
             let secret = content.and_then(|content| match text::decode(&content) {
-                // Put back the byte order mark that `decode` removed, because workers of version 0.1.0 include it when
-                // they derive their key. Gossip accepts the keys derived with and without the mark.
-                Ok(text) if content.starts_with(b"\xef\xbb\xbf") => Ok(format!("\u{feff}{}", without_line_end(&text))),
                 Ok(text) => Ok(without_line_end(&text).to_owned()),
                 Err(error) => Err(format!("the file {error}")),
             });
@@ -242,7 +239,7 @@ mod tests {
         for (content, secret) in [
             (&b"0123456789abcdef\n"[..], "0123456789abcdef"),
             (b"0123456789abcdef\r\n", "0123456789abcdef"),
-            (b"\xef\xbb\xbf0123456789abcdef\r\n", "\u{feff}0123456789abcdef"),
+            (b"\xef\xbb\xbf0123456789abcdef\r\n", "0123456789abcdef"),
             (b"\xff\xfe0\x001\x002\x003\x004\x005\x006\x007\x008\x009\0a\0b\0c\0d\0e\0f\0\n\0", "0123456789abcdef"),
             (b" 0123456789abcdef\n\n", " 0123456789abcdef\n"),
             (b"0123456789abcdef", "0123456789abcdef"),
