@@ -12,7 +12,7 @@ use connect_api::TopicPartition;
 use tokio::sync::oneshot;
 
 use super::meta::{Effect, Meta, NO_TRANSACTION, PartitionRef, Topic, TransactionId};
-use super::policy::{CleanupPolicy, NO_DELETE_HORIZON, has_explicit_retention, set_explicit_retention};
+use super::policy::{CleanupPolicy, NO_DELETE_HORIZON};
 use super::wire::{Row, RowBuilder};
 use crate::rules::{AUTO_CREATED_PARTITIONS, is_compacted, missing_key_error, raised_partition_count, validate_topic};
 use crate::{BackendError, Result};
@@ -191,10 +191,9 @@ impl Planner {
         }
     }
 
-    fn create_topic(&mut self, name: &str, partitions: i32, mut config: BTreeMap<String, String>) -> Result<()> {
+    fn create_topic(&mut self, name: &str, partitions: i32, config: BTreeMap<String, String>) -> Result<()> {
         let partitions = validate_topic(name, partitions)?;
         CleanupPolicy::parse(name, &config)?;
-        set_explicit_retention(&mut config);
         if !self.meta.topics.contains_key(name) {
             // A store that was restored from a backup must not repeat the IDs that it has assigned after that backup.
             let id = self.meta.last_id + u64::from(fastrand::u32(1..));
@@ -341,20 +340,7 @@ impl Planner {
     pub(super) fn recover_previous_state(&mut self) {
         if self.needs_recovery {
             self.abort_orphaned_transactions();
-            self.backfill_retention();
         }
-    }
-
-    /// Adds an explicit `retention.ms` to topics that version 0.1.0 created without one.
-    fn backfill_retention(&mut self) {
-        let without_retention = self.meta.topics.iter().filter(|(_, topic)| !has_explicit_retention(&topic.config));
-        let backfilled = without_retention.map(|(name, topic)| {
-            let (partitions, mut config) = (topic.partitions.len() as i32, topic.config.clone());
-            set_explicit_retention(&mut config);
-            Effect::TopicAltered { name: Arc::clone(name), partitions, config }
-        });
-        let effects: Vec<_> = backfilled.collect();
-        effects.into_iter().for_each(|effect| self.emit(effect));
     }
 
     /// Aborts the transactions that were open when the previous process exited, since their writers are gone.

@@ -113,18 +113,6 @@ fn parse_integer_setting(topic: &str, config: &BTreeMap<String, String>, name: &
     parsed.ok_or_else(|| invalid_setting(topic, name, text, &format!("an integer of at least {min}")))
 }
 
-/// Returns whether the topic sets `retention.ms` explicitly.
-pub(super) fn has_explicit_retention(config: &BTreeMap<String, String>) -> bool {
-    config.contains_key(RETENTION_MS_SETTING)
-}
-
-/// Stores the effective `retention.ms` in the topic's settings. Without an explicit value, a downgrade to
-/// connect-node 0.1.0 would delete older records, because that version defaults to seven days.
-pub(super) fn set_explicit_retention(config: &mut BTreeMap<String, String>) {
-    let value = setting(config, RETENTION_MS_SETTING).to_owned();
-    config.insert(RETENTION_MS_SETTING.to_owned(), value);
-}
-
 /// Maps each key in the uncompacted part of a partition to its latest offset. The caller limits its size in bytes.
 #[derive(Debug, Default)]
 pub(super) struct OffsetMap {

@@ -71,10 +71,8 @@ async fn consumed_retention_waits_for_the_slowest_group() {
     }
 }
 
-/// Version 0.1.0 stored `retention.ms` only if it was set explicitly, and treats a missing value as seven days. Storing
-/// -1 keeps the records even if that version opens the store again.
 #[tokio::test]
-async fn topics_without_retention_get_explicit_unlimited_retention() {
+async fn topics_without_retention_keep_their_records() {
     let disk = SimulatedDisk::new();
     let (store, mut meta) = Store::open(Box::new(disk.clone())).unwrap();
     let created = Effect::TopicCreated { name: TOPIC.into(), id: 1, partitions: 1, config: BTreeMap::new() };
@@ -83,14 +81,9 @@ async fn topics_without_retention_get_explicit_unlimited_retention() {
     drop(store);
     let backend = start(&disk).unwrap();
     let old = keyed("k", Some("old"), 1);
-    send(&writer(&backend), &[ProducerRecord { topic: "made-by-its-first-record".into(), ..old.clone() }]).await;
     send(&writer(&backend), &[old]).await;
     run_cleanup(&backend, i64::MAX).await;
     assert_eq!(values(&backend, Isolation::ReadCommitted).await, ["old"]);
-    drop(backend);
-    let (_store, stored) = Store::open(Box::new(disk)).unwrap();
-    assert_eq!(stored.topics.len(), 2);
-    assert!(stored.topics.values().all(|topic| topic.config["retention.ms"] == "-1"), "{:?}", stored.topics);
 }
 
 #[tokio::test]
