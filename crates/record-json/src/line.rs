@@ -31,9 +31,7 @@ pub fn parse_line(line: &[u8], topic: &str) -> Result<Line, String> {
             Some(record) => Ok(Line::Record(record)),
             None => Ok(Line::Value(printed_record(topic, b"null", line))),
         },
-        // The first 0.2.0 release also accepted the fields of a record as an array.
-        Err(_) if is_json(line) => Ok(serde_json::from_slice(line)
-            .map_or_else(|_| Line::Value(printed_record(topic, b"null", line)), Line::Record)),
+        Err(_) if is_json(line) => Ok(Line::Value(printed_record(topic, b"null", line))),
         Err(error) => {
             // `topics tail --keys` separates the key from the value with a tab.
             let tab = line.iter().position(|byte| *byte == b'\t').filter(|tab| !line[..*tab].trim_ascii().is_empty());
@@ -172,10 +170,9 @@ mod tests {
     }
 
     #[test]
-    fn a_record_may_be_an_array_and_a_value_may_have_a_field_named_value() {
+    fn a_value_may_be_an_array_or_have_a_field_named_value() {
         let parse = |line: &str| parse_line(line.as_bytes(), "default");
-        assert!(matches!(parse(r#"["t", null, 7]"#), Ok(Line::Record(record)) if record.topic == "t"));
-        for line in [r#"[1, 2]"#, r#"{"id": 1, "value": 2, "top": 3, "total": 4, "option": 5}"#] {
+        for line in [r#"["t", null, 7]"#, r#"{"id": 1, "value": 2, "top": 3, "total": 4, "option": 5}"#] {
             assert!(matches!(parse(line), Ok(Line::Value(_))), "{line}");
         }
     }
