@@ -107,7 +107,7 @@ def take_turn(bench: Bench, name: str, turn: int, tails: dict[str, Tail], writer
         raise RuntimeError(f"the worker ended with code {code}, not in order: {worker.process.log}")
     if side == "node":
         # The way back to Java, as docs/guides/migrate.md has it.
-        subprocess.run([bench.node, "leave", "--hand-back", bench.work / place / "worker.properties"], check=True,
+        subprocess.run([bench.node, "hand-back", bench.work / place / "worker.properties"], check=True,
                        stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL)
     return begins
 

@@ -47,7 +47,7 @@ const BROKER_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_ATTEMPTS: usize = 5;
 
 /// The author recorded in the header of a worker's tombstone.
-const TOMBSTONE_AUTHOR: &str = "connect-node leave --hand-back";
+const TOMBSTONE_AUTHOR: &str = "connect-node hand-back";
 
 /// Prepares the topics in `config` for Java workers, calling `report` with a message for each finding or action. An
 /// error tells the operator what to do before trying again. A failed attempt changes nothing that a live worker needs.

@@ -131,15 +131,6 @@ enum Command {
         /// The configuration file that the workers used.
         worker_properties: Option<PathBuf>,
     },
-    // Not a clap alias, because `leave` alone sounds as if it stopped a worker, and must remain an error.
-    /// An alias of `hand-back`, which needs the flag `--hand-back`.
-    Leave {
-        /// Required, to confirm the hand-back.
-        #[arg(long, required = true)]
-        hand_back: bool,
-        /// The configuration file that the workers used.
-        worker_properties: Option<PathBuf>,
-    },
     /// Run the deterministic cluster simulation with fault injection. No Kafka needed.
     Simulate(simulation::SimulateArgs),
 }
@@ -236,7 +227,7 @@ impl Program {
                 let open_file = |path: &Path, flow: Option<&str>| mirror::open_flow(path, flow, &self.registry);
                 migration::run_cut_over(&arguments, &open_file, &Console::stdio())
             }
-            Command::HandBack { worker_properties } | Command::Leave { hand_back: _, worker_properties } => {
+            Command::HandBack { worker_properties } => {
                 logging::init(filter.as_deref().or(Some("warn")))?;
                 let config = read_group_config(worker_properties.as_deref())?;
                 let backend = open_worker_backend(&config)?;
@@ -530,8 +521,6 @@ mod tests {
         let parse = |line: &str| Arguments::try_parse_from(line.split(' ')).map(|arguments| arguments.command);
 
         assert!(matches!(parse("connect-node hand-back a"), Ok(Command::HandBack { worker_properties: Some(_) })));
-        assert!(matches!(parse("connect-node leave --hand-back a"), Ok(Command::Leave { .. })));
-        assert!(parse("connect-node leave a").is_err());
     }
 
     #[test]

@@ -49,7 +49,6 @@ const GROUPS: &[(&str, &[&str])] = &[
             "rebalance",
             "evict",
             "hand-back",
-            "leave",
         ],
     ),
     #[cfg(feature = "mirror")]

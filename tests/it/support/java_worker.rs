@@ -102,8 +102,8 @@ impl SwitchableWorker {
         self.log().lines().filter(is_storage_warning).map(str::to_owned).collect()
     }
 
-    /// Runs `connect-node leave --hand-back`, which prepares the internal topics for Java workers.
+    /// Runs `connect-node hand-back`, which prepares the internal topics for Java workers.
     pub async fn hand_back(&self) -> Output {
-        self.worker.run_command(&["leave", "--hand-back"]).await
+        self.worker.run_command(&["hand-back"]).await
     }
 }
