@@ -36,10 +36,6 @@ pub use registry::Registry;
 /// The version of connect-node and of its own plugins.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The versions of earlier releases. If a configuration pins a built-in plugin to one of these versions, the current
-/// version of the plugin runs instead.
-const EARLIER_RELEASES: &[&str] = &["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"];
-
 /// Kafka versions after the one that the built-in `org.apache.kafka.*` plugins report, whose plugins they match too. A
 /// configuration may pin such a plugin to one of these versions.
 const LATER_KAFKA_VERSIONS: &[&str] = &["4.4.0"];

@@ -8,8 +8,8 @@ use connect_copy::{CopySource, CopyTarget};
 use twox_hash::XxHash3_64;
 
 use super::version::{RangeError, VersionRange, compare};
-use super::{EARLIER_RELEASES, LATER_KAFKA_VERSIONS, VERSION};
 use super::{InstalledPlugin, LookupError, Plugin, PluginCategory, copies};
+use super::{LATER_KAFKA_VERSIONS, VERSION};
 use connect_config::plugin_names::{search, search_task};
 use connect_config::runtime::PluginRuntime;
 
@@ -394,8 +394,7 @@ impl Registry {
         // If several plugins have the newest version, keep the first.
         let newest =
             matching.reduce(|best, next| if compare(&next.version, &best.version).is_gt() { next } else { best });
-        let pins_equivalent_version = || equivalent_versions(plugin).iter().any(|version| range.contains(version));
-        newest.or_else(|| pins_equivalent_version().then_some(plugin)).ok_or_else(|| VersionError::Missing {
+        newest.or_else(|| satisfies_pin(plugin, &range).then_some(plugin)).ok_or_else(|| VersionError::Missing {
             class: plugin.class.to_string(),
             installed: self.versions(plugin).join(", ") + &self.load_failures_hint(),
             wanted: wanted.to_owned(),
@@ -464,15 +463,14 @@ fn with_derived_header_converters(mut plugins: Vec<InstalledPlugin>) -> Vec<Inst
     plugins
 }
 
-/// Returns the other versions to which a configuration may pin this plugin.
-fn equivalent_versions(plugin: &InstalledPlugin) -> &'static [&'static str] {
+/// Returns whether a built-in plugin runs in place of the versions in `range`. One of connect-node's own plugins replaces
+/// all of its earlier versions, so that an upgrade of the worker stops no connector.
+fn satisfies_pin(plugin: &InstalledPlugin, range: &VersionRange) -> bool {
     if plugin.in_jar {
-        &[]
+        false
     } else if &*plugin.version == VERSION {
-        EARLIER_RELEASES
-    } else if plugin.class.starts_with("org.apache.kafka.") {
-        LATER_KAFKA_VERSIONS
+        range.starts_before(VERSION)
     } else {
-        &[]
+        plugin.class.starts_with("org.apache.kafka.") && LATER_KAFKA_VERSIONS.iter().any(|later| range.contains(later))
     }
 }

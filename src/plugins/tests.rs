@@ -200,24 +200,12 @@ fn newest_version_added_together_is_default() {
 fn built_in_plugin_pinned_to_earlier_release_is_accepted() {
     let registry = Registry::built_in().with([connector("a.Orders").version("1.9")]);
     let datagen = registry.find_installed(PluginCategory::Connector, "DatagenSource").unwrap();
-    for pinned in [
-        "0.1.0",
-        "[0.1.0]",
-        "[0.1,0.2)",
-        "0.2.0",
-        "[0.2.0]",
-        "[0.2,0.3)",
-        "0.3.0",
-        "[0.3.0]",
-        "[0.3,0.4)",
-        "0.4.0",
-        "[0.4,0.5)",
-        "0.5.0",
-        "[0.5,0.6)",
-    ] {
+    for pinned in ["0.1.0", "[0.3.0]", "[0.5,0.6)", "0.6.0", "(,0.6]"] {
         assert_eq!(version(registry.select_version(datagen, pinned)), Ok(VERSION), "{pinned}");
     }
-    assert!(registry.select_version(datagen, "0.0.9").is_err());
+    for pinned in ["99.0.0", &format!("({VERSION},)")] {
+        assert!(registry.select_version(datagen, pinned).is_err(), "{pinned}");
+    }
     let orders = registry.find_installed(PluginCategory::Connector, "Orders").unwrap();
     assert!(registry.select_version(orders, "0.1.0").is_err());
 }

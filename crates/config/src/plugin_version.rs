@@ -67,6 +67,13 @@ impl VersionRange {
         let version = Version::parse(version);
         self.intervals.is_empty() || self.intervals.iter().any(|interval| interval.contains(&version))
     }
+
+    /// Returns whether the range contains a version that is older than `version`.
+    pub fn starts_before(&self, version: &str) -> bool {
+        let lowest = self.intervals.first().and_then(|interval| interval.lower.as_ref());
+
+        lowest.is_none_or(|bound| bound.version < Version::parse(version))
+    }
 }
 
 impl Interval {
