@@ -17,7 +17,6 @@
 
 mod bounded;
 mod edited;
-mod former_names;
 mod json;
 mod levels;
 mod log4j;
@@ -43,7 +42,6 @@ use tracing_subscriber::{Layer, Registry, fmt, reload};
 
 use bounded::RateLimited;
 use edited::Edited;
-use former_names::{current_name, overriding_name, split_targets};
 use json::{Content, Enveloped};
 use levels::{JAVA_PLUGIN_TARGET, Levels, TooManyLoggers, effective_level};
 pub(crate) use levels::{Logger, LoggerLevel};
@@ -235,27 +233,19 @@ fn with_defaults(requested: &Targets) -> Targets {
     // A stricter global level also applies to the Kafka client.
     let client = KAFKA_CLIENT_LEVELS.map(|(target, level)| (target, level.min(default)));
 
-    let is_overridden = |name: &str| requested.iter().any(|(other, _)| overriding_name(name) == Some(other));
-    let requested: Targets = requested.iter().filter(|(name, _)| !is_overridden(name)).collect();
-
     // Later entries override earlier ones, so put the most specific last.
     let mut expanded: Vec<_> = requested.iter().collect();
     expanded.sort_by_key(|(target, _)| target.len());
     let expanded = expanded
         .into_iter()
         .flat_map(|(name, level)| resolve_targets(name).into_iter().map(move |target| (target, level)));
-    // A target that the filter names itself, under its current or a former name, overrides a level that it gets through
-    // an alias.
-    let renamed = requested.iter().filter_map(|(name, level)| Some((current_name(name)?, level)));
-    let split = requested.iter().flat_map(|(name, level)| split_targets(name).map(move |target| (target, level)));
     // Java plugins are filtered by their own logger names, not by the aliases of worker modules.
     let plugin_level = effective_level(&requested.clone().with_default(default), JAVA_PLUGIN_TARGET);
     Targets::new()
         .with_default(default)
         .with_targets(client)
         .with_targets(expanded)
-        .with_targets(split)
-        .with_targets(renamed)
+        // A target that the filter names itself overrides a level that it gets through an alias.
         .with_targets(requested.iter().map(|(target, level)| (target.to_owned(), level)))
         .with_target(JAVA_PLUGIN_TARGET, plugin_level)
         .with_target(HTTP_WIRE_TARGET, LevelFilter::OFF)
@@ -294,57 +284,17 @@ mod tests {
         assert!(is_enabled_with(Some("warn,connect_node::rest=debug"), "connect_node::rest::routes", Level::DEBUG));
         assert!(!is_enabled_with(Some("warn,connect_node::rest=debug"), "connect_node::actors", Level::INFO));
         assert!(is_enabled_with(Some("warn,connect_node=debug"), "connect_storage::topics", Level::DEBUG));
-        assert!(is_enabled_with(
-            Some("warn,connect_node::storage::topics=debug"),
-            "connect_storage::topics",
-            Level::DEBUG
-        ));
         assert!(!is_enabled_with(
-            Some("warn,connect_node::storage::topics=debug"),
-            "connect_storage::fold",
-            Level::INFO
-        ));
-        assert!(!is_enabled_with(
-            Some("connect_node=debug,connect_node::storage=warn"),
+            Some("connect_node=debug,connect_storage=warn"),
             "connect_storage::fold",
             Level::INFO
         ));
         let java_name_filter = Some("warn,org.apache.kafka.connect.runtime.rest=debug");
         assert!(is_enabled_with(java_name_filter, "connect_node::rest::routes", Level::DEBUG));
         let plugin_level = |filter| Levels::new(&parse_filter(Some(filter)).unwrap()).jvm_levels().remove("").unwrap();
+        assert_eq!(plugin_level("warn,connect_java_host=debug"), "WARN");
         assert_eq!(plugin_level("warn,org.apache.kafka.connect=debug,connect_node=debug"), "WARN");
         assert_eq!((plugin_level("info,connect_java=debug"), plugin_level("debug")), ("DEBUG".into(), "DEBUG".into()));
-    }
-
-    #[test]
-    fn filters_accept_former_names() {
-        for (filter, target, expected) in [
-            ("connect_sql=debug", "connect_jdbc::source::reader", true),
-            ("connect_node::sql::unfit=debug", "connect_sql::conversion", true),
-            ("connect_sql=debug", "connect_sql::database", true),
-            ("connect_jdbc=debug", "connect_sql::database", true),
-            ("connect_node::jdbc=debug", "connect_sql::database", true),
-            ("io.confluent.connect.jdbc=debug", "connect_sql::database", true),
-            ("connect_jdbc::postgres=debug", "connect_sql::postgres::guard", true),
-            ("connect_jdbc::sink=debug", "connect_sql::database", false),
-            ("connect_jdbc=debug,connect_jdbc::database=warn", "connect_sql::database", false),
-            ("connect_jdbc=debug,connect_sql=warn", "connect_sql::database", true),
-            ("connect_jdbc=warn,connect_sql=debug", "connect_sql::database", false),
-            ("connect_jdbc=debug,connect_sql::database=warn", "connect_sql::database", false),
-            ("connect_jdbc=debug,connect_sql=warn", "connect_jdbc::source::reader", true),
-            ("org.apache.kafka.connect=debug,connect_jdbc=warn", "connect_sql::database", false),
-            ("connect_node::requests=debug", "connect_node::service::plugin_calls", true),
-            ("connect_node::actors=debug", "connect_node::runtime::panics", true),
-            ("connect_node::actors=debug,connect_node::actors::pump=warn", "connect_node::runtime::executor", false),
-            ("connect_node::actors::pump=debug", "connect_node::runtime::task_runner", false),
-            ("connect_node=debug,connect_sql=warn", "connect_jdbc::source::reader", false),
-            ("connect_node=debug,connect_node::cli=warn", "connect_node::cli::program", false),
-            ("connect_java=debug", JAVA_PLUGIN_TARGET, true),
-            ("connect_java_host=debug", JAVA_PLUGIN_TARGET, false),
-        ] {
-            let is_enabled = parse_filter(Some(filter)).unwrap().would_enable(target, &Level::DEBUG);
-            assert_eq!(is_enabled, expected, "{target} with {filter}");
-        }
     }
 
     #[test]

@@ -322,25 +322,6 @@ mod tests {
     }
 
     #[test]
-    fn former_names_are_listed_and_control_current_targets() {
-        let mut levels = levels();
-        for name in ["connect_changes", "connect_connectors", "connect_java", "connect_schemas", "connect_sql"] {
-            assert_eq!(levels.get(name).map(|logger| logger.level), Some(Info), "{name}");
-        }
-        let changed = levels.set("connect_sql", Debug, 1).unwrap();
-        assert_eq!(changed, ["connect_jdbc", "connect_sql", "io.aiven.connect.jdbc", "io.confluent.connect.jdbc"]);
-        assert!(is_enabled(&levels, "connect_jdbc::source::reader", Level::DEBUG));
-        assert_eq!(levels.set("connect_jdbc", Warn, 2).unwrap(), changed);
-        assert!(!is_enabled(&levels, "connect_sql::database", Level::INFO));
-
-        levels.set("connect_node::actors::task_pump", Trace, 3).unwrap();
-        assert!(is_enabled(&levels, "connect_node::runtime::task_runner", Level::TRACE));
-        levels.set("connect_node::actors", Error, 4).unwrap();
-        assert!(!is_enabled(&levels, "connect_node::runtime::task_runner", Level::WARN));
-        assert_eq!(levels.get("connect_node::actors::task_pump").map(|logger| logger.level), Some(Error));
-    }
-
-    #[test]
     fn root_level_applies_to_all_but_keeps_kafka_client_quiet() {
         let mut levels = levels();
         levels.set("a.b", Warn, 1).unwrap();

@@ -1,14 +1,12 @@
 //! Maps logger names to `tracing` targets. A name is either a target, such as `connect_storage::fold`, or a Java logger
 //! name. Operators and their runbooks use Kafka Connect's class names, so these are aliases for the equivalent modules.
-//! Targets from earlier releases are aliases too.
 
-use super::former_names::{current_targets, former_crates};
+use super::levels::JAVA_PLUGIN_TARGET;
 
 /// The target that covers the whole program.
 const PROGRAM: &str = "connect_node";
 
-/// The components that are separate crates. Each logs under the target `connect_<name>`, for which
-/// `connect_node::<name>` is an alias.
+/// The components that are separate crates. Each logs under the target `connect_<name>`.
 const CRATES: [&str; 52] = [
     "access",
     "backend",
@@ -129,7 +127,7 @@ const JAVA_ALIASES: &[(&str, &[&str])] = &[
 pub(super) fn builtin_names() -> impl Iterator<Item = String> {
     let crate_targets = CRATES.iter().map(|name| format!("connect_{name}"));
     let java_names = JAVA_ALIASES.iter().map(|(name, _)| *name);
-    crate_targets.chain(former_crates().chain([PROGRAM]).chain(java_names).map(str::to_owned))
+    crate_targets.chain([JAVA_PLUGIN_TARGET, PROGRAM].into_iter().chain(java_names).map(str::to_owned))
 }
 
 /// Returns the targets that a logger name maps to; there is always at least one. The first determines the level
@@ -137,19 +135,14 @@ pub(super) fn builtin_names() -> impl Iterator<Item = String> {
 pub(super) fn resolve_targets(name: &str) -> Vec<String> {
     let from_java = JAVA_ALIASES.iter().filter(|(alias, _)| alias.starts_with(name)).flat_map(|(_, targets)| *targets);
     let from_java: Vec<String> = from_java.flat_map(|target| with_crate_targets(target)).collect();
-    if from_java.is_empty() {
-        with_crate_targets(name).iter().flat_map(|target| current_targets(target)).collect()
-    } else {
-        from_java
-    }
+    if from_java.is_empty() { with_crate_targets(name) } else { from_java }
 }
 
-/// Returns `target` and the crate targets that it is an alias for. For example, `connect_node::storage` is an alias for
-/// `connect_storage`. The crate target comes first, because nothing is logged under such an alias. The exception is
-/// `connect_node`, which is both a real target and an alias for all crates.
+/// Returns `target`, followed by the targets of all crates if it stands for the whole program.
 fn with_crate_targets(target: &str) -> Vec<String> {
-    let (crate_targets, own) = (aliased_crate_targets(target), vec![target.to_owned()]);
-    if target == PROGRAM { [own, crate_targets].concat() } else { [crate_targets, own].concat() }
+    let crates = CRATES.iter().filter(|_| target == PROGRAM).map(|name| format!("connect_{name}"));
+
+    std::iter::once(target.to_owned()).chain(crates).collect()
 }
 
 /// Returns a predicate that matches the names affected by setting the level of `ancestor`. As in Java, any prefix of a
@@ -162,30 +155,12 @@ pub(super) fn descendant_matcher(ancestor: &str) -> impl Fn(&str) -> bool {
     }
 }
 
-/// Returns the crate targets that a `connect_node` target is an alias for.
-fn aliased_crate_targets(target: &str) -> Vec<String> {
-    match target.strip_prefix(PROGRAM) {
-        Some("") => CRATES.map(|name| format!("connect_{name}")).to_vec(),
-        Some(inner) => {
-            let inner = inner.strip_prefix("::").filter(|inner| inner.split("::").next().is_some_and(is_crate));
-            inner.map(|inner| format!("connect_{inner}")).into_iter().collect()
-        }
-        None => vec![],
-    }
-}
-
-/// Returns whether `connect_<name>` is a current or former crate.
-fn is_crate(name: &str) -> bool {
-    CRATES.contains(&name) || former_crates().any(|former| former.strip_prefix("connect_") == Some(name))
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
     use std::path::{Path, PathBuf};
 
     use super::*;
-    use crate::logging::former_names::{RENAMED, SPLIT};
 
     /// Returns the source directory of each internal crate, by its name without the `connect_` prefix.
     fn crate_sources() -> BTreeMap<String, PathBuf> {
@@ -221,16 +196,8 @@ mod tests {
     #[test]
     fn aliases_refer_to_existing_modules() {
         let java_targets = JAVA_ALIASES.iter().flat_map(|(_, targets)| targets.iter().copied());
-        let moved_targets = RENAMED.iter().chain(SPLIT).map(|(_, new)| *new);
-        for target in java_targets.chain(moved_targets).filter(|target| !target.contains("rdkafka")) {
+        for target in java_targets.filter(|target| !target.contains("rdkafka")) {
             assert!(module_exists(target), "{target}");
-        }
-    }
-
-    #[test]
-    fn former_names_are_not_reused() {
-        for (old, _) in RENAMED {
-            assert!(!module_exists(old), "{old}");
         }
     }
 
@@ -240,10 +207,6 @@ mod tests {
         assert_eq!(first("org.apache.kafka.connect.runtime.WorkerSinkTask"), "connect_pipeline::sink");
         assert_eq!(resolve_targets("org.apache.kafka.connect.storage"), ["connect_storage"]);
         assert_eq!(resolve_targets("com.example.OrdersTask"), ["com.example.OrdersTask"]);
-        assert_eq!(
-            resolve_targets("connect_node::storage::fold"),
-            ["connect_storage::fold", "connect_node::storage::fold"]
-        );
         assert_eq!((first("connect_node"), first("org.apache.kafka.connect")), (PROGRAM.into(), PROGRAM.into()));
         assert!(resolve_targets("org.apache.kafka").contains(&"librdkafka".to_owned()));
     }
