@@ -10,7 +10,6 @@ mod hints;
 mod java;
 mod java_options;
 mod limits;
-pub mod marks;
 mod mistakes;
 mod nested;
 mod plugins;
@@ -70,7 +69,6 @@ pub fn validate_connector(
     results.add_if_set(&crate::runtime::connector_definition(), props);
     results.add_if_set(&crate::labels::connector_definition(), props);
     results.add_if_set(&retriable_errors::definition(), props);
-    results.add_if_set(&marks::definition(), props);
     results.add_if_set(&rate_limit::definition_beside(&plugin.definition), props);
     rules::reject_nulls(&mut results, nulls);
     results.add(&plugin.definition, rules::adjust_for_nulls(&plugin.definition, plugin.values, props, nulls));

@@ -6,8 +6,6 @@ use std::time::Duration;
 
 use connect_access::secrets::SecretTexts;
 use connect_api::Props;
-use connect_config::connector::marks::{HEALTH_MARKS, marks_affect_health};
-use connect_health::tables::Marks;
 use connect_health::{ConnectorFacts, TOPICS_MAX, UnitFacts, subscribed_topics};
 use connect_rest_model::{ClusterView, ConnectorType, Health, LatestChange};
 use connect_storage::change::Change;
@@ -221,7 +219,7 @@ impl RequestContext {
         } else {
             subscribed_topics(|name| setting(entry, name))
         };
-        let marks = if marks_affect_health(setting(entry, HEALTH_MARKS)) { self.marks_of(name) } else { Marks::new() };
+        let marks = self.marks_of(name);
         let mut facts = ConnectorFacts {
             name: name.to_owned(),
             connector_type,

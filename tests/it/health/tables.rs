@@ -123,16 +123,14 @@ async fn mark_outlives_its_worker_and_an_offset_reset_until_it_is_dismissed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn marks_can_be_left_out_of_the_health() {
+async fn removed_setting_neither_hides_marks_nor_stops_a_connector() {
     let node = start(&Setup::memory()).await;
     node.create("shop", &[&SOURCE[..], &[("health.marks.enable", "false")]].concat()).await;
     node.wait_until_running("shop", 1).await;
     wait_for_tables(&node, 1001).await;
 
-    assert!(get(&node, "shop/tables").await.to_string().contains("truncated by"));
-
-    let overview = node.get("/overview").await.body.json().clone();
-    assert_eq!(overview["problems"], json!([]), "{overview}");
+    let is_reported = async || get(&node, "shop/health").await["summary"]["health"] == "at_risk";
+    node.until("the marks affect the health", is_reported).await;
     node.stop().await;
 }
 

@@ -71,7 +71,6 @@ const SETTINGS_BY_TEST: &[(&str, &[&str])] = &[
     ("blocked_put_is_reported_by_every_worker_until_it_returns", &["task.stall.report.ms"]),
     ("rows_changed_by_hand_are_repaired_in_the_background", &["verify.interval.ms"]),
     ("sink_elects_its_leader_and_the_worker_commits_through_its_member", &["consumer.group.member"]),
-    ("marks_can_be_left_out_of_the_health", &["health.marks.enable"]),
     ("sink_with_old_unwritten_records_is_behind", &["health.lag.max.ms"]),
     ("strict_responses_have_only_the_fields_and_status_codes_of_kafka", &["strict.compatibility"]),
     ("worker_cut_off_from_gossip_only_keeps_its_units", &["cluster.advertised.listener"]),

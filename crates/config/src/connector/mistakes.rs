@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use connect_api::Props;
 
-use super::{aliases, exactly_once, marks, put_errors, rate_limit, restart, retriable_errors};
+use super::{aliases, exactly_once, put_errors, rate_limit, restart, retriable_errors};
 use crate::{names, runtime, typos, warnings};
 
 /// The maximum number of unlisted aliases that are reported for each list.
@@ -35,7 +35,6 @@ pub fn unused_settings<'a>(config: &Config, known: impl Iterator<Item = &'a str>
         retriable_errors::definition(),
         exactly_once::definition(),
         rate_limit::definition(),
-        marks::definition(),
         super::group_member::definition(),
         super::verification::definition(),
         runtime::connector_definition(),

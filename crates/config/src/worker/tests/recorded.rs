@@ -192,7 +192,6 @@ fn document() -> String {
         retriable_errors_definition(),
         exactly_once_definition(),
         crate::connector::rate_limit::definition(),
-        crate::connector::marks::definition(),
         crate::connector::verification::definition(),
         crate::connector::group_member::definition(),
     ];
