@@ -13,19 +13,18 @@ use crate::plugins::{PluginCategory, Registry};
 /// The Python SDK puts this setting into the configuration of each source task.
 const PARTITIONS: &str = "task.partitions";
 
+/// The worker's hint to the SDK. It replaces any value that the task has copied from the connector's settings.
 const KEEPS_TYPES: &str = "task.keeps.types";
 
 /// The classes that accept such values.
 const TYPED_PLUGINS: [&str; 5] = ["StringConverter", "String", "TimestampConverter", "Cast", "Expression"];
 
-/// Adds the setting to the configuration of a Python source's task, if it applies.
+/// Adds the hint to the configuration of a Python source's task.
 pub fn pass_hint(worker: &WorkerConfig, connector: &Props, task: &mut Props) {
     if task.contains_key(PARTITIONS) {
         let (converter, _) = converter_settings(&worker.value_converter, connector, "value.converter");
 
-        if accepts_types(&converter, connector) {
-            task.insert(KEEPS_TYPES.to_owned(), "true".to_owned());
-        }
+        task.insert(KEEPS_TYPES.to_owned(), accepts_types(&converter, connector).to_string());
     }
 }
 

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use connect_api::testing::{MemoryOffsets, SinkRunner, SourceRunner, props, sink_records, task_configs};
 use connect_api::{
-    BatchTransformation, ConnectError, Connector, HealthReporter, Props, Record, SchemaAndValue, SourceRecord,
-    SourceTask, SourceTaskContext, TopicPartition, Transformation, Value,
+    BatchTransformation, ConnectError, Connector, Props, Record, SchemaAndValue, SourceRecord, SourceTask,
+    SourceTaskContext, TopicPartition, Transformation, Value,
 };
 use futures_util::FutureExt;
 use tempfile::TempDir;
@@ -237,25 +237,6 @@ fn manifest_selects_the_sdk() {
 
         assert_eq!(discover(directory.path()).is_ok(), uses_copy, "{manifest}");
     }
-}
-
-#[tokio::test]
-async fn only_an_ignored_sdk_of_0_3_gets_a_notice() {
-    let (directory, plugin) = fixture("identity");
-    let conditions = async || {
-        let health = HealthReporter::default();
-        let mut transformation = ProgramTransformation::new(plugin.clone());
-        transformation.set_health(health.clone());
-        transformation.apply_batch(Vec::new()).await.unwrap();
-
-        health.report().conditions
-    };
-
-    write_sdk(directory.path(), Language::Python).unwrap();
-    assert_eq!(conditions().await, []);
-
-    fs::remove_file(directory.path().join("connect_node/_snapshot.py")).unwrap();
-    assert!(conditions().await[0].0.message.contains(r#""sdk": "plugin""#));
 }
 
 #[test]

@@ -14,9 +14,8 @@ from itertools import accumulate, chain, repeat
 from operator import is_
 from typing import Any
 
-from . import _notices
 from ._record import Header, Offset, Record, to_headers
-from ._snapshot import PLAIN, TYPED, has_named_tuple, snapshot
+from ._snapshot import PLAIN, TYPED, snapshot
 from ._values import NULL, U32, Reader, Writer, to_millis
 from .schema import DATE, TIME, TIMESTAMP, Schema
 
@@ -56,9 +55,6 @@ def to_row(
             key = snapshot(key, key_schema or untyped)
         else:
             key, key_schema = _schemaless_key(key)
-
-        if key_schema is None and type(key) is not int and has_named_tuple(record.key):
-            _notices.report(_notices.NAMED_TUPLE_KEY)
 
     if type(value) not in PLAIN:
         # A NaN must not become a tombstone, which would delete its key.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import traceback
-from typing import Any, Literal, TypeVar, get_args
+from typing import Any, Literal, get_args
 
 from ._outages import is_outage
 
@@ -11,7 +11,6 @@ _MESSAGE_LENGTH_MAX = 2_000
 _TRACE_LENGTH_MAX = 20_000
 _AUTHOR = "_connect_node_author"
 
-AnyError = TypeVar("AnyError", bound=BaseException)
 Remedy = Literal["wait", "edit_config", "edit_credentials", "skip_record"]
 
 
@@ -25,7 +24,7 @@ class RetriableError(Exception):
     """
 
     # A subclass may not call the constructor.
-    keeps_buffer: bool | None = None
+    keeps_buffer = False
 
     def __init__(self, message: object = "", *, delay: float | None = None, keeps_buffer: bool | None = None) -> None:
         super().__init__(message)
@@ -105,7 +104,7 @@ def _is_raised_by_sdk(error: BaseException) -> bool:
     return bool(frames) and frames[-1].f_globals.get("__package__") == __package__
 
 
-def worded_by(error: AnyError, author: Literal["sdk", "plugin"]) -> AnyError:
+def worded_by[AnyError: BaseException](error: AnyError, author: Literal["sdk", "plugin"]) -> AnyError:
     """Marks an error whose traceback does not show whose words it has."""
     vars(error)[_AUTHOR] = author
     return error

@@ -48,7 +48,7 @@ def snapshot(value: Any, schema: Schema | None = TYPED, depth: int = 0) -> Any:
     if kind is int:
         if schema or INT64_MIN <= value <= INT64_MAX:
             return value
-        _notices.report(_notices.CONVERTED_VALUE)
+        _notices.report_conversion()
         return str(value)
     if kind in PLAIN:
         return value
@@ -59,7 +59,7 @@ def snapshot(value: Any, schema: Schema | None = TYPED, depth: int = 0) -> Any:
         return None
     if isinstance(value, (date, time)):
         if schema is None:
-            _notices.report(_notices.CONVERTED_VALUE)
+            _notices.report_conversion()
         return _copy_time(value, schema)
 
     return snapshot(_simplify(value, schema), schema, depth)
@@ -87,7 +87,7 @@ def _copy_float(value: float, schema: Schema | None) -> float | None:
     """pandas marks a missing value of any type as NaN, and turns the other integers of that column into floats."""
     if math.isnan(value):
         if schema is None:
-            _notices.report(_notices.CONVERTED_VALUE)
+            _notices.report_conversion()
         return value if schema and (schema is TYPED or schema.type.startswith("FLOAT")) else None
 
     if schema and schema.type.startswith("INT") and not schema.name and value.is_integer() and abs(value) < 1 << 53:
@@ -102,7 +102,7 @@ def _copy_decimal(value: Decimal, schema: Schema | None) -> Any:
     if schema:
         return value
 
-    _notices.report(_notices.CONVERTED_VALUE)
+    _notices.report_conversion()
 
     if int(value.as_tuple().exponent) >= 0 and INT64_MIN <= value <= INT64_MAX:
         return int(value)
@@ -119,7 +119,7 @@ def _copy_time(value: date | time, schema: Schema | None) -> Any:
         if value.utcoffset() is not None:
             return datetime.combine(value.date(), value.timetz())
         if schema.name == TIMESTAMP.name:
-            raise TypeError("a datetime needs a time zone, for example .replace(tzinfo=datetime.timezone.utc)")
+            raise TypeError("a datetime needs a time zone, for example .replace(tzinfo=datetime.UTC)")
     elif isinstance(value, date):
         return date(value.year, value.month, value.day)
     elif value.tzinfo is None:
@@ -145,8 +145,6 @@ def _simplify(value: Any, schema: Schema | None) -> Any:
 
     # Named tuples, and the rows of SQLAlchemy.
     if hasattr(kind, "_asdict"):
-        if isinstance(value, tuple) and (schema is None or schema is TYPED):
-            _notices.report(_notices.NAMED_TUPLE)
         return list(value) if schema and schema.type == "ARRAY" else _row(value._fields, value)
     if isinstance(value, (list, tuple)):
         return list(value)
@@ -213,21 +211,6 @@ def has_logical_types(value: Any) -> bool:
     if isinstance(value, (dict, list)):
         return any(map(has_logical_types, value.values() if isinstance(value, dict) else value))
     return isinstance(value, (Decimal, date, time))
-
-
-def has_named_tuple(value: Any) -> bool:
-    """Returns whether a value that `snapshot` has accepted contains a named tuple."""
-    kind: type = type(value)
-
-    if kind in PLAIN or kind is int:
-        return False
-    if isinstance(value, (list, tuple)):
-        return hasattr(kind, "_asdict") or any(map(has_named_tuple, value))
-    if isinstance(value, (dict, Mapping)):
-        return any(map(has_named_tuple, value.values()))
-    if dataclasses.is_dataclass(kind):
-        return any(has_named_tuple(getattr(value, field.name)) for field in dataclasses.fields(kind))
-    return False
 
 
 class _MapKey(dict[Any, Any]):

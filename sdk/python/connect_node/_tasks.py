@@ -63,7 +63,6 @@ class SinkTask:
         self._awaited = 0
 
         health = Health(link.send)
-        _notices.start(health, "connector.class")
 
         self._caller = Caller(kind.write)
         self._create: Callable[[], Sink] = lambda: create(kind, settings, health, _reject=self._reject)
@@ -139,11 +138,9 @@ class SinkTask:
         except BaseException as error:
             self._error = error
 
-            keeps_buffer = error.keeps_buffer if isinstance(error, RetriableError) else False
+            keeps_buffer = isinstance(error, RetriableError) and error.keeps_buffer
             if self._buffers and not keeps_buffer:
                 self._discard()
-            if keeps_buffer is None and self._has_lost_records:
-                _notices.report(_notices.REPEATED_RECORDS)
 
             if isinstance(error, RetriableError):
                 self._retry_at = time.monotonic() + retry_delay(error, self._failures)

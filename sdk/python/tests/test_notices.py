@@ -1,4 +1,4 @@
-"""Tests the warnings about records that differ from those of version 0.3.0."""
+"""Tests the warning about values that are converted before a transformation."""
 
 from __future__ import annotations
 
@@ -30,16 +30,11 @@ def notices(record: Record, *, precedes_transformation: bool) -> list[str]:
 
 class NoticesTest(unittest.TestCase):
     def test_converted_value_is_reported_once_if_a_transformation_follows(self) -> None:
-        for item in [Decimal("19.90"), date(2024, 3, 1), float("nan"), 1 << 70, Key("eu", 7)]:
+        for item in [Decimal("19.90"), date(2024, 3, 1), float("nan"), 1 << 70]:
             record = Record({"items": [item]})
-            expected = _notices.NAMED_TUPLE if isinstance(item, Key) else _notices.CONVERTED_VALUE
 
-            self.assertEqual(notices(record, precedes_transformation=True), [expected])
+            self.assertEqual(notices(record, precedes_transformation=True), [_notices.CONVERTED_VALUE])
             self.assertEqual(notices(record, precedes_transformation=False), [])
-
-    def test_named_tuple_in_a_key_is_always_reported(self) -> None:
-        for key in [Key("eu", 7), {"row": [Key("eu", 7)]}]:
-            self.assertEqual(notices(Record("a", key=key), precedes_transformation=False), [_notices.NAMED_TUPLE_KEY])
 
     def test_unchanged_record_is_not_reported(self) -> None:
         for record in [

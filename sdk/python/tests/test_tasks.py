@@ -541,12 +541,6 @@ class SinkTaskTest(unittest.TestCase):
 
         self.assertEqual(self.flushed, ["a", "next"])
 
-    def test_repeated_records_get_a_notice_unless_the_error_decides(self):
-        for keeps_buffer, expected in [(None, ["info"]), (False, []), (True, [])]:
-            self.fail_after(["a"], RetriableError("busy", keeps_buffer=keeps_buffer))
-
-            self.assertEqual([severity for severity, _ in self.link.conditions], expected)
-
     def test_delay_outlasts_the_rewind(self):
         self.fail_after(["a"], RetriableError("down", delay=1000))
         self.assertRaises(RetriableError, self.flush)

@@ -24,7 +24,7 @@ def cents(record: Record) -> Record:
 "#;
 
 #[tokio::test]
-async fn converted_decimal_gets_a_notice_and_a_setting_keeps_it() {
+async fn converted_decimal_gets_a_notice_unless_the_converter_accepts_it() {
     let plugins = PluginPath::with_fixture();
     plugins.write("shop/shop.py", SHOP);
     plugins.write("shop/connect-plugin.json", r#"{"python": "shop.py"}"#);
@@ -39,8 +39,8 @@ async fn converted_decimal_gets_a_notice_and_a_setting_keeps_it() {
         ("transforms.parse.type", "parse"),
         ("transforms.cents.type", "cents"),
     ];
-    worker.put_config("converted", &source).await;
-    worker.put_config("exact", &[&source[..], &[("task.keeps.types", "true")]].concat()).await;
+    worker.put_config("converted", &[&source[..], &[("task.keeps.types", "true")]].concat()).await;
+    worker.put_config("exact", &[&source[..], &[("value.converter", "StringConverter")]].concat()).await;
     copy_to_file(&worker, &plugins, "cents", &[]).await;
 
     let mut lines = wait_for_lines(&worker, &plugins, "cents", 2).await;
