@@ -35,8 +35,8 @@ class WorkerSdk:
         exec(code, module.__dict__)  # noqa: S102
 
 
-if sys.version_info < (3, 9):  # noqa: UP036
-    sys.exit("the plugin needs Python 3.9 or later, but this is " + sys.version.split()[0])
+if sys.version_info < (3, 14):
+    sys.exit("the plugin needs Python 3.14 or later, but this is " + sys.version.split()[0])
 
 sys.meta_path.insert(0, WorkerSdk(json.loads(receive(int.from_bytes(receive(4), "little")))))
 sys.path.insert(0, os.getcwd())

@@ -1,7 +1,5 @@
 """The entry point of a plugin's process: `python -m connect_node MODULE`, with the connection as standard input."""
 
-from __future__ import annotations
-
 import faulthandler
 import gc
 import io

@@ -1,7 +1,5 @@
 """Replaces a source's records that cannot be sent, so that the worker can apply the `errors.*` settings to them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ._batches import Row

@@ -3,8 +3,6 @@
 A batch consists of columns, so that built-in functions can do most of the work without a Python loop over the records.
 """
 
-from __future__ import annotations
-
 import math
 import struct
 from collections.abc import Iterable, Iterator, Sequence

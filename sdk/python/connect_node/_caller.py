@@ -1,7 +1,5 @@
 """Calls the methods of one plugin instance, whether they are async or not."""
 
-from __future__ import annotations
-
 import inspect
 import threading
 from collections.abc import AsyncIterable, Callable

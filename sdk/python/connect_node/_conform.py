@@ -1,7 +1,5 @@
 """Repeats the worker's schema check for `testing`. The worker's own is in `sdk/rust/src/protocol/conform.rs`."""
 
-from __future__ import annotations
-
 import struct
 from datetime import date, datetime, time
 from decimal import Decimal

@@ -1,7 +1,5 @@
 """Serves the requests for a connector, which divides the work among tasks."""
 
-from __future__ import annotations
-
 import json
 import threading
 import time

@@ -1,7 +1,5 @@
 """Defines the exceptions that mean something to the worker, and how any exception is reported to it."""
 
-from __future__ import annotations
-
 import traceback
 from typing import Any, Literal, get_args
 

@@ -1,7 +1,5 @@
 """Runs an event loop on a thread of its own, so that a client's background tasks continue between calls."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Coroutine

@@ -1,7 +1,5 @@
 """Lets a plugin report what only it knows about its health."""
 
-from __future__ import annotations
-
 import itertools
 import threading
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Implements the program's side of the connection to the worker."""
 
-from __future__ import annotations
-
 import json
 import logging
 import os

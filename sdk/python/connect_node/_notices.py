@@ -4,8 +4,10 @@ The state is global, because a process runs only one task or transformation.
 """
 
 import logging
+from typing import TYPE_CHECKING
 
-from ._health import Health
+if TYPE_CHECKING:
+    from ._health import Health
 
 _log = logging.getLogger("connect_node")
 

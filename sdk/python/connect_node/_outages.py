@@ -1,7 +1,5 @@
 """Tells an outage from a bad record. It recognizes the exceptions of libraries without importing them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any

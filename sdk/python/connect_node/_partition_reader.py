@@ -3,8 +3,6 @@
 The generator has a thread of its own, so the worker gets its records even while it sleeps or blocks.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections import deque

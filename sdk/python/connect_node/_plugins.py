@@ -1,22 +1,20 @@
 """Defines the base classes of plugins, and finds the plugins of a module."""
 
-from __future__ import annotations
-
 import inspect
 import sys
+from annotationlib import Format, get_annotations
 from collections.abc import AsyncIterable, Awaitable, Callable, Iterable
 from contextlib import AbstractContextManager
 from types import ModuleType, SimpleNamespace
-from typing import Any, TypeVar, Union, get_type_hints
+from typing import Any, get_type_hints
 
 from ._errors import worded_by
 from ._health import Health
 from ._record import Checkpoint, Offset, Record
 from ._settings import Settings
 
-Item = TypeVar("Item")
 # What a plain or async method returns or yields.
-Items = Union[Iterable[Item], AsyncIterable[Item], Awaitable[Iterable[Item]]]
+type Items[Item] = Iterable[Item] | AsyncIterable[Item] | Awaitable[Iterable[Item]]
 
 
 class Plugin:
@@ -129,9 +127,6 @@ class Transformation(Plugin):
         raise NotImplementedError
 
 
-Function = TypeVar("Function", bound=Callable[..., Any])
-AnyPlugin = TypeVar("AnyPlugin", bound=Plugin)
-
 _FUNCTION_PLUGIN = "_connect_node_plugin"
 _CALLED_METHODS = (
     "open",
@@ -148,12 +143,12 @@ _CALLED_METHODS = (
 _MAIN_METHODS = {Source: "read", Sink: "write", Transformation: "apply"}
 
 
-def transformation(function: Function) -> Function:
+def transformation[Function: Callable[..., Any]](function: Function) -> Function:
     """Makes a function a transformation, like `Transformation.apply`.
 
     It takes a record, and optionally its settings as a second parameter that is annotated with their dataclass.
     """
-    settings = list(inspect.signature(function).parameters.values())[1:2]
+    settings = list(inspect.signature(function, annotation_format=Format.FORWARDREF).parameters.values())[1:2]
 
     def apply(self: Transformation, record: Record) -> Any:
         return function(record, self.settings) if settings else function(record)
@@ -189,10 +184,11 @@ def find_plugins(module: ModuleType) -> dict[str, type[Plugin]]:
 
 
 def settings_of(kind: type[Plugin]) -> Settings:
-    owner = next(base for base in kind.__mro__ if "settings" in getattr(base, "__annotations__", {}))
+    # Other annotations may name types that are imported only for type checkers, so only this one has to be resolved.
+    annotations = {base: get_annotations(base, format=Format.FORWARDREF) for base in kind.__mro__}
+    owner = next(base for base in kind.__mro__ if "settings" in annotations[base])
 
-    # Only this annotation is evaluated, because others may name types that are imported only for type checkers.
-    annotated = SimpleNamespace(__annotations__={"settings": owner.__annotations__["settings"]})
+    annotated = SimpleNamespace(__annotations__={"settings": annotations[owner]["settings"]})
     hint = get_type_hints(annotated, vars(sys.modules[owner.__module__]), dict(vars(owner)))["settings"]
 
     return Settings(None if hint is Any else hint)
@@ -212,7 +208,7 @@ def check_methods(kind: type[Plugin]) -> None:
             raise TypeError(f"{kind.__name__}.{name} must not yield")
 
 
-def create(kind: type[AnyPlugin], settings: Any, health: Health, **attributes: Any) -> AnyPlugin:
+def create[AnyPlugin: Plugin](kind: type[AnyPlugin], settings: Any, health: Health, **attributes: Any) -> AnyPlugin:
     """Creates an instance, whose own `__init__` can already use the attributes."""
     check_methods(kind)
     plugin = kind.__new__(kind)

@@ -1,7 +1,5 @@
 """Defines records, and what else a source can yield."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Implements the main loop, which passes each request to the method `on_TYPE` of what the process runs."""
 
-from __future__ import annotations
-
 import importlib
 import math
 from contextlib import closing
@@ -33,7 +31,7 @@ class Server:
         while True:
             try:
                 request, body = self._link.receive()
-            except (EOFError, ConnectionError):
+            except EOFError, ConnectionError:
                 return
 
             try:

@@ -1,9 +1,6 @@
 """Derives a plugin's settings from a dataclass. The field `page_size` is the setting `page.size`."""
 
-from __future__ import annotations
-
 import dataclasses
-import types
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Literal, Union, get_args, get_origin, get_type_hints
@@ -11,7 +8,6 @@ from typing import Any, Literal, Union, get_args, get_origin, get_type_hints
 from ._errors import ConfigError
 
 _METADATA_KEY = "connect_node"
-_UNIONS = (Union, getattr(types, "UnionType", Union))
 
 
 def _parse_bool(text: str) -> bool:
@@ -61,7 +57,7 @@ class _Setting:
         self.default = field.default if field.default_factory is dataclasses.MISSING else field.default_factory()
 
         alternatives = [other for other in get_args(hint) if other is not type(None)]
-        if get_origin(hint) in _UNIONS and len(alternatives) == 1:
+        if get_origin(hint) is Union and len(alternatives) == 1:
             hint = alternatives[0]
         self.choices = list(get_args(hint)) if get_origin(hint) is Literal else []
 

@@ -1,7 +1,5 @@
 """Copies a plugin's values to the types that the protocol has. It recognizes libraries without importing them."""
 
-from __future__ import annotations
-
 import dataclasses
 import math
 from collections.abc import Mapping

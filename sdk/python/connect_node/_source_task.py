@@ -1,7 +1,5 @@
 """Serves the requests for a source task."""
 
-from __future__ import annotations
-
 import json
 import logging
 import sys

@@ -1,7 +1,5 @@
 """Serves the requests for a sink task and for a transformation."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from contextlib import closing, suppress

@@ -1,9 +1,7 @@
 """Encodes and decodes the values and schemas of the protocol."""
 
-from __future__ import annotations
-
 import dataclasses
-from datetime import date, datetime, time, timedelta, timezone
+from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from struct import Struct
 from typing import Any
@@ -31,7 +29,7 @@ _tag_and_i32 = Struct("<Bi").pack
 _tag_and_i64 = Struct("<Bq").pack
 _tag_and_f64 = Struct("<Bd").pack
 
-_EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MILLISECOND = timedelta(milliseconds=1)
 _MS_PER_DAY = 86_400_000
 
@@ -90,7 +88,7 @@ class Writer:
         elif type(value) is date:
             self.out += _tag_and_i32(DATE, value.toordinal() - _EPOCH.toordinal())
         elif type(value) is time:
-            self.out += _tag_and_i32(TIME, to_millis(datetime.combine(_EPOCH, value, timezone.utc)))
+            self.out += _tag_and_i32(TIME, to_millis(datetime.combine(_EPOCH, value, UTC)))
         elif type(value) is Decimal or (type(value) is int and not -(1 << 63) <= value < 1 << 63):
             self._decimal(Decimal(value))
         else:

@@ -5,8 +5,6 @@
 The value of a struct is a dict or a dataclass. The worker checks each value against its schema.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any

@@ -4,8 +4,6 @@ Records are encoded, decoded and checked against their schemas as by a worker, b
 `settings` is a connector's configuration, whose values need not be strings, or an instance of the plugin's dataclass.
 """
 
-from __future__ import annotations
-
 import sys
 import warnings
 from collections.abc import Iterable, Iterator, Mapping, Sequence

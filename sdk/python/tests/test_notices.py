@@ -1,7 +1,5 @@
 """Tests the warning about values that are converted before a transformation."""
 
-from __future__ import annotations
-
 import unittest
 from datetime import date
 from decimal import Decimal

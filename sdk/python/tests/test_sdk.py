@@ -1,13 +1,11 @@
 """Tests the SDK without a worker. crates/program-host tests it with the worker's side of the protocol."""
 
-from __future__ import annotations
-
 import enum
 import math
 import traceback
 import unittest
 from dataclasses import dataclass
-from datetime import date, datetime, time, timedelta, timezone
+from datetime import UTC, date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from pathlib import Path
 from typing import Literal, Optional
@@ -29,9 +27,27 @@ def source_of(function, **members):
     return type("Test", (Source,), {"read": function, **members})
 
 
+class AnnotationsTest(unittest.TestCase):
+    def test_names_that_only_a_type_checker_knows_are_not_resolved(self):
+        @dataclass
+        class Options:
+            prefix: str
+
+        class Orders(Source):
+            client: OnlyForTypeCheckers  # noqa: F821
+            settings: Options
+
+        @transformation
+        def prefixed(record: OnlyForTypeCheckers, settings: Options):  # noqa: F821
+            return Record(settings.prefix + record.value)
+
+        self.assertIsNotNone(settings_of(Orders))
+        self.assertEqual(testing.transform(prefixed, Options("a"), [Record("b", offset=0)])[0].value, "ab")
+
+
 class ValuesTest(unittest.TestCase):
     def test_values_keep_their_types_in_every_kind_of_column(self):
-        moment = datetime(1969, 12, 31, 23, 59, 59, 999000, timezone.utc)
+        moment = datetime(1969, 12, 31, 23, 59, 59, 999000, UTC)
         values = [None, True, 0, -(2**63), 0.1, math.inf, "", "é€😀", b"\0\xff", [1, [None]], {1: "a", (2, 3): {}}, {}]
         values += [Decimal("-123456789012345678901234567890.10"), date(1, 1, 1), time(23, 59, 59, 999000), moment]
 

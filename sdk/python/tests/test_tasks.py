@@ -1,7 +1,5 @@
 """Tests how tasks and connectors handle failures, by sending them the worker's requests."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import json

@@ -5,7 +5,7 @@ import sqlite3
 import unittest
 from collections import namedtuple
 from contextlib import closing
-from datetime import date, datetime, time, timedelta, timezone
+from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from uuid import UUID
 
@@ -34,7 +34,7 @@ class ValuesTest(unittest.TestCase):
             (Decimal("0.12345678901234567890"), "0.12345678901234567890"),
             (2**64, str(2**64)),
             (LOCAL, "2024-03-01T12:00:00.000007"),
-            (LOCAL.replace(tzinfo=timezone.utc), "2024-03-01T12:00:00.000007Z"),
+            (LOCAL.replace(tzinfo=UTC), "2024-03-01T12:00:00.000007Z"),
             ({date(2024, 3, 1): time(1, 2)}, {"2024-03-01": "01:02:00"}),
             ([timedelta(seconds=-1.5), timedelta(minutes=90)], ["-1.5s", "5400s"]),
             (UUID(int=7), str(UUID(int=7))),
