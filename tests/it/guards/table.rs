@@ -366,7 +366,7 @@ pub(super) const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "an offset written before partitions were added does not replace a newer one",
-        file: "crates/storage/src/offset_store.rs",
+        file: "crates/storage/src/offset_store/topic.rs",
         guard: "if !state.should_apply(key, record.value.as_ref(), source.partition, home_partition(key, \
                 positions.len())) {",
         removed: "if false {",
