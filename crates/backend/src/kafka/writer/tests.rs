@@ -1,8 +1,10 @@
 //! Tests for shared Kafka producers and their handles (each task's writer), against unreachable or mock brokers.
 
+use connect_api::TopicPartition;
 use rdkafka::producer::{BaseProducer, Producer as _};
 use rdkafka::types::RDKafkaApiKey;
 
+use super::producer::purge::{PURGE_INTERVAL, PausedPartitions};
 use super::*;
 use crate::kafka::mock::mock_cluster;
 use crate::kafka::native::delay_mock_response;
