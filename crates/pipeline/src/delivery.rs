@@ -14,19 +14,22 @@
 //! That affects only records whose offsets are not durable yet, and the task reads those again.
 
 mod batch_sizing;
+mod flushes;
 mod hooks;
 mod known_topics;
 mod oversized;
+mod sending;
 mod suspensions;
 mod topic_limits;
 mod transactions;
+mod upstream;
 mod visibility;
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use connect_api::{Acknowledgements, RecordMetadata, SourceOffset, SourcePartition, SourceRecord};
+use connect_api::{Acknowledgements, SourceOffset, SourcePartition, SourceRecord};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -37,29 +40,23 @@ use super::failure::Failure;
 use super::hooks::ProducerHooks;
 use super::outbox::Outbox;
 use super::outgoing::OutgoingRecord;
-use super::phase::Phase;
 use super::stall::{Stall, StallCause};
-use super::submitted_records::{Committable, SubmissionId, SubmittedRecords};
+use super::submitted_records::{SubmissionId, SubmittedRecords};
 use super::task_acks::TaskAcks;
 use batch_sizing::BatchSizing;
 use oversized::OversizedTracker;
 use suspensions::Suspensions;
 use transactions::{TransactionSignals, Transactions, closed_writer};
-pub(super) use transactions::{end_transaction, end_transaction_in_background};
+use upstream::{RetainedRecord, UpstreamCommits};
 
 use connect_backend::{Ack, BackendError, RecordWriter, SendPermit};
 use connect_failpoints::Failpoint;
 use connect_metrics::TaskMetrics;
-use connect_storage::offset_store::OffsetError;
+
+pub(super) use transactions::{end_transaction, end_transaction_in_background};
 
 /// Creates a writer, both at startup and after a fatal client error.
 pub type WriterFactory = Box<dyn Fn() -> Result<Arc<dyn RecordWriter>, BackendError> + Send + Sync>;
-
-/// The delay before records are resent to a topic or partition that does not exist.
-const MISSING_TOPIC_RETRY: Duration = Duration::from_millis(500);
-
-/// How many times a failed client is replaced, with no acknowledgement in between, before the task fails.
-const WRITER_REPLACEMENTS_MAX: u32 = 5;
 
 /// The sequence number that a new writer gives to its first record.
 const FIRST_SEQUENCE: u64 = 0;
@@ -72,50 +69,6 @@ const ACK_RECHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// stops polling during an outage of the offset store. The same limit applies to records whose acknowledgement has not
 /// been reported to the task yet.
 pub const RETAINED_MAX: usize = 65_536;
-
-/// A record waiting for `commit_record`. A record that a transformation dropped has no submission id.
-struct RetainedRecord {
-    submission_id: Option<SubmissionId>,
-    record: SourceRecord,
-}
-
-/// Pending `commit_record` and `commit` calls, made once the offsets are durable.
-#[derive(Default)]
-struct UpstreamCommits {
-    /// Records for `commit_record`, in order. Stays empty unless the task opts in.
-    retained: VecDeque<RetainedRecord>,
-    /// The partition and offset at which Kafka stored each retained record.
-    record_metadata: HashMap<SubmissionId, RecordMetadata>,
-    /// Whether the task's `commit` is due, because a flush has finished since the runner last checked.
-    commit_due: bool,
-    /// Whether the task has started. No callbacks are made before that.
-    is_started: bool,
-}
-
-impl UpstreamCommits {
-    fn save_metadata(&mut self, submission_id: SubmissionId, metadata: RecordMetadata) {
-        if !self.retained.is_empty() {
-            self.record_metadata.insert(submission_id, metadata);
-        }
-    }
-
-    /// If `commit` is due, removes and returns the records whose offsets have become durable.
-    fn take_durable_records(
-        &mut self,
-        submitted: &SubmittedRecords,
-    ) -> Option<Vec<(SourceRecord, Option<RecordMetadata>)>> {
-        if !std::mem::take(&mut self.commit_due) || !self.is_started {
-            return None;
-        }
-        let is_done = |entry: &RetainedRecord| entry.submission_id.is_none_or(|id| submitted.is_durable(id));
-        let durable_count = self.retained.iter().take_while(|entry| is_done(entry)).count();
-        let with_metadata = |entry: RetainedRecord| {
-            let metadata = entry.submission_id.and_then(|submission_id| self.record_metadata.remove(&submission_id));
-            (entry.record, metadata)
-        };
-        Some(self.retained.drain(..durable_count).map(with_metadata).collect())
-    }
-}
 
 /// The mutable state of a [`Delivery`]. Rarely used parts are boxed to save memory, because a worker may have thousands
 /// of idle tasks.
@@ -204,127 +157,12 @@ impl Inner {
         exceeds_byte_limit || self.upstream.retained.len().max(unreported) >= RETAINED_MAX
     }
 
-    /// Passes as many records to the writer as it accepts.
-    fn send(&mut self) -> Result<(), BackendError> {
-        loop {
-            self.suspend_rejected_partitions();
-
-            let sent = match &self.sizing {
-                Some(sizing) => {
-                    let count = sizing.limits.sendable_count(self.outbox.topics());
-                    self.outbox.send_first(count, &*self.writer)
-                }
-                None => self.outbox.send(&*self.writer),
-            };
-
-            if let Err(error) = &sent {
-                self.note_if_oversized(self.outbox.next_sequence(), error);
-            }
-
-            match sent {
-                Err(error) if self.note_rejection(self.outbox.next_sequence(), &error) => {
-                    // Without records in flight, the partition is suspended at once, and the others can be sent.
-                    if self.outbox.in_flight_count() > 0 {
-                        self.outbox.pause_until_drained();
-                    }
-                }
-                Err(error @ BackendError::RecordTooLarge(_)) if self.oversized_handler.is_some() => {
-                    self.handle_oversized(self.outbox.next_sequence(), error);
-                    if let Some(error) = &self.permanent_error {
-                        return Err(error.clone());
-                    }
-                }
-                result => return result,
-            }
-        }
-    }
-
-    /// Replaces the writer, and schedules all unstored records for resending. Returns how many others are repeated.
-    fn switch_writer(&mut self, writer: Arc<dyn RecordWriter>) -> usize {
-        if let Some(permit) = &self.permit {
-            writer.set_permit(permit.clone());
-        }
-
-        self.writer.revoke();
-        self.writer = writer;
-        self.outbox.restart(FIRST_SEQUENCE)
-    }
-
-    /// Returns the number of records in flight and the acknowledgements received. The count is read first, so if it is
-    /// zero, the returned acknowledgements are the last ones.
-    fn take_acks(&mut self) -> Result<(usize, Vec<Ack>), Failure> {
-        let in_flight = self.writer.in_flight();
-        let mut acks = std::mem::take(&mut self.ack_buffer);
-        self.writer.take_acks(&mut acks);
-        if !acks.is_empty() {
-            Failpoint::AcksTake.hit();
-        }
-        self.find_oversized(&acks);
-        self.intercept_rejections(&mut acks);
-        if let Some(transactions) = &mut self.transactions {
-            transactions.check_acks(&acks)?;
-        }
-        self.report_stored(&acks);
-        Ok((in_flight, acks))
-    }
-
-    /// Handles a record that exceeds the topic's size limit even in a batch of its own.
-    fn handle_oversized(&mut self, sequence: u64, error: BackendError) {
-        let (submission_id, record) = self.outbox.record(sequence);
-        if crate::blocks::is_block(record.value.as_ref(), &record.headers) {
-            self.permanent_error.get_or_insert(error);
-            return;
-        }
-
-        let is_dead_letter = self.dead_letter_ids.contains(&submission_id);
-        let dead_letter = match &self.oversized_handler {
-            Some(handler) if is_dead_letter => handler.without_value(record),
-            Some(handler) => self
-                .submitted
-                .source_position(submission_id)
-                .and_then(|source_position| handler.skip(record, source_position, &error)),
-            None => None,
-        };
-        if dead_letter.is_none() && !is_dead_letter && self.oversized_handler.is_some() {
-            self.report_skipped(sequence, &error);
-        }
-        if let Some(dead_letter) = dead_letter {
-            Failpoint::DeadLetterWrite.hit();
-            self.dead_letter_ids.insert(submission_id);
-            self.outbox.replace(sequence, dead_letter);
-        } else if is_dead_letter || self.oversized_handler.is_none() {
-            self.permanent_error.get_or_insert(error);
-        } else if let Some(submission_id) = self.outbox.skip_record(sequence) {
-            self.submitted.acknowledge(submission_id);
-            if let Some(task_acks) = &mut self.task_acks {
-                task_acks.mark_skipped(submission_id);
-                // Notify the task now, since there may be no further acknowledgement to trigger it.
-                if self.transactions.is_none() {
-                    task_acks.notify();
-                }
-            }
-        }
-    }
-
     /// Returns when the current front record of the outbox was first seen there. For a new front record, that is `now`.
     fn oldest_unacked_since(&mut self, now: Instant) -> Option<Instant> {
         let front = self.outbox.front().map(|(submission_id, _)| submission_id);
         self.oldest_unacked =
             front.map(|front| self.oldest_unacked.filter(|(seen, _)| *seen == front).unwrap_or((front, now)));
         self.oldest_unacked.map(|(_, since)| since)
-    }
-
-    /// Holds back records until the missing topic or partition exists, as the Java worker does.
-    fn wait_for_missing_topic(&mut self, missing: &BackendError) {
-        self.retry_at = Some(Instant::now() + MISSING_TOPIC_RETRY);
-        if self.missing_topic_error.replace(missing.to_string()).is_none() {
-            tracing::warn!(
-                %missing,
-                "records are waiting for a topic or partition that does not exist; create it, or set \
-                 topic.creation.default.partitions and .replication.factor on the source connector. If these are \
-                 already set, restart the task to recreate a deleted topic"
-            );
-        }
     }
 
     /// Describes the topic of the oldest unacknowledged record, with the client's latest error if there is one.
@@ -511,180 +349,6 @@ impl Delivery {
         inner.batch_discarded || inner.has_unsent_records || inner.transactions.as_deref().is_some_and(is_uncommitted)
     }
 
-    /// Processes acknowledgements and sends the records that now fit. Returns the number of records that the writer has
-    /// not accepted yet.
-    pub(super) fn process_acks_and_send(&self) -> Result<usize, Failure> {
-        let mut inner = self.lock();
-        self.advance(&mut inner)?;
-        Ok(inner.outbox.unsent_count())
-    }
-
-    fn advance(&self, inner: &mut Inner) -> Result<(), Failure> {
-        if inner.revoked {
-            return Err(Failure::from_message(Phase::Send, BackendError::Revoked.to_string()));
-        }
-        self.process_acks(inner)?;
-        // Start timing the oldest unacknowledged record now. The worker checks idle tasks for stalls only rarely, so
-        // the timer would otherwise start late.
-        inner.oldest_unacked_since(Instant::now());
-        if let Some(error) = &inner.permanent_error {
-            let message = format!("Kafka rejected a record: {error}");
-            return Err(Failure::from_message(Phase::Send, message));
-        }
-        if let Some(error) = inner.writer.authentication_error().filter(|_| !inner.outbox.is_empty()) {
-            return Err(Failure::from_message(Phase::Send, format!("records cannot be sent: {error}"))
-                .with_remedy(connect_api::Remedy::EditCredentials));
-        }
-        self.apply_limits(inner)?;
-        if inner.outbox.unsent_count() > 0 {
-            // The lease can end at any time, also while the caller was waiting for something else.
-            if inner.permit.as_ref().is_some_and(|permit| !permit.is_valid()) {
-                return Ok(());
-            }
-
-            if let Some(transactions) = &mut inner.transactions
-                && !transactions.prepare_to_send()?
-            {
-                return Ok(());
-            }
-            Failpoint::RecordsSend.hit();
-        }
-        match inner.send() {
-            Ok(()) => {
-                Failpoint::RecordsSent.hit();
-                if !inner.dead_letter_ids.is_empty() && inner.outbox.unsent_count() == 0 {
-                    Failpoint::DeadLetterSent.hit();
-                }
-                Ok(())
-            }
-            // The client has failed. The next iteration resends the records through a new one.
-            Err(error @ (BackendError::Fatal(_) | BackendError::Fenced(_))) => self.replace_writer(inner, &error),
-            Err(BackendError::Retriable(_)) => Ok(()),
-            Err(error @ BackendError::UnknownPartition(_)) => {
-                inner.outbox.pause_until_drained();
-                inner.wait_for_missing_topic(&error);
-                Ok(())
-            }
-            Err(error) => {
-                let failure = Failure::from_message(Phase::Send, format!("a record could not be sent: {error}"));
-                inner.permanent_error = Some(error);
-                Err(failure)
-            }
-        }
-    }
-
-    fn process_acks(&self, inner: &mut Inner) -> Result<(), Failure> {
-        loop {
-            let (in_flight, mut acks) = inner.take_acks()?;
-            let Inner { outbox, submitted, upstream, task_acks, dead_letter_ids, transactions, .. } = &mut *inner;
-            let mut dead_letter_count = 0;
-            let summary = outbox.process_acks(&acks, |submission_id, metadata| {
-                submitted.acknowledge(submission_id);
-                // The original record was skipped; only its dead letter was stored.
-                if !dead_letter_ids.is_empty() && dead_letter_ids.remove(&submission_id) {
-                    dead_letter_count += 1;
-                    task_acks.iter_mut().for_each(|acks| acks.mark_skipped(submission_id));
-                    return;
-                }
-                upstream.save_metadata(submission_id, metadata);
-                if let Some(task_acks) = task_acks.as_mut() {
-                    task_acks.mark_stored(submission_id, metadata);
-                }
-            });
-            match transactions {
-                // The transaction may still be aborted, so the task is not notified yet.
-                Some(transactions) => {
-                    transactions.add_stored_records(summary.records);
-                    task_acks.iter_mut().for_each(|acks| acks.defer(summary.records, summary.bytes));
-                }
-                None => task_acks.iter_mut().for_each(|acks| acks.notify()),
-            }
-            if let Some(metrics) = &self.metrics {
-                metrics.count_written(summary.rows - dead_letter_count, summary.bytes);
-            }
-            if dead_letter_count > 0 {
-                Failpoint::DeadLetterWritten.hit();
-            }
-            if summary.records > 0 {
-                Failpoint::AcksTaken.hit();
-                (inner.writer_replacements, inner.missing_topic_error) = (0, None);
-            }
-            if let Some(missing) = &summary.missing_topic_error {
-                inner.wait_for_missing_topic(missing);
-            }
-            inner.batch_size_error = summary.batch_size_error.or(inner.batch_size_error.take());
-            acks.clear();
-            inner.ack_buffer = acks;
-            for (sequence, error) in summary.oversized {
-                inner.handle_oversized(sequence, error);
-            }
-            if let Some(error) = summary.permanent_error {
-                inner.permanent_error.get_or_insert(error);
-            }
-            if let Some(error) = summary.client_error {
-                return self.replace_writer(inner, &error);
-            }
-            if in_flight == 0
-                && let Some(error) = inner.batch_size_error.take()
-            {
-                self.resend_in_smaller_batches(inner, error)?;
-            }
-            let is_backing_off = inner.retry_at.is_some_and(|retry_at| Instant::now() < retry_at);
-            if !is_backing_off {
-                inner.outbox.resume_when_drained(in_flight);
-            }
-            // The last acknowledgement may have arrived between reading the in-flight count and taking the
-            // acknowledgements. The outbox would then stay paused with no further wake-up to resume it, so loop again
-            // in that case.
-            if is_backing_off || !inner.outbox.is_draining() || inner.writer.in_flight() > 0 {
-                return Ok(());
-            }
-        }
-    }
-
-    /// Resends the records through a new client with smaller batches. The Java producer splits a batch that exceeds the
-    /// topic's limit, but this client cannot.
-    fn resend_in_smaller_batches(&self, inner: &mut Inner, error: BackendError) -> Result<(), Failure> {
-        let Some(writer) = inner.writer.with_smaller_batches() else {
-            inner.permanent_error.get_or_insert(error);
-            return Ok(());
-        };
-        let writer = writer.map_err(|error| {
-            Failure::from_message(Phase::Send, format!("cannot create a producer with smaller batches: {error}"))
-                .with_diagnosis_of(&error)
-        })?;
-        tracing::info!(%error, "switching to smaller batches");
-
-        let repeated = inner.switch_writer(writer);
-        if repeated > 0 {
-            self.report_repeated_records(&error);
-        }
-
-        inner.recheck_limits();
-        Ok(())
-    }
-
-    fn replace_writer(&self, inner: &mut Inner, error: &BackendError) -> Result<(), Failure> {
-        if let Some(transactions) = &mut inner.transactions {
-            return Err(transactions.mark_lost(error));
-        }
-        inner.writer_replacements += 1;
-        if inner.writer_replacements > WRITER_REPLACEMENTS_MAX {
-            let topic = inner.outbox.front().map_or("", |(_, record)| &*record.topic);
-            let message = format!(
-                "{WRITER_REPLACEMENTS_MAX} producers in a row failed without storing a record; the next record is for \
-                 topic {topic}: {error}"
-            );
-            return Err(Failure::from_message(Phase::Send, message));
-        }
-        let writer = self.open_writer(inner).map_err(|error| {
-            Failure::from_message(Phase::Send, format!("the producer failed and a new one cannot be created: {error}"))
-                .with_diagnosis_of(&error)
-        })?;
-        inner.switch_writer(writer);
-        Ok(())
-    }
-
     /// Returns whether every record has been acknowledged.
     pub(super) fn is_idle(&self) -> bool {
         self.lock().outbox.is_empty()
@@ -798,69 +462,6 @@ impl Delivery {
         self.lock().revoked
     }
 
-    /// Processes acknowledgements and returns the offsets that may be written, or `None` if the task was abandoned.
-    pub(super) fn committable(&self) -> Option<Committable> {
-        let mut inner = self.lock();
-        if inner.revoked {
-            return None;
-        }
-        if let Err(failure) = self.process_acks(&mut inner) {
-            // The runner hits the same failure in its next iteration and reports it. The offsets of the records that
-            // were acknowledged before the failure can still be committed.
-            tracing::debug!(failure = failure.message, "failed to process all acknowledgements");
-        }
-        Some(inner.submitted.committable())
-    }
-
-    /// Acquires the lock for writing offsets. The committer and a stopping runner may flush concurrently.
-    pub(super) async fn lock_flush(&self) -> tokio::sync::MutexGuard<'_, ()> {
-        self.flush_lock.lock().await
-    }
-
-    /// Marks these offsets as durable, which allows the upstream commit.
-    pub(super) fn mark_flushed(&self, written: &Committable) {
-        let mut inner = self.lock();
-        inner.submitted.mark_durable(written);
-        inner.upstream.commit_due = true;
-        inner.offset_stall = None;
-        if inner.submitted.is_all_durable() {
-            self.commit_timer.disarm();
-        }
-
-        let Inner { transactions, task_acks, .. } = &mut *inner;
-        if let Some(transactions) = transactions {
-            let records = transactions.end();
-            // Offset-only transactions are not counted, because they would pin the minimum size at 0.
-            if let Some(metrics) = self.metrics.as_ref().filter(|_| records > 0) {
-                metrics.record_transaction_size(records);
-            }
-            task_acks.iter_mut().for_each(|acks| acks.notify());
-        }
-        drop(inner);
-        self.flush_signal.notify_one();
-    }
-
-    /// Counts a commit tick that has passed with nothing to write as an empty flush, which makes the upstream commit
-    /// due. An idle task thus gets its `commit` calls when it is awake anyway.
-    pub(super) fn mark_commit_due_if_idle(&self) {
-        if !self.commit_timer.take_idle_tick() {
-            return;
-        }
-
-        self.lock().upstream.commit_due = true;
-
-        if let Some(metrics) = &self.metrics {
-            metrics.record_offset_commit(true, Duration::ZERO);
-        }
-    }
-
-    /// Records that an offset write failed.
-    pub(super) fn mark_flush_failed(&self, error: &OffsetError) {
-        let mut inner = self.lock();
-        let since = inner.offset_stall.as_ref().map_or_else(Instant::now, |stall| stall.since);
-        inner.offset_stall = Some(Stall::new(StallCause::Offsets, since, Some(&error.to_string())));
-    }
-
     /// Returns whether no record is waiting for Kafka and no offset write is waiting for a retry.
     pub fn is_quiescent(&self) -> bool {
         let inner = self.lock();
@@ -884,18 +485,6 @@ impl Delivery {
         let offset_stall = inner.offset_stall.clone().filter(|stall| exceeds_threshold(&stall.since));
         unacknowledged.into_iter().chain(offset_stall).collect()
     }
-
-    /// Waits until a flush finishes.
-    pub(super) async fn wait_for_flush(&self) {
-        self.flush_signal.notified().await;
-    }
-
-    /// If `commit` is due, returns the records whose offsets have become durable, for `commit_record`.
-    pub(super) fn take_upstream_commit(&self) -> Option<Vec<(SourceRecord, Option<RecordMetadata>)>> {
-        let mut inner = self.lock();
-        let Inner { submitted, upstream, .. } = &mut *inner;
-        upstream.take_durable_records(submitted)
-    }
 }
 
 /// Awaits `future` until `deadline`. Returns `None` on timeout.
@@ -909,89 +498,4 @@ pub(super) fn time_left(deadline: Instant) -> Duration {
 }
 
 #[cfg(test)]
-mod tests {
-    use async_trait::async_trait;
-    use connect_api::FieldMap;
-
-    use super::*;
-    use connect_backend::ProducerRecord;
-    use connect_metrics::{Metrics, TaskKind};
-
-    /// A value of `reductions_needed` for a writer that cannot reduce its batch size.
-    const CANNOT_REDUCE: u32 = 3;
-
-    /// A writer that fails all records until its batches are small enough.
-    struct SizeLimitedWriter {
-        /// How many times the batch size must be reduced. See also `CANNOT_REDUCE`.
-        reductions_needed: u32,
-        sent: Mutex<u64>,
-        acks: Mutex<Vec<Ack>>,
-    }
-
-    impl SizeLimitedWriter {
-        fn writer(reductions_needed: u32) -> Arc<dyn RecordWriter> {
-            Arc::new(SizeLimitedWriter { reductions_needed, sent: Mutex::default(), acks: Mutex::default() })
-        }
-    }
-
-    #[async_trait]
-    impl RecordWriter for SizeLimitedWriter {
-        fn send(&self, records: &[ProducerRecord]) -> connect_backend::Result<usize> {
-            let mut sent = self.sent.lock();
-            for _ in records {
-                let sequence = *sent;
-                self.acks.lock().push(match self.reductions_needed {
-                    0 => Ack::Delivered { first: sequence, count: 1, partition: 0, offset: sequence as i64 },
-                    _ => Ack::Failed {
-                        sequence,
-                        error: BackendError::BatchTooLarge("too large".into()),
-                        partition: None,
-                    },
-                });
-                *sent += 1;
-            }
-            Ok(records.len())
-        }
-        fn take_acks(&self, acks: &mut Vec<Ack>) {
-            acks.append(&mut self.acks.lock());
-        }
-        async fn changed(&self) {}
-        fn in_flight(&self) -> usize {
-            0
-        }
-        fn with_smaller_batches(&self) -> Option<connect_backend::Result<Arc<dyn RecordWriter>>> {
-            (self.reductions_needed != CANNOT_REDUCE).then(|| Ok(SizeLimitedWriter::writer(self.reductions_needed - 1)))
-        }
-        async fn flush(&self, _: Duration) -> connect_backend::Result<()> {
-            Ok(())
-        }
-        fn purge(&self) {}
-        fn revoke(&self) {}
-    }
-
-    /// Sends three records and waits until they are stored or the task fails.
-    fn send_with_reductions(reductions_needed: u32) -> Result<(), Failure> {
-        let metrics = Metrics::new().register_task("choosy", 0, TaskKind::Source).metrics();
-        let make_writer: WriterFactory = Box::new(move || Ok(SizeLimitedWriter::writer(reductions_needed)));
-        let delivery = Delivery::new(make_writer, metrics).unwrap();
-        let outgoing = |number: i64| OutgoingRecord {
-            record: ProducerRecord::keyed("t", "key", None),
-            source_partition: Arc::new(FieldMap::new().with("file", "f")),
-            source_offset: Arc::new(FieldMap::new().with("position", number)),
-            is_dead_letter: false,
-        };
-        delivery.submit((0..3).map(|number| Some(outgoing(number))).collect())?;
-        while !delivery.is_idle() {
-            delivery.process_acks_and_send()?;
-        }
-        Ok(())
-    }
-
-    #[test]
-    fn oversized_batches_are_resent_smaller_until_minimum_size() {
-        send_with_reductions(0).unwrap();
-        send_with_reductions(2).unwrap();
-        let failure = send_with_reductions(CANNOT_REDUCE).unwrap_err();
-        assert!(failure.message.contains("Kafka rejected a record: too large"), "{failure:?}");
-    }
-}
+mod tests;

@@ -12,7 +12,7 @@ pub(super) const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "the upstream system is notified of a record only after its offset is durable",
-        file: "crates/pipeline/src/delivery.rs",
+        file: "crates/pipeline/src/delivery/upstream.rs",
         guard: "let is_done = |entry: &RetainedRecord| entry.submission_id.is_none_or(|id| \
                 submitted.is_durable(id));",
         removed: "let is_done = |_: &RetainedRecord| true;",
@@ -112,7 +112,7 @@ pub(super) const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "an abandoned task writes no offsets",
-        file: "crates/pipeline/src/delivery.rs",
+        file: "crates/pipeline/src/delivery/flushes.rs",
         guard: "if inner.revoked {\n            return None;",
         removed: "if false {\n            return None;",
         test: "pipeline::source::tests::abandoned_task_writes_neither_records_nor_offsets",
@@ -126,7 +126,7 @@ pub(super) const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "a rejected record fails its task",
-        file: "crates/pipeline/src/delivery.rs",
+        file: "crates/pipeline/src/delivery/sending.rs",
         guard: "summary.permanent_error {\n                inner.permanent_error.get_or_insert(error);",
         removed: "summary.permanent_error {\n                drop(error);",
         test: "pipeline::source::tests::rejected_record_fails_the_task_and_blocks_offsets",
@@ -140,7 +140,7 @@ pub(super) const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "an oversized source record goes to the dead letter queue",
-        file: "crates/pipeline/src/delivery.rs",
+        file: "crates/pipeline/src/delivery/sending.rs",
         guard: "handler.skip(record, source_position, &error)),",
         removed: "handler.skip(record, source_position, &error)).filter(|_| false),",
         test: "pipeline::source::tests::errors::offset_waits_for_earlier_dead_letters",
