@@ -1,7 +1,6 @@
 //! Upgrades a group from the previous release, one worker at a time, while its connectors are busy.
 
 mod copy;
-mod dates;
 mod records;
 
 use std::process::{Command, Stdio};
@@ -130,15 +129,13 @@ async fn rolling_upgrade_keeps_every_record_and_row() {
         wait_for_progress(&group).await;
     }
 
-    copy.check_that_conversion_is_refused(&group.workers[0], &group.workers[1]).await;
+    copy.convert(&group).await;
+    wait_for_progress(&group).await;
 
     for index in 1..WORKERS {
         replace_worker(&mut group, index).await;
         wait_for_progress(&group).await;
     }
-
-    copy.convert(&group).await;
-    wait_for_progress(&group).await;
 
     records.check(&group).await;
     copy.check(&group).await;

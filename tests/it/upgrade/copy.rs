@@ -7,11 +7,10 @@ use serde_json::Value;
 use tokio::process::{Child, Command};
 
 use super::wait_until;
-use crate::commands::{Finished, run};
+use crate::commands::run;
 use crate::kills::oracle::{TopicTail, backend};
 use crate::support::group::WorkerGroup;
 use crate::support::postgres::{Postgres, dedicated_postgres};
-use crate::support::process::Worker;
 use crate::support::unique;
 
 const SOURCE: &str = "shop";
@@ -104,11 +103,6 @@ impl DatabaseCopy {
         wait_until(group, "the backfill advances, and is unfinished", has_advanced).await;
     }
 
-    pub async fn check_that_conversion_is_refused(&self, upgraded: &Worker, older: &Worker) {
-        self.update(upgraded).await.expect(1, &["a worker before 0.6.0", "`connect-node replicate`"]);
-        self.update(older).await.expect(1, &["is older", "`connect-node replicate`"]);
-    }
-
     /// Converts the copy to blocks. These have no keys, so a changed row in the target reveals a repeated backfill.
     pub async fn convert(&self, group: &WorkerGroup) {
         let worker = &group.workers[0];
@@ -117,11 +111,8 @@ impl DatabaseCopy {
         run(worker.url(), &["set", &sink, "verify.interval.ms=0", "--yes"]).await.expect(0, &[]);
         self.server.run_in(TARGET, "UPDATE accounts SET balance = -1 WHERE id = 1");
 
-        self.update(worker).await.expect(0, &["record.format=blocks", "Changed the copy"]);
-    }
-
-    async fn update(&self, worker: &Worker) -> Finished {
-        run(worker.url(), &["copy", "--update", "--copy", &self.name, "--yes", "--wait=0"]).await
+        let update = ["copy", "--update", "--copy", &self.name, "--yes", "--wait=0"];
+        run(worker.url(), &update).await.expect(0, &["record.format=blocks", "Changed the copy"]);
     }
 
     /// Lets the backfill finish, and checks that the copy is equal and healthy, and that nothing was copied again.

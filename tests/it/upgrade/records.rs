@@ -11,6 +11,9 @@ const FILE_SOURCE: &str = "file";
 const JAR_SOURCE: &str = "jar";
 const SOURCES: [&str; 2] = [FILE_SOURCE, JAR_SOURCE];
 
+/// A sink of both topics. Its tasks get other partitions once an upgraded worker runs the connector.
+const ROUND_ROBIN_SINK: &str = "round-robin";
+
 /// The two sources, each with a sink that writes its topic to a file.
 pub struct RecordPipelines {
     writer: LineWriter,
@@ -33,6 +36,17 @@ impl RecordPipelines {
             let config = [("connector.class", "FileStreamSink"), ("topics", &topic), ("file", &file)];
             worker.put_config(&format!("{source}-sink"), &config).await;
         }
+
+        let topics = SOURCES.map(|source| group.topic_of(source)).join(",");
+        let file = output_file(group, ROUND_ROBIN_SINK).display().to_string();
+        let config = [
+            ("connector.class", "FileStreamSink"),
+            ("topics", &topics),
+            ("file", &file),
+            ("tasks.max", "2"),
+            ("consumer.override.partition.assignment.strategy", "org.apache.kafka.clients.consumer.RoundRobinAssignor"),
+        ];
+        worker.put_config(ROUND_ROBIN_SINK, &config).await;
 
         RecordPipelines { writer }
     }
@@ -58,7 +72,22 @@ impl RecordPipelines {
         let records = wait_for_topic_lines(group, 0, JAR_SOURCE, record_count).await;
         assert_consecutive("the topic of the JAR source", &records, record_count);
         check_output(group, JAR_SOURCE, record_count).await;
+
+        check_round_robin_sink(group, [lines, records].concat()).await;
     }
+}
+
+async fn check_round_robin_sink(group: &WorkerGroup, mut expected: Vec<usize>) {
+    let tasks = group.workers[0].call_ok("GET", &format!("/connectors/{ROUND_ROBIN_SINK}/tasks")).await;
+    assert_eq!(tasks.body.json()[0]["config"]["connect.node.task.assignment"], "spread");
+
+    let is_complete = async || output(group, ROUND_ROBIN_SINK).len() >= expected.len();
+    wait_until(group, "the round-robin sink has all records", is_complete).await;
+
+    let mut written = output(group, ROUND_ROBIN_SINK);
+    written.sort_unstable();
+    expected.sort_unstable();
+    assert!(written == expected, "a partition was read twice or not at all");
 }
 
 /// Returns how many records the source has sent, according to its last offset.

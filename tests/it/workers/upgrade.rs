@@ -1,5 +1,5 @@
-//! Tests for a rolling upgrade and a rollback, with workers of this version alongside one that writes records as a
-//! future version might.
+//! Tests for a rolling upgrade, with workers of this version alongside one that writes records as a future version
+//! might.
 //!
 //! The future version is simulated by running this version on [`FutureVersionBackend`], which adds unknown fields to
 //! every record. It still reads like this version, so it must also tolerate its own records.
@@ -305,7 +305,7 @@ async fn mixed_version_workers_share_units_and_fail_over() {
     let after = group.wait_until_settled(future_worker, UNITS, &[0, future_worker]).await;
     assert_eq!(count_moved(&before, &after), group.loads(&before)[1], "only the killed worker's units should move");
 
-    // Finish the upgrade, then roll back: the older worker starts from records written only by the future one.
+    // A worker that restarts before its upgrade starts from records written only by the future one.
     group.stop_worker(0, &after, &[future_worker]).await;
     group.start_worker(0).await;
     let before = group.wait_for_share(0, &[0, future_worker]).await;
