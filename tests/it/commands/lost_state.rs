@@ -350,15 +350,16 @@ async fn publication_and_row_policy_of_the_target_do_not_fail_an_unmanaged_copy(
     copy.replicate().await.expect(0, &[plan, "publication everything", "row security can silently", "has caught up"]);
     copy.run("status").await.expect(3, &[]);
 
-    copy.run("set copy-sink health.warnings.enable=false --yes").await.expect(0, &[]);
+    copy.query_target("ALTER ROLE copier BYPASSRLS").unwrap();
+    copy.run("restart copy-sink").await.expect(0, &[]);
     copy.await_equal().await;
 
-    let has_notes = async || {
+    let has_note = async || {
         let conditions =
             copy.worker.get(&format!("{SINK}/health")).await.body.json()["summary"]["conditions"].to_string();
-        conditions.contains("row security") && conditions.contains("CREATE TABLE")
+        !conditions.contains("row security") && conditions.contains("CREATE TABLE")
     };
-    copy.worker.eventually("the sink has both notes", has_notes).await;
+    copy.worker.eventually("only the note about the publication remains", has_note).await;
     copy.run("status").await.expect(0, &[]);
 }
 

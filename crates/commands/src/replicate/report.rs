@@ -11,8 +11,8 @@ use connect_rest_model::{
 use crate::cluster::fetch_patiently;
 use crate::{Console, Line, Style};
 
-/// The setting of a sink condition that may be intended, such as row security.
-const ACCEPTING_SETTING: &str = "health.warnings.enable";
+/// The setting that a sink's warning about row security names. The policies may hide no copied row.
+const ROW_SECURITY_SETTING: &str = "connection.user";
 
 const UNREADABLE_REMEDY: &str =
     "Let the source's user read every row of such a table, or omit the table with --update --exclude-tables.";
@@ -109,7 +109,7 @@ impl Report {
         self.summary.health == Health::AtRisk
             && !self.tables.iter().any(TableView::needs_attention)
             && warnings.peek().is_some()
-            && warnings.all(|it| it.setting.as_deref() == Some(ACCEPTING_SETTING))
+            && warnings.all(|it| it.setting.as_deref() == Some(ROW_SECURITY_SETTING))
     }
 
     /// Describes each table that is not copied correctly, and the connector's own problem.

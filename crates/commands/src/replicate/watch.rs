@@ -272,8 +272,8 @@ mod tests {
             sink.only_has_acceptable_warnings()
         };
 
-        assert!(is_acceptable(&[Some("health.warnings.enable")]));
-        assert!(!is_acceptable(&[Some("health.warnings.enable"), None]));
+        assert!(is_acceptable(&[Some("connection.user")]));
+        assert!(!is_acceptable(&[Some("connection.user"), None]));
         assert!(!is_acceptable(&[]));
     }
 

@@ -19,7 +19,6 @@ const BATCH_SIZE: &str = "batch.size";
 pub(super) const DELETE_ENABLED: &str = "delete.enabled";
 pub(super) const DELETE_STALE_ROWS: &str = "delete.stale.rows";
 pub(super) const POSITIONS_ENABLE: &str = connect_positions::ENABLE_SETTING;
-pub(super) const HEALTH_WARNINGS_ENABLE: &str = "health.warnings.enable";
 const PK_MODE: &str = "pk.mode";
 const PK_FIELDS: &str = "pk.fields";
 const FIELDS_WHITELIST: &str = "fields.whitelist";
@@ -83,8 +82,6 @@ pub(super) struct SinkSettings {
     pub name: String,
     /// `health.checks.enabled`
     pub checks_health: bool,
-    /// `health.warnings.enable`
-    pub warns_about_row_security: bool,
     /// The setting that keeps `auto.evolve` from changing existing columns outside replicate mode, with its value.
     pub columns_fixed_by: Option<&'static str>,
     /// Whether `auto.evolve.existing.columns` is false.
@@ -155,7 +152,6 @@ impl SinkSettings {
             checks_health: props
                 .get(HEALTH_CHECKS_ENABLED)
                 .is_none_or(|value| !value.trim().eq_ignore_ascii_case("false")),
-            warns_about_row_security: config.bool(HEALTH_WARNINGS_ENABLE),
             stores_positions: config.bool(POSITIONS_ENABLE),
             follows_shapes,
             unmet_for_shapes,
@@ -336,13 +332,6 @@ fn write_keys() -> Vec<ConfigKey> {
             Medium,
             "With insert.mode=replicate, whether the target stores its position with the rows, so that each change is \
              applied once. The sink creates a table for that.",
-        ),
-        bool_key(
-            HEALTH_WARNINGS_ENABLE,
-            true,
-            Importance::Low,
-            "With positions.enable=true, whether row security in the target makes the sink at_risk. Turn this off if \
-             the policies hide no copied row. The warning then becomes a note.",
         ),
         bool_key(
             connect_copy::moving::PROMOTED_SETTING,

@@ -7,7 +7,7 @@ use connect_api::{Condition, HealthReporter};
 use connect_sql::Database;
 use connect_sql::position_table::PositionTable;
 
-use crate::sink::settings::{HEALTH_WARNINGS_ENABLE, POSITIONS_ENABLE, SinkSettings};
+use crate::sink::settings::{POSITIONS_ENABLE, SinkSettings};
 
 const ROW_SECURITY: &str = "row security";
 const PUBLICATIONS: &str = "publications";
@@ -19,19 +19,13 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) struct TargetWarnings {
     health: HealthReporter,
-    warns_about_row_security: bool,
     publications_checked_at: Option<Instant>,
     is_published: bool,
 }
 
 impl TargetWarnings {
     pub fn new(settings: &SinkSettings) -> Self {
-        TargetWarnings {
-            health: settings.database.health.clone(),
-            warns_about_row_security: settings.warns_about_row_security,
-            publications_checked_at: None,
-            is_published: false,
-        }
+        TargetWarnings { health: settings.database.health.clone(), publications_checked_at: None, is_published: false }
     }
 
     pub fn report_row_security(&self, tables: &BTreeSet<String>) {
@@ -46,11 +40,7 @@ impl TargetWarnings {
             names.join(", ")
         );
 
-        let condition = match self.warns_about_row_security {
-            true => Condition::warning(format!("{message}. If it hides no row, set {HEALTH_WARNINGS_ENABLE}=false")),
-            false => Condition::info(message),
-        };
-        self.health.set(ROW_SECURITY, condition.with_setting(HEALTH_WARNINGS_ENABLE));
+        self.health.set(ROW_SECURITY, Condition::warning(message).with_setting("connection.user"));
     }
 
     /// This is only a note, because the sink cannot see whether the subscribers have the table.
