@@ -103,7 +103,7 @@ pub(super) fn assign_owners(
 /// Returns whether this worker has too few units, and would take some from others if it were a new member.
 ///
 /// That is never the case while a member is taking its share, because the loads are about to change. Nor is it while a
-/// task is pinned to a member: the operator has then chosen the loads, perhaps to leave a busy task a worker of its own.
+/// task is pinned to a member: the operator has then chosen the loads, perhaps to give a busy task its own worker.
 pub(super) fn is_below_share(
     members: &[Member],
     units: &[AssignableUnit<'_>],

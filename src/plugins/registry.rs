@@ -463,8 +463,8 @@ fn with_derived_header_converters(mut plugins: Vec<InstalledPlugin>) -> Vec<Inst
     plugins
 }
 
-/// Returns whether a built-in plugin runs in place of the versions in `range`. One of connect-node's own plugins replaces
-/// all of its earlier versions, so that an upgrade of the worker stops no connector.
+/// Returns whether a built-in plugin runs in place of the versions in `range`. One of connect-node's own plugins
+/// replaces all of its earlier versions, so that an upgrade of the worker stops no connector.
 fn satisfies_pin(plugin: &InstalledPlugin, range: &VersionRange) -> bool {
     if plugin.in_jar {
         false

@@ -271,7 +271,9 @@ fn start_process(program: &Program) -> io::Result<(UnixStream, Arc<Process>)> {
 
 fn start_error(program: &Program, error: &io::Error) -> ConnectError {
     let remedy = match error.kind() {
-        io::ErrorKind::NotFound if program.is_python => "; install Python 3.14 or later, or recreate the plugin's .venv",
+        io::ErrorKind::NotFound if program.is_python => {
+            "; install Python 3.14 or later, or recreate the plugin's .venv"
+        }
         io::ErrorKind::NotFound => "; build or install it, or correct the manifest",
         io::ErrorKind::PermissionDenied => "; make it executable for the worker's user",
         _ => "",

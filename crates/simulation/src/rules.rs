@@ -111,5 +111,6 @@ macro_rules! getters {
 }
 
 getters! {
-    first_worker_rebalances transaction owner_check repeated_release lease_extension session_timeout notices distinct_addresses
+    first_worker_rebalances transaction owner_check repeated_release lease_extension session_timeout notices
+    distinct_addresses
 }
