@@ -52,8 +52,6 @@ services:
       CONNECT_VALUE_CONVERTER: org.apache.kafka.connect.json.JsonConverter
       CONNECT_KEY_CONVERTER_SCHEMAS_ENABLE: "false"
       CONNECT_VALUE_CONVERTER_SCHEMAS_ENABLE: "false"
-      # Otherwise NULL becomes the column's default.
-      CONNECT_VALUE_CONVERTER_REPLACE_NULL_WITH_DEFAULT: "false"
 
   # Creates the connector as soon as the worker accepts it, and exits.
   create-connector:

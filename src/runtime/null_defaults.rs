@@ -29,7 +29,7 @@ pub fn hint(
     Some((remedy_setting.to_owned(), remedy))
 }
 
-/// Returns the setting that a known converter lacks to keep null.
+/// Returns the setting that keeps null, if a known converter has been told to replace it.
 fn missing_setting(class: &str, settings: &Props) -> Option<String> {
     let (name, wanted) = match class.trim().rsplit('.').next()?.trim_end_matches("Converter") {
         "Json" | "Block" => ("replace.null.with.default", "false"),
@@ -37,8 +37,8 @@ fn missing_setting(class: &str, settings: &Props) -> Option<String> {
         _ => return None,
     };
 
-    let is_set = settings.get(name).is_some_and(|value| value.trim().eq_ignore_ascii_case(wanted));
-    (!is_set).then(|| format!("{name}={wanted}"))
+    let replaces = settings.get(name).is_some_and(|value| !value.trim().eq_ignore_ascii_case(wanted));
+    replaces.then(|| format!("{name}={wanted}"))
 }
 
 #[cfg(test)]
@@ -48,13 +48,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_converter_needs_its_own_setting() {
-        let settings = props([("replace.null.with.default", "False")]);
+    fn only_an_explicit_value_of_the_converters_own_setting_replaces_null() {
+        let json = props([("replace.null.with.default", "True")]);
+        let avro = props([("ignore.default.for.nullables", "false")]);
 
-        assert_eq!(missing_setting("org.apache.kafka.connect.json.JsonConverter", &settings), None);
-        assert_eq!(missing_setting("Json", &Props::new()).unwrap(), "replace.null.with.default=false");
-        assert_eq!(missing_setting("BlockConverter", &Props::new()).unwrap(), "replace.null.with.default=false");
-        assert_eq!(missing_setting("AvroConverter", &settings).unwrap(), "ignore.default.for.nullables=true");
-        assert_eq!(missing_setting("StringConverter", &Props::new()), None);
+        assert_eq!(missing_setting("org.apache.kafka.connect.json.JsonConverter", &avro), None);
+        assert_eq!(missing_setting("Json", &props([("replace.null.with.default", "False")])), None);
+        assert_eq!(missing_setting("BlockConverter", &json).unwrap(), "replace.null.with.default=false");
+        assert_eq!(missing_setting("AvroConverter", &avro).unwrap(), "ignore.default.for.nullables=true");
+        assert_eq!(missing_setting("StringConverter", &json), None);
     }
 }

@@ -4,6 +4,8 @@
 //! `bin/test it --no-capture vectors` reads the directory in CONNECT_NODE_VECTORS, or tests/vectors, runs each file
 //! with its runner, and prints the number of vectors per class and how many passed. A file without a runner fails the
 //! test unless it is listed in tests/vectors/not-yet.txt. To add a runner, add a match arm to `runner`.
+//!
+//! tests/vectors/safe-defaults.txt lists the vectors that differ on purpose, and must match with an explicit setting.
 
 pub mod converter;
 mod counts;
@@ -20,6 +22,9 @@ use connect_node::backend::partitioner::{murmur2, partition_for_key};
 use connect_node::config::connector_file::{ConnectorFile, InitialState};
 use connect_node::config::properties;
 use serde_json::Value as Json;
+
+/// The settings with which converters and transformations behave as in Java.
+pub const AS_IN_JAVA: [(&str, &str); 2] = [("strict", "false"), ("replace.null.with.default", "true")];
 
 /// Checks one vector. The error describes the mismatch.
 type Runner = fn(&Json) -> Result<(), String>;
@@ -92,9 +97,10 @@ fn all_vectors_match_recorded_results() {
     let default_directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/vectors");
     let known_failures = read_known_failures(&default_directory.join("not-yet.txt"));
     let directory = std::env::var_os("CONNECT_NODE_VECTORS").map_or_else(|| default_directory.clone(), PathBuf::from);
+    let mut differences = read_differences(&default_directory.join("safe-defaults.txt"));
     let mut report = Report::default();
     for file in vector_files(&directory) {
-        run_file(&directory, &file, &known_failures, &mut report);
+        run_file(&directory, &file, &known_failures, &mut differences, &mut report);
     }
     for (subject, count) in &report.ran {
         println!("{count:5} {subject}");
@@ -104,6 +110,9 @@ fn all_vectors_match_recorded_results() {
     assert!(count > 0, "no vectors in {}", directory.display());
     if directory == default_directory {
         report.failures.extend(counts::problems(&report.ran));
+        report
+            .failures
+            .extend(differences.keys().map(|id| format!("{id} is in safe-defaults.txt, but does not exist")));
     }
     assert!(report.failures.is_empty(), "{} failures:\n{}", report.failures.len(), report.failures.join("\n"));
 }
@@ -116,7 +125,13 @@ struct Report {
     failures: Vec<String>,
 }
 
-fn run_file(directory: &Path, file: &str, known_failures: &BTreeSet<String>, report: &mut Report) {
+fn run_file(
+    directory: &Path,
+    file: &str,
+    known_failures: &BTreeSet<String>,
+    differences: &mut BTreeMap<String, String>,
+    report: &mut Report,
+) {
     let Some(check) = runner(file) else {
         if !known_failures.contains(file) {
             report.failures.push(format!("{file}: there is no runner for this file"));
@@ -134,7 +149,13 @@ fn run_file(directory: &Path, file: &str, known_failures: &BTreeSet<String>, rep
         let id = vector["id"].as_str().unwrap_or("<no id>");
         *report.ran.entry(counts::subject(file, &vector).to_owned()).or_default() += 1;
         // A panic in one vector must not hide the results of the others.
-        let result = std::panic::catch_unwind(|| check(&vector)).unwrap_or_else(|_| Err("panicked".to_owned()));
+        let run = |vector: &Json| std::panic::catch_unwind(|| check(vector)).unwrap_or_else(|_| Err("panicked".into()));
+        let result = match (run(&vector), differences.remove(id)) {
+            (result, None) => result,
+            (Ok(()), Some(_)) => Err("it matches by default; delete it from safe-defaults.txt".to_owned()),
+            (Err(_), Some(setting)) if setting == "default_value=null" => run(&with_null_default(vector.clone())),
+            (Err(_), Some(setting)) => run(&with_setting(&vector, &setting)),
+        };
         match result {
             Ok(()) if known_failures.contains(id) => {
                 report.failures.push(format!("{id} passes; delete it from not-yet.txt"))
@@ -157,6 +178,51 @@ fn respell_floats(text: String) -> String {
         assert_eq!(java_17.parse::<f32>().unwrap(), current.parse::<f32>().unwrap());
         text.replace(&format!("\"{java_17}\""), &format!("\"{current}\""))
     })
+}
+
+/// Returns the ids of the listed vectors, each with the last line before it that has the form `name=value`.
+fn read_differences(path: &Path) -> BTreeMap<String, String> {
+    let text = fs::read_to_string(path).unwrap();
+    let mut differences = BTreeMap::new();
+    let mut setting = "";
+
+    for word in text.lines().filter(|line| !line.starts_with('#')).flat_map(str::split_whitespace) {
+        if word.contains('=') {
+            setting = word;
+        } else {
+            differences.insert(word.to_owned(), setting.to_owned());
+        }
+    }
+    differences
+}
+
+/// Removes Java's default from the recorded descriptions of `replace.null.with.default`, whose default is neither true
+/// nor false here.
+pub fn with_null_default(mut recorded: Json) -> Json {
+    fn visit(name: &str, json: &mut Json) {
+        if json["name"].as_str().unwrap_or(name).ends_with("replace.null.with.default") {
+            for pointer in ["/default_value", "/definition/default_value", "/value"] {
+                json.pointer_mut(pointer).map(Json::take);
+            }
+        }
+
+        match json {
+            Json::Array(items) => items.iter_mut().for_each(|item| visit("", item)),
+            Json::Object(fields) => fields.iter_mut().for_each(|(name, field)| visit(name, field)),
+            _ => {}
+        }
+    }
+
+    visit("", &mut recorded);
+    recorded
+}
+
+fn with_setting(vector: &Json, setting: &str) -> Json {
+    let (name, value) = setting.split_once('=').unwrap();
+    let mut vector = vector.clone();
+
+    vector["config"][name] = value.into();
+    vector
 }
 
 fn read_known_failures(path: &Path) -> BTreeSet<String> {

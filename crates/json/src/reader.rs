@@ -21,6 +21,7 @@ mod parser;
 pub use parser::Parser;
 
 const STRING_TOO_LONG: &str = "string is too long";
+const OVERFLOW: &str = "number does not fit in 64 bits";
 
 /// The estimated size of a field in bytes, used to preallocate the fields of a record.
 const ESTIMATED_FIELD_BYTES: usize = 16;
@@ -46,6 +47,11 @@ impl ReadError {
     /// Returns whether [`Parser::allow_long_strings`] avoids this error.
     pub fn is_long_string(&self) -> bool {
         self.problem == STRING_TOO_LONG
+    }
+
+    /// Returns whether [`Parser::reject_overflow`] caused this error.
+    pub fn is_overflow(&self) -> bool {
+        self.problem == OVERFLOW
     }
 }
 
@@ -244,6 +250,7 @@ struct Reader<'a> {
     /// The number of arrays and objects that enclose the value being parsed.
     base_depth: usize,
     allows_long_strings: bool,
+    rejects_overflow: bool,
 }
 
 impl<'a> Reader<'a> {
@@ -252,7 +259,15 @@ impl<'a> Reader<'a> {
         // Java only checks for a byte order mark if the input has at least four bytes.
         let has_mark = bytes.len() > BYTE_ORDER_MARK.len() && bytes.starts_with(BYTE_ORDER_MARK);
         let position = if has_mark { BYTE_ORDER_MARK.len() } else { 0 };
-        Reader { bytes, shared: bytes, names, position, base_depth: 0, allows_long_strings: false }
+        Reader {
+            bytes,
+            shared: bytes,
+            names,
+            position,
+            base_depth: 0,
+            allows_long_strings: false,
+            rejects_overflow: false,
+        }
     }
 
     fn parse_complete_value<T: ParseTarget>(&mut self) -> Result<T, ReadError> {
@@ -489,7 +504,7 @@ impl<'a> Reader<'a> {
             return self.fail("unexpected character after a number");
         }
         if self.position == integer_end {
-            return Ok(self.integer(negative, digits_start));
+            return self.integer(negative, digits_start);
         }
         // Strip leading zeros.
         let has_leading_zeros = digits_start > start + usize::from(negative);
@@ -497,6 +512,10 @@ impl<'a> Reader<'a> {
         let text = self.str(number_start, self.position)?;
         if has_exponent && !number::scale_fits(text) {
             return self.fail("exponent is out of range");
+        }
+        let may_overflow = has_exponent || characters > f64::MAX_10_EXP as usize;
+        if self.rejects_overflow && may_overflow && fraction_to_f64(text).is_infinite() {
+            return self.fail(OVERFLOW);
         }
         if has_leading_zeros && negative {
             let text = ByteString::from(format!("-{text}"));
@@ -506,7 +525,7 @@ impl<'a> Reader<'a> {
         Ok(T::fraction(text, || self.shared_str(number_start, self.position).unwrap_or_default()))
     }
 
-    fn integer<T: ParseTarget>(&self, negative: bool, digits_start: usize) -> T {
+    fn integer<T: ParseTarget>(&self, negative: bool, digits_start: usize) -> Result<T, ReadError> {
         let digits = &self.bytes[digits_start..self.position];
         let small = digits.iter().try_fold(0i64, |number, digit| {
             let digit = i64::from(digit - b'0');
@@ -514,12 +533,13 @@ impl<'a> Reader<'a> {
             if negative { number.checked_sub(digit) } else { number.checked_add(digit) }
         });
         match small {
-            Some(number) => number.into(),
+            Some(number) => Ok(number.into()),
+            None if self.rejects_overflow => self.fail(OVERFLOW),
             None => {
                 // The slice contains only digits, so parsing cannot fail.
                 let magnitude = BigUint::parse_bytes(digits, 10).unwrap_or_default();
                 let sign = if negative { Sign::Minus } else { Sign::Plus };
-                T::big_integer(BigInt::from_biguint(sign, magnitude))
+                Ok(T::big_integer(BigInt::from_biguint(sign, magnitude)))
             }
         }
     }

@@ -1,9 +1,8 @@
 //! Implements `org.apache.kafka.connect.json.JsonConverter`, which reads and writes JSON with or without schemas.
 //!
 //! With `schemas.enable`, each record is an envelope `{"schema":..,"payload":..}`. Without that setting, a record is
-//! only the payload, and type information is lost. The converter reproduces Java's leniencies: out-of-range numbers
-//! wrap around, a string in place of a number becomes 0, and trailing bytes are ignored. The `strict` setting, which
-//! Java does not have, turns such silent changes to a value into errors.
+//! only the payload, and type information is lost. A value that does not fit its type is an error. With `strict=false`,
+//! the converter changes it as Java does: out-of-range numbers wrap around, and a string in place of a number becomes 0.
 
 use connect_api::converter::RawHeader;
 use connect_api::{
@@ -15,6 +14,7 @@ use super::json_encoding::to_utf8;
 use super::json_repeats::StructWriteCache;
 use super::json_schema::SchemaReader;
 use super::json_writer::{self, SchemaWriter};
+use super::nulls::{NullPolicy, REPLACE_NULL};
 use super::{json_reader, json_strict, settings};
 use connect_change_events::block;
 use connect_json::writer::write_value_cached;
@@ -32,12 +32,12 @@ pub const SCHEMAS_ENABLE_CONFIG: &str = "schemas.enable";
 pub const SCHEMAS_CACHE_SIZE_CONFIG: &str = "schemas.cache.size";
 /// How decimals are serialized: `BASE64` (default) or `NUMERIC`, case-insensitive. Both formats can always be read.
 pub const DECIMAL_FORMAT_CONFIG: &str = "decimal.format";
-/// Whether null is replaced with the schema's default value. Defaults to `true`.
-pub const REPLACE_NULL_WITH_DEFAULT_CONFIG: &str = "replace.null.with.default";
+/// Whether null is replaced with the schema's default value. See [`NullPolicy`].
+pub const REPLACE_NULL_WITH_DEFAULT_CONFIG: &str = REPLACE_NULL;
 /// A Connect schema, in JSON, for all deserialized records, which then contain only the payload (KIP-1054). Requires
 /// `schemas.enable`.
 pub const SCHEMA_CONTENT_CONFIG: &str = "schema.content";
-/// Whether a value that does not fit its type is an error. Defaults to `false`. Java does not have this setting.
+/// Whether a value that does not fit its type is an error. Defaults to `true`. Java does not have this setting.
 pub const STRICT_CONFIG: &str = "strict";
 /// Whether schemas are written compressed, which Java cannot read. Defaults to `false`. Both forms can always be read.
 pub const SCHEMAS_COMPRESS_CONFIG: &str = "schemas.compress";
@@ -59,7 +59,7 @@ const SCRATCH_BYTES: usize = 4 << 10;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Options {
     pub(super) numeric_decimals: bool,
-    pub(super) replace_null_with_default: bool,
+    pub(super) nulls: NullPolicy,
     /// Whether to reject data that Java would change silently.
     pub(super) strict: bool,
     pub(super) compress_schemas: bool,
@@ -70,8 +70,8 @@ impl Default for Options {
     fn default() -> Self {
         Options {
             numeric_decimals: false,
-            replace_null_with_default: true,
-            strict: false,
+            nulls: NullPolicy::default(),
+            strict: true,
             compress_schemas: false,
             allow_long_strings: false,
         }
@@ -129,12 +129,6 @@ fn definition() -> ConfigDef {
         key(SCHEMA_CONTENT_CONFIG, Type::String, High, "The schema, in JSON, to use for all records that are read.");
     let decimals =
         key(DECIMAL_FORMAT_CONFIG, Type::String, Low, "Whether decimals are written as base64 strings or as numbers.");
-    let replace = key(
-        REPLACE_NULL_WITH_DEFAULT_CONFIG,
-        Type::Boolean,
-        Low,
-        "Whether null values are replaced with the default value of their schema.",
-    );
     settings::definition()
         .define(schemas(enable.default_value(true), 0, "Schemas in records"))
         .define(schemas(cache.default_value(DEFAULT_CACHE_SIZE), 1, "Schemas remembered"))
@@ -144,7 +138,7 @@ fn definition() -> ConfigDef {
             0,
             "Decimals",
         ))
-        .define(serialization(replace.default_value(true), 1, "Defaults for nulls"))
+        .define(serialization(NullPolicy::key(Low), 1, "Defaults for nulls"))
 }
 
 /// Adds the settings that Java does not have, which the converter does not list.
@@ -154,7 +148,7 @@ fn extended_definition() -> ConfigDef {
     };
 
     definition()
-        .define(flag(STRICT_CONFIG, "Whether a value that does not fit its type is an error."))
+        .define(flag(STRICT_CONFIG, "Whether a value that does not fit its type is an error.").default_value(true))
         .define(flag(SCHEMAS_COMPRESS_CONFIG, "Whether the schema in each record is compressed."))
         .define(flag(ALLOW_LONG_STRINGS_CONFIG, "Whether strings of any length can be read."))
 }
@@ -204,12 +198,12 @@ impl JsonConverter {
 
         let text = to_utf8(bytes)?;
 
-        if !self.schemas_enable && !self.options.strict {
-            let value = self.parser(&text).into_value().map_err(invalid_json_error)?;
+        if !self.schemas_enable {
+            let strict = self.options.strict;
+            let value = self.parser(&text).reject_overflow(strict).into_value().map_err(invalid_json_error)?;
             return Ok(SchemaAndValue { schema: None, value: value.unwrap_or_default() });
         }
-        if !self.schemas_enable || self.fixed_schema.is_some() {
-            let schema = self.fixed_schema.clone().filter(|_| self.schemas_enable);
+        if let schema @ Some(_) = self.fixed_schema.clone() {
             let payload = self.parser(&text).into_json().map_err(invalid_json_error)?;
             return convert(schema, payload.unwrap_or_default(), self.options);
         }
@@ -278,17 +272,16 @@ impl JsonConverter {
     }
 }
 
-/// Appends the payload that the converter writes for a value with a schema, without an intermediate buffer. The flags
-/// correspond to [`DECIMAL_FORMAT_CONFIG`] and [`REPLACE_NULL_WITH_DEFAULT_CONFIG`]. After an error, `out` may end with
-/// a part of the value.
+/// Appends the payload that the converter writes for a value with a schema, without an intermediate buffer.
+/// `numeric_decimals` corresponds to [`DECIMAL_FORMAT_CONFIG`]. After an error, `out` may end with a part of the value.
 pub fn append_payload(
     out: &mut Vec<u8>,
     schema: &Schema,
     value: &Value,
     numeric_decimals: bool,
-    replace_null_with_default: bool,
+    nulls: NullPolicy,
 ) -> Result<()> {
-    let options = Options { numeric_decimals, replace_null_with_default, strict: true, ..Options::default() };
+    let options = Options { numeric_decimals, nulls, ..Options::default() };
     Ok(json_writer::write_value(out, Some(schema), value, options, 0)?)
 }
 
@@ -313,6 +306,9 @@ fn convert(schema: Option<SchemaRef>, payload: Json, options: Options) -> Result
 }
 
 fn invalid_json_error(error: ReadError) -> ConnectError {
+    if error.is_overflow() {
+        return json_strict::overflow_error();
+    }
     if error.is_long_string() {
         let message = format!("a string in the record is too long; to read it, set {ALLOW_LONG_STRINGS_CONFIG}=true");
         return ConnectError::data(message).with_setting(ALLOW_LONG_STRINGS_CONFIG).caused_by(error);
@@ -357,7 +353,7 @@ impl Converter for JsonConverter {
         let cache_size = usize::try_from(config.int(SCHEMAS_CACHE_SIZE_CONFIG)).unwrap_or(0);
         self.options = Options {
             numeric_decimals: config.string(DECIMAL_FORMAT_CONFIG).eq_ignore_ascii_case(NUMERIC),
-            replace_null_with_default: config.bool(REPLACE_NULL_WITH_DEFAULT_CONFIG),
+            nulls: NullPolicy::from_config(&config, is_key),
             strict: config.bool(STRICT_CONFIG),
             compress_schemas: config.bool(SCHEMAS_COMPRESS_CONFIG),
             allow_long_strings: config.bool(ALLOW_LONG_STRINGS_CONFIG),

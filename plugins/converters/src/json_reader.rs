@@ -10,6 +10,7 @@ use connect_api::{ConnectError, Decimal, Result, Schema, SchemaRef, SchemaType, 
 use super::json::{DEPTH_IN_ENVELOPE, Options};
 use super::json_repeats::StructReadCache;
 use super::json_strict;
+use super::nulls::NullPolicy;
 use connect_json::{Json, Parser};
 
 const DAY_MS: i32 = 24 * 60 * 60 * 1000;
@@ -108,20 +109,23 @@ impl ReadContext {
     }
 }
 
-/// Java writes NaN and the infinities as strings, but reads those as zero, which would damage the copy of a database.
+/// Java writes NaN and the infinities as strings, but reads those as zero. That would damage the copy of a database, so
+/// change events keep them even without `strict`.
 fn not_finite(json: &Json, context: &ReadContext) -> Option<f32> {
-    let Json::String(text) = json else { return None };
+    json_strict::not_finite(json).filter(|_| context.options.strict || context.is_change_event)
+}
 
-    text.parse::<f32>().ok().filter(|number| context.is_change_event && !number.is_finite())
+fn read_null(schema: &Schema, nulls: NullPolicy) -> Result<Value> {
+    match nulls.replacement(schema) {
+        Some(default) => Ok(default.clone()),
+        None if schema.is_optional() => Ok(Value::Null),
+        None => Err(ConnectError::data(format!("found null where {} is required", describe(schema)))),
+    }
 }
 
 fn read(schema: &SchemaRef, json: Json, context: &ReadContext) -> Result<Value> {
     if matches!(json, Json::Null) {
-        return match schema.default_value() {
-            Some(default) if context.options.replace_null_with_default => Ok(default.clone()),
-            _ if schema.is_optional() => Ok(Value::Null),
-            _ => Err(ConnectError::data(format!("found null where {} is required", describe(schema)))),
-        };
+        return read_null(schema, context.options.nulls);
     }
     if context.options.strict {
         json_strict::check(schema, &json)?;
@@ -239,7 +243,7 @@ pub(super) fn dedup_keys(entries: Vec<(Value, Value)>) -> Vec<(Value, Value)> {
     unique
 }
 
-/// Reads a struct. Fields that are not in the schema are ignored, and missing fields are treated as null.
+/// Reads a struct. Fields that are not in the schema are ignored, and absent fields get their defaults.
 fn read_struct(schema: &SchemaRef, json: Json, context: &ReadContext) -> Result<Value> {
     let Json::Object(mut object) = json else { return Err(type_error("an object for a struct", &json)) };
     let missing = schema.fields().len().saturating_sub(object.len());
@@ -253,8 +257,11 @@ fn read_struct(schema: &SchemaRef, json: Json, context: &ReadContext) -> Result<
     for (index, field) in schema.fields().iter().enumerate() {
         let add_field_name =
             |error: ConnectError| ConnectError::new(error.kind(), format!("field {}: {error}", field.name));
-        let json = object.take_with_hint(index, &field.name).unwrap_or_default();
-        let value = read(&field.schema, json, context).map_err(add_field_name)?;
+        let value = match object.take_with_hint(index, &field.name) {
+            Some(json) => read(&field.schema, json, context),
+            None => read_null(&field.schema, context.options.nulls.outside_data()),
+        };
+        let value = value.map_err(add_field_name)?;
         check_nulls(&field.schema, &value).map_err(add_field_name)?;
         values.push(value);
     }
@@ -374,10 +381,11 @@ mod tests {
     }
 
     #[test]
-    fn change_events_keep_infinite_floats() {
+    fn change_events_keep_infinite_floats_without_strict() {
         for (name, expected) in [("shop.t.Value", f64::NEG_INFINITY), ("other", 0.0)] {
             let schema = SchemaBuilder::new(SchemaType::Float64).name(name).build();
-            let value = read_value(&schema, Json::String("-Infinity".into()), Options::default());
+            let value =
+                read_value(&schema, Json::String("-Infinity".into()), Options { strict: false, ..Options::default() });
 
             assert_eq!(value.unwrap(), Value::Float64(expected));
         }

@@ -6,6 +6,7 @@ use connect_api::{ConnectError, Decimal, Result, Schema, SchemaType};
 use connect_json::{Json, MAX_NUMBER_CHARACTERS};
 use num_bigint::BigInt;
 
+use super::json::STRICT_CONFIG;
 use super::json_reader::describe;
 
 /// Checks that a non-null value fits its schema, without recursing into its contents.
@@ -17,7 +18,28 @@ pub(super) fn check(schema: &Schema, json: &Json) -> Result<()> {
         _ => fits(schema.schema_type(), json),
     };
     // Omit the value from the message, because errors are logged and the value may be confidential.
-    if fits { Ok(()) } else { Err(ConnectError::data(format!("the JSON value is not a valid {}", describe(schema)))) }
+    if fits { Ok(()) } else { Err(misfit_error(&format!("the JSON value is not a valid {}", describe(schema)))) }
+}
+
+#[cold]
+fn misfit_error(cause: &str) -> ConnectError {
+    let remedy = format!("correct the record, or set {STRICT_CONFIG}=false to change it as Kafka Connect does");
+
+    ConnectError::data(format!("{cause}; {remedy}"))
+}
+
+pub(super) fn overflow_error() -> ConnectError {
+    misfit_error("a JSON number does not fit in 64 bits")
+}
+
+/// Reads the strings that the converter writes for NaN and the infinities.
+pub(super) fn not_finite(json: &Json) -> Option<f32> {
+    match json.as_str()? {
+        "NaN" => Some(f32::NAN),
+        "Infinity" => Some(f32::INFINITY),
+        "-Infinity" => Some(f32::NEG_INFINITY),
+        _ => None,
+    }
 }
 
 fn fits(schema_type: &SchemaType, json: &Json) -> bool {
@@ -27,6 +49,7 @@ fn fits(schema_type: &SchemaType, json: &Json) -> bool {
         SchemaType::Int16 => exact_i64(json).is_some_and(|number| i16::try_from(number).is_ok()),
         SchemaType::Int32 => exact_i64(json).is_some_and(|number| i32::try_from(number).is_ok()),
         SchemaType::Int64 => exact_i64(json).is_some(),
+        SchemaType::Float32 | SchemaType::Float64 if not_finite(json).is_some() => true,
         SchemaType::Float32 => json.is_number() && json.to_f32().is_finite(),
         SchemaType::Float64 => json.is_number() && json.to_f64().is_finite(),
         SchemaType::String | SchemaType::Bytes => matches!(json, Json::String(_)),
@@ -63,10 +86,8 @@ fn exact_i64(json: &Json) -> Option<i64> {
 /// Checks JSON without a schema, whose numbers become INT64 and FLOAT64.
 pub(super) fn check_numbers(json: &Json) -> Result<()> {
     match json {
-        Json::BigInteger(_) => return Err(ConnectError::data("a JSON integer does not fit in 64 bits")),
-        Json::Fraction(_) if !json.to_f64().is_finite() => {
-            return Err(ConnectError::data("a JSON number is too large for a 64-bit float"));
-        }
+        Json::BigInteger(_) => return Err(overflow_error()),
+        Json::Fraction(_) if !json.to_f64().is_finite() => return Err(overflow_error()),
         Json::Null | Json::Boolean(_) | Json::Integer(_) | Json::Fraction(_) | Json::String(_) => {}
         // Use plain loops to save stack, as `Json::into_value` does, because the JSON may be deeply nested.
         Json::Array(items) => {
@@ -106,7 +127,7 @@ mod tests {
                 &["9223372036854775808", "1e19"],
             ),
             (SchemaType::Int64, &["0.0", "-0"], &["1e99999", "0.1"]),
-            (SchemaType::Float32, &["1", "0.1", "3e38"], &["4e38", "\"NaN\""]),
+            (SchemaType::Float32, &["1", "0.1", "3e38", "\"NaN\""], &["4e38", "\"1e99\""]),
             (SchemaType::Float64, &["1", "0.1", "4e38"], &["1e309", "false"]),
             (SchemaType::String, &["\"\""], &["1", "{}"]),
             (SchemaType::Bytes, &["\"\""], &["1", "[]"]),

@@ -239,10 +239,8 @@ pub(super) fn write_value(
 ) -> std::result::Result<(), Error> {
     let Some(schema) = schema else { return Ok(write_value_at(out, value, depth)?) };
     if value.is_null() {
-        return match schema.default_value() {
-            Some(default) if options.replace_null_with_default && !default.is_null() => {
-                write_value(out, Some(schema), default, options, depth)
-            }
+        return match options.nulls.replacement(schema) {
+            Some(default) if !default.is_null() => write_value(out, Some(schema), default, options, depth),
             _ if schema.is_optional() => {
                 out.extend_from_slice(b"null");
                 Ok(())
@@ -311,10 +309,7 @@ fn write_map(
         return write_map(out, key_schema, value_schema, &merged_entries, options, depth);
     }
     write_object(out, depth, entries, |out, (key, value), depth| {
-        let key = match key {
-            Value::Null => key_schema.default_value().filter(|_| options.replace_null_with_default).unwrap_or(key),
-            key => key,
-        };
+        let key = options.nulls.apply(key_schema, key);
         // If the key schema is a STRING with the name of a logical type, no string key matches it.
         let is_logical =
             matches!(key_schema.name(), Some(logical::DECIMAL | logical::DATE | logical::TIME | logical::TIMESTAMP));
@@ -335,7 +330,7 @@ fn merge_null_key(key_schema: &Schema, entries: &[(Value, Value)], options: Opti
     if !entries.iter().any(|(key, _)| key.is_null()) {
         return None;
     }
-    let default = key_schema.default_value().filter(|default| options.replace_null_with_default && !default.is_null());
+    let default = options.nulls.replacement(key_schema).filter(|default| !default.is_null());
     let name = match default {
         Some(default) => default.clone(),
         None if key_schema.is_optional() => Value::text("null"),

@@ -14,6 +14,7 @@ mod json_repeats;
 mod json_schema;
 mod json_strict;
 mod json_writer;
+pub mod nulls;
 pub mod numbers;
 mod settings;
 pub mod simple_header;

@@ -1,8 +1,8 @@
 //! Implements `org.apache.kafka.connect.storage.SimpleHeaderConverter`, the worker's default header converter. Headers
 //! are stored as strings, and their type is inferred when they are read.
 //!
-//! As in Java, `007` becomes the number 7 and `14:34` becomes 14. With the `strict` setting, which Java does not have,
-//! a header is only converted if the result serializes back to the same string.
+//! A header is only converted if the result serializes back to the same string. With `strict=false`, `007` becomes the
+//! number 7 and `14:34` becomes 14, as in Java.
 
 use std::sync::LazyLock;
 
@@ -12,7 +12,7 @@ use connect_api::{
 };
 
 use super::string::decode_utf8;
-use super::values::{convert_to_string, is_plain_text, parse_string};
+use super::values::{convert_to_string, format_losslessly, is_plain_text, parse_losslessly, parse_string};
 
 /// The Java class name.
 pub const CLASS: &str = "org.apache.kafka.connect.storage.SimpleHeaderConverter";
@@ -20,14 +20,20 @@ pub const CLASS: &str = "org.apache.kafka.connect.storage.SimpleHeaderConverter"
 /// The plugin descriptor.
 pub const PLUGIN: Plugin = Plugin::header_converter(CLASS, || Box::<SimpleHeaderConverter>::default());
 
-/// Whether a header stays a string if type inference would change it. Defaults to `false`. Java does not have this
+/// Whether a header stays a string if type inference would change it. Defaults to `true`. Java does not have this
 /// setting.
 pub const STRICT_CONFIG: &str = "strict";
 
 /// Stores headers as strings and infers their type when reading.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct SimpleHeaderConverter {
     strict: bool,
+}
+
+impl Default for SimpleHeaderConverter {
+    fn default() -> Self {
+        SimpleHeaderConverter { strict: true }
+    }
 }
 
 impl HeaderConverter for SimpleHeaderConverter {
@@ -37,7 +43,7 @@ impl HeaderConverter for SimpleHeaderConverter {
 
     fn configure(&mut self, props: &Props) -> Result<()> {
         let documentation = "Whether to keep a header as a string if inferring its type would change its value.";
-        let strict = ConfigKey::new(STRICT_CONFIG, Type::Boolean, Importance::Low, documentation).default_value(false);
+        let strict = ConfigKey::new(STRICT_CONFIG, Type::Boolean, Importance::Low, documentation).default_value(true);
         self.strict = self.config().define(strict).parse(props)?.bool(STRICT_CONFIG);
         Ok(())
     }
@@ -45,6 +51,7 @@ impl HeaderConverter for SimpleHeaderConverter {
     fn from_connect_header(&mut self, _topic: &str, _key: &str, value: &SchemaAndValue) -> Result<Option<Bytes>> {
         match &value.value {
             Value::String(text) => Ok(Some(text.as_bytes().clone())),
+            other if self.strict => Ok(format_losslessly(other)?.map(Bytes::from)),
             other => Ok(convert_to_string(other)?.map(Bytes::from)),
         }
     }
@@ -53,40 +60,55 @@ impl HeaderConverter for SimpleHeaderConverter {
         let Some(bytes) = bytes else { return Ok(SchemaAndValue::NULL) };
         let text = decode_utf8(bytes.clone());
 
-        if !is_plain_text(&text) {
-            let inferred = parse_string(&text);
-            if !self.strict || round_trips(&inferred, &text) {
-                return Ok(inferred);
-            }
+        if is_plain_text(&text) {
+            return Ok(SchemaAndValue::new(LazyLock::force(&schema::STRING).clone(), text));
         }
-        Ok(SchemaAndValue::new(LazyLock::force(&schema::STRING).clone(), text))
+        Ok(if self.strict { parse_losslessly(&text) } else { parse_string(&text) })
     }
-}
-
-/// Returns whether `data` serializes back to exactly `text`.
-fn round_trips(data: &SchemaAndValue, text: &str) -> bool {
-    convert_to_string(&data.value).is_ok_and(|written| written.as_deref() == Some(text))
 }
 
 #[cfg(test)]
 mod tests {
+    use connect_api::{SchemaBuilder, SchemaType, Struct};
+
     use super::*;
+
+    fn configured(strict: Option<&str>) -> SimpleHeaderConverter {
+        let mut converter = SimpleHeaderConverter::default();
+        converter.configure(&strict.into_iter().map(|value| (STRICT_CONFIG.into(), value.into())).collect()).unwrap();
+        converter
+    }
 
     #[test]
     fn headers_that_start_with_a_letter_are_inferred_like_any_other() {
         for text in ["v1/5/0//", "null", "true ", "false,", "True", "nullable", "a[1]", "e5", "NaN", " true", "é"] {
             let read = SimpleHeaderConverter::default().to_connect_header("t", "h", Some(&Bytes::from(text)));
 
-            assert_eq!(read.unwrap(), parse_string(text), "{text}");
+            assert_eq!(read.unwrap(), parse_losslessly(text), "{text}");
         }
     }
 
     #[test]
-    fn strict_mode_keeps_lossy_headers_as_strings() {
-        let read = |strict: &str, text: &'static str| {
-            let mut converter = SimpleHeaderConverter::default();
-            converter.configure(&[(STRICT_CONFIG.to_owned(), strict.to_owned())].into()).unwrap();
-            converter.to_connect_header("t", "h", Some(&Bytes::from_static(text.as_bytes()))).unwrap().value
+    fn nulls_and_early_dates_are_written_as_they_are() {
+        let field = SchemaBuilder::new(SchemaType::Int8).optional().default_value(5i8).build();
+        let row = Struct::new(SchemaBuilder::new_struct().field("a", field).build());
+
+        for (value, by_default, as_in_java) in [
+            (row.into(), r#"{"a":null}"#, r#"{"a":5}"#),
+            (Value::Date(-165), "1969-07-20", "00:00:00.000Z"),
+            (Value::Timestamp(-1), "1969-12-31T23:59:59.999Z", "23:59:59.999Z"),
+        ] {
+            let data = SchemaAndValue::new(None, value);
+            let write = |strict| configured(strict).from_connect_header("t", "h", &data).unwrap().unwrap();
+
+            assert_eq!([write(None), write(Some("false"))], [by_default, as_in_java]);
+        }
+    }
+
+    #[test]
+    fn header_that_parsing_would_alter_stays_a_string() {
+        let read = |strict, text: &'static str| {
+            configured(strict).to_connect_header("t", "h", Some(&Bytes::from(text))).unwrap().value
         };
         for (text, inferred) in [
             ("007", Value::Int8(7)),
@@ -96,11 +118,11 @@ mod tests {
             ("null", Value::Null),
             ("[1, 2]", vec![Value::Int8(1), Value::Int8(2)].into()),
         ] {
-            assert_eq!(read("false", text), inferred, "{text}");
-            assert_eq!(read("true", text), Value::text(text));
+            assert_eq!(read(Some("false"), text), inferred, "{text}");
+            assert_eq!(read(None, text), Value::text(text));
         }
         for text in ["7", "-1.5", "true", "2017-01-03", "[1,2]", "a text", ""] {
-            assert_eq!(read("true", text), read("false", text), "{text}");
+            assert_eq!(read(None, text), read(Some("false"), text), "{text}");
         }
         assert!(
             SimpleHeaderConverter::default().configure(&[(STRICT_CONFIG.to_owned(), "x".to_owned())].into()).is_err()

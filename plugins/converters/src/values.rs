@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 use std::fmt::Write;
 use std::mem::discriminant;
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -14,6 +14,7 @@ use connect_api::{ConnectError, Decimal, Schema, SchemaAndValue, SchemaBuilder, 
 use num_bigint::BigInt;
 
 use super::json_reader::dedup_keys;
+use super::nulls::NullPolicy;
 use connect_json::number::parse_decimal;
 
 /// Arrays and maps nested deeper than this are treated as strings. Java has no limit and overflows its stack.
@@ -64,6 +65,14 @@ pub fn parse_string(text: &str) -> SchemaAndValue {
         })
     });
     parsed.map_or(SchemaAndValue::NULL, |(schema, value)| SchemaAndValue { schema: Some(schema), value })
+}
+
+/// Like [`parse_string`], but returns a string unless the inferred value is formatted as exactly `text` again.
+pub fn parse_losslessly(text: &str) -> SchemaAndValue {
+    let inferred = parse_string(text);
+    let round_trips = convert_to_string(&inferred.value).is_ok_and(|written| written.as_deref() == Some(text));
+
+    if round_trips { inferred } else { SchemaAndValue::new(schema::STRING.clone(), Value::text(text)) }
 }
 
 /// Returns whether the start of `text` already shows that [`parse_string`] would return it as a string.
@@ -413,15 +422,28 @@ impl DateParser<'_> {
 
 /// Formats a value as a string, or returns `None` for null.
 pub fn convert_to_string(value: &Value) -> connect_api::Result<Option<String>> {
+    format(value, NullPolicy::Replace)
+}
+
+/// Like [`convert_to_string`], but keeps the nulls in a struct, and the date of an instant before 1970.
+pub fn format_losslessly(value: &Value) -> connect_api::Result<Option<String>> {
+    match *value {
+        Value::Date(days @ ..=0) => Ok(Some(format_instant(i64::from(days) * DAY_MS))),
+        Value::Timestamp(millis @ ..0) => Ok(Some(format_instant(millis))),
+        _ => format(value, NullPolicy::KeepInData),
+    }
+}
+
+fn format(value: &Value, nulls: NullPolicy) -> connect_api::Result<Option<String>> {
     if value.is_null() {
         return Ok(None);
     }
     let mut out = String::new();
-    append(&mut out, value, 0)?;
+    append(&mut out, value, nulls, 0)?;
     Ok(Some(out))
 }
 
-fn append(out: &mut String, value: &Value, depth: usize) -> connect_api::Result<()> {
+fn append(out: &mut String, value: &Value, nulls: NullPolicy, depth: usize) -> connect_api::Result<()> {
     if depth > MAX_DEPTH {
         return Err(ConnectError::data(format!("the value is nested deeper than {MAX_DEPTH} levels")));
     }
@@ -431,18 +453,20 @@ fn append(out: &mut String, value: &Value, depth: usize) -> connect_api::Result<
         Value::String(text) => out.push_str(text),
         Value::Bytes(bytes) if is_nested => append_quoted(out, &STANDARD.encode(bytes)),
         Value::Bytes(bytes) => out.push_str(&STANDARD.encode(bytes)),
-        Value::Array(items) => append_all(out, ['[', ']'], items.iter(), |out, item| append(out, item, depth + 1))?,
+        Value::Array(items) => {
+            append_all(out, ['[', ']'], items.iter(), |out, item| append(out, item, nulls, depth + 1))?
+        }
         Value::Map(entries) => append_all(out, ['{', '}'], entries.iter(), |out, (key, value)| {
-            append(out, key, depth + 1)?;
+            append(out, key, nulls, depth + 1)?;
             out.push(':');
-            append(out, value, depth + 1)
+            append(out, value, nulls, depth + 1)
         })?,
         Value::Struct(data) => {
             let fields = data.schema().fields().iter().zip(data.values());
             append_all(out, ['{', '}'], fields, |out, (field, value)| {
                 append_quoted(out, &field.name);
                 out.push(':');
-                append(out, or_default(&field.schema, value), depth + 1)
+                append(out, nulls.apply(&field.schema, value), nulls, depth + 1)
             })?;
         }
         Value::Date(days) => append_temporal(out, i64::from(*days) * DAY_MS),
@@ -452,10 +476,6 @@ fn append(out: &mut String, value: &Value, depth: usize) -> connect_api::Result<
         plain => drop(write!(out, "{plain}")),
     }
     Ok(())
-}
-
-fn or_default<'a>(schema: &'a Arc<Schema>, value: &'a Value) -> &'a Value {
-    if value.is_null() { schema.default_value().unwrap_or(value) } else { value }
 }
 
 fn append_all<T>(
@@ -486,24 +506,26 @@ fn append_quoted(out: &mut String, text: &str) {
     out.push('"');
 }
 
-/// Formats milliseconds since the epoch. A value below one day, even a negative value, is formatted as a time. A whole
-/// number of days is formatted as a date, and anything else as a timestamp.
+/// Formats milliseconds since the epoch. A value below one day, even a negative value, is formatted as a time.
 fn append_temporal(out: &mut String, millis: i64) {
-    let (days, millis_of_day) = (millis.div_euclid(DAY_MS), millis.rem_euclid(DAY_MS));
-    let (year, month, day) = civil_date(days);
+    out.push_str(&if millis < DAY_MS { format_time(millis) } else { format_instant(millis) });
+}
+
+/// Formats a whole number of days as a date, and anything else as a timestamp.
+fn format_instant(millis: i64) -> String {
+    let (year, month, day) = civil_date(millis.div_euclid(DAY_MS));
     // Java has no year 0 or negative years: it prints year 0 as 1 (BC), year -1 as 2, and so on.
     let year = if year <= 0 { 1 - year } else { year };
     let date = format!("{year:04}-{month:02}-{day:02}");
-    let seconds = millis_of_day / 1000;
-    let time =
-        format!("{:02}:{:02}:{:02}.{:03}Z", seconds / 3600, seconds / 60 % 60, seconds % 60, millis_of_day % 1000);
-    if millis < DAY_MS {
-        out.push_str(&time);
-    } else if millis_of_day == 0 {
-        out.push_str(&date);
-    } else {
-        out.push_str(&format!("{date}T{time}"));
-    }
+
+    if millis % DAY_MS == 0 { date } else { format!("{date}T{}", format_time(millis)) }
+}
+
+fn format_time(millis: i64) -> String {
+    let millis = millis.rem_euclid(DAY_MS);
+    let seconds = millis / 1000;
+
+    format!("{:02}:{:02}:{:02}.{:03}Z", seconds / 3600, seconds / 60 % 60, seconds % 60, millis % 1000)
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use connect_api::{
     Bytes, ConfigDef, ConfigKey, ConnectError, ConnectionTest, Converter, Header, Importance, ParsedConfig, Props,
     Result, Schema, SchemaAndValue, SchemaRef, Type, Value,
 };
+use connect_converters::nulls::NullPolicy;
 
 use crate::LruCache;
 use crate::registry::settings::{self, WriteMode};
@@ -19,6 +20,19 @@ use crate::registry::{Lookup, Registry, SchemaId, SchemaKind, StoredSchema, wire
 
 /// The names of the cache size setting. Kafka's own converters use the second one.
 const CACHE_SIZE_SETTINGS: [&str; 2] = ["schemas.cache.config", "schemas.cache.size"];
+const IGNORE_DEFAULT: &str = "ignore.default.for.nullables";
+
+/// Defines the setting that selects the [`NullPolicy`].
+pub fn ignore_default_key() -> ConfigKey {
+    let description = "Whether to keep a null instead of replacing it with the field's default. If this is not set, \
+                       it is kept in the optional fields of values. Confluent's default is false.";
+
+    ConfigKey::new(IGNORE_DEFAULT, Type::Boolean, Importance::Medium, description).optional()
+}
+
+pub fn null_policy(config: &ParsedConfig, is_key: bool) -> NullPolicy {
+    NullPolicy::new(config.opt_bool(IGNORE_DEFAULT).map(|ignores| !ignores), is_key)
+}
 
 /// A serialization format whose schemas are stored in a registry.
 pub trait Format: Send + Sized {
@@ -36,7 +50,7 @@ pub trait Format: Send + Sized {
     fn define(definition: ConfigDef) -> ConfigDef;
 
     /// Creates the format. It may cache up to `cache_size` schemas.
-    fn new(config: &ParsedConfig, cache_size: usize) -> Self;
+    fn new(config: &ParsedConfig, is_key: bool, cache_size: usize) -> Self;
 
     /// Returns the format's own metrics.
     fn plugin_metrics(&self) -> Option<Arc<dyn connect_api::PluginMetrics>> {
@@ -164,7 +178,7 @@ impl<F: Format> Converter for RegistryConverter<F> {
         let size = CACHE_SIZE_SETTINGS.iter().find_map(|name| config.opt_int(name));
         let size = size.map_or(registry.settings().max_schemas, |size| usize::try_from(size).unwrap_or(0));
         let (writers, readers) = (LruCache::new(size), LruCache::new(size));
-        self.0 = Some(Configured { registry, format: F::new(&config, size), is_key, writers, readers });
+        self.0 = Some(Configured { registry, format: F::new(&config, is_key, size), is_key, writers, readers });
         Ok(())
     }
 

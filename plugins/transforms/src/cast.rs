@@ -1,9 +1,10 @@
 //! Casts the key or value, or individual fields of it, to other types (Java: `Cast`).
 //!
-//! Numbers are narrowed as in Java. An integer loses its high bits. A floating point number loses its fraction and
-//! saturates at the limits of INT32, or of INT64 for that target. For INT8 and INT16, it then loses its high bits. With
-//! the `strict` setting, which Java does not have, losing anything more than the fraction is an error. A string that
-//! does not fit the target type is always an error.
+//! A cast may drop a fraction, or round it to the precision of a float. Any other change of the value is an error.
+//!
+//! With `strict=false`, numbers are narrowed as in Java. An integer loses its high bits. A floating point number
+//! saturates at the limits of INT32, or of INT64 for that target. For INT8 and INT16, it then loses its high bits. Any
+//! string but `true` is the boolean false.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -14,12 +15,12 @@ use connect_api::{
     ConfigDef, ConfigKey, ConnectError, Decimal, Importance, Logical, ParsedValue, Plugin, Props, Record, Result,
     Schema, SchemaAndValue, SchemaBuilder, SchemaRef, SchemaType, Transformation, Type, Validator, Value,
 };
-use connect_converters::values::{ascii_digits, convert_to_string};
+use connect_converters::values::{ascii_digits, convert_to_string, format_losslessly};
 use num_bigint::{BigInt, Sign};
 
 use crate::support::{
-    REPLACE_NULL, RecordPart, SchemaCache, build_struct, copy_metadata, into_struct, into_values, map_entry, map_mut,
-    replace_null_key, require_struct_with_schema, split_at_colons, with_field_name,
+    NullPolicy, RecordPart, STRICT, SchemaCache, build_struct, copy_metadata, into_struct, into_values, map_entry,
+    map_mut, replace_null_key, require_struct_with_schema, split_at_colons, strict_key, with_field_name,
 };
 
 /// The plugin descriptors.
@@ -29,7 +30,6 @@ pub const PLUGINS: &[Plugin] = &[
 ];
 
 const SPEC: &str = "spec";
-const STRICT: &str = "strict";
 const PURPOSE: &str = "cast types";
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 
@@ -143,7 +143,7 @@ struct CastPlan {
 struct Cast {
     part: RecordPart,
     spec: CastSpec,
-    replace_null: bool,
+    nulls: NullPolicy,
     strict: bool,
     plans: SchemaCache<Arc<CastPlan>>,
 }
@@ -151,7 +151,7 @@ struct Cast {
 impl Cast {
     fn new(part: RecordPart) -> Self {
         let spec = CastSpec::Fields(Vec::new());
-        Cast { part, spec, replace_null: true, strict: false, plans: SchemaCache::new() }
+        Cast { part, spec, nulls: NullPolicy::default(), strict: true, plans: SchemaCache::new() }
     }
 
     fn transform(&mut self, data: SchemaAndValue) -> Result<SchemaAndValue> {
@@ -170,7 +170,7 @@ impl Cast {
 
     fn cast_fields(&self, plan: &CastPlan, schema: &SchemaRef, value: Value) -> Result<Value> {
         require_struct_with_schema(schema, &value, PURPOSE)?;
-        let mut values = into_values(into_struct(value, PURPOSE)?, self.replace_null);
+        let mut values = into_values(into_struct(value, PURPOSE)?, self.nulls);
         for ((field, value), target) in schema.fields().iter().zip(&mut values).zip(&plan.targets) {
             if let Some(target) = target {
                 let cast = cast(Some(&field.schema), value, *target, self.strict);
@@ -201,12 +201,10 @@ impl Transformation for Cast {
     }
 
     fn configure(&mut self, props: &Props) -> Result<()> {
-        let documentation = "Whether a number that does not fit the target type is an error.";
-        let strict = ConfigKey::new(STRICT, Type::Boolean, Importance::Low, documentation).default_value(false);
-        let config = definition().define(strict).parse(props)?;
+        let config = definition().define(strict_key()).parse(props)?;
         self.spec = CastSpec::parse(config.list(SPEC)).map_err(ConnectError::config)?;
-        self.replace_null = config.bool(REPLACE_NULL);
-        self.strict = config.bool(STRICT);
+        self.nulls = self.part.null_policy(&config);
+        self.strict = config.opt_bool(STRICT) != Some(false);
         Ok(())
     }
 
@@ -277,32 +275,57 @@ fn cast(schema: Option<&Schema>, value: &Value, target: TargetType, strict: bool
         ));
     }
     let value = if target == TargetType::String { value.clone() } else { to_physical(schema, value)? };
-    if let Value::String(text) = &value {
-        let fits = |cast: &Value| !strict || !is_infinite(cast) || text.contains("Infinity");
-        return cast_string(text, target)
-            .filter(fits)
-            .ok_or_else(|| cast_error("the string is not a valid value of that type"));
-    }
-    let number = || Number::from_value(&value).ok_or_else(|| cast_error("the value is not a number"));
-    let cast = match target {
-        TargetType::Int8 => Value::Int8(number()?.int as i8),
-        TargetType::Int16 => Value::Int16(number()?.int as i16),
-        TargetType::Int32 => Value::Int32(number()?.int),
-        TargetType::Int64 => Value::Int64(number()?.long),
-        TargetType::Float32 => Value::Float32(number()?.float),
-        TargetType::Float64 => Value::Float64(number()?.double),
-        TargetType::Boolean => Value::Boolean(number()?.long != 0),
-        TargetType::String => convert_to_string(&value)?.into(),
+    let lossy_error = || {
+        cast_error(&format!(
+            "its value would change; use another type, or set {STRICT}=false to cast as Kafka Connect does"
+        ))
     };
-    let is_lossy = strict
-        && match cast.as_i64() {
-            Some(whole) => number()?.double.trunc() != whole as f64,
-            None => is_infinite(&cast) && !is_infinite(&value),
+
+    if let Value::String(text) = &value {
+        let cast =
+            cast_string(text, target).ok_or_else(|| cast_error("the string is not a valid value of that type"))?;
+        let is_lossless = match cast {
+            Value::Boolean(flag) => flag || text.eq_ignore_ascii_case("false"),
+            _ => !is_infinite(&cast) || text.contains("Infinity"),
         };
-    if is_lossy {
-        return Err(cast_error("the number is out of range"));
+        return if is_lossless || !strict { Ok(cast) } else { Err(lossy_error()) };
     }
-    Ok(cast)
+
+    if target == TargetType::String {
+        return Ok(if strict { format_losslessly(&value) } else { convert_to_string(&value) }?.into());
+    }
+
+    let number = Number::from_value(&value).ok_or_else(|| cast_error("the value is not a number"))?;
+    let cast = match target {
+        TargetType::Int8 => Value::Int8(number.int as i8),
+        TargetType::Int16 => Value::Int16(number.int as i16),
+        TargetType::Int32 => Value::Int32(number.int),
+        TargetType::Float32 => Value::Float32(number.float),
+        TargetType::Float64 => Value::Float64(number.double),
+        TargetType::Boolean => Value::Boolean(number.long != 0),
+        _ => Value::Int64(number.long),
+    };
+    if !strict || is_lossless(&value, &number, &cast) { Ok(cast) } else { Err(lossy_error()) }
+}
+
+/// Returns whether the cast of a number has lost no more than a fraction, or the precision of one.
+fn is_lossless(value: &Value, number: &Number, cast: &Value) -> bool {
+    let is_same_float = |float: f64| match value.as_i64() {
+        Some(whole) => float as i128 == i128::from(whole),
+        None => !float.is_infinite() || is_infinite(value),
+    };
+    let fits_in_64_bits = match value {
+        Value::Float32(_) | Value::Float64(_) => (i64::MIN as f64..i64::MAX as f64).contains(&number.double),
+        // Between 2^63 and 10^19, the low bits have the wrong sign.
+        _ => number.double.abs() < 1e19 && number.long as f64 * number.double >= 0.0,
+    };
+
+    match *cast {
+        Value::Boolean(flag) => flag || number.double == 0.0,
+        Value::Float32(float) => is_same_float(float.into()),
+        Value::Float64(float) => is_same_float(float),
+        _ => fits_in_64_bits && cast.as_i64() == Some(number.long),
+    }
 }
 
 /// Returns whether this is an infinite float, which is what an overflowing cast produces.
@@ -415,6 +438,7 @@ mod tests {
     use connect_api::schema::{self, logical};
 
     use super::*;
+    use crate::support::REPLACE_NULL;
     use crate::support::testing::transform_value;
 
     #[test]
@@ -476,6 +500,39 @@ mod tests {
         }
         assert_eq!(cast(Value::Float64(-2.9), "true").unwrap(), Value::Int8(-2));
         assert!(cast(Value::Int8(1), "maybe").is_err());
+    }
+
+    #[test]
+    fn only_a_fraction_may_be_lost_by_default() {
+        let decimal = |digits: &str, scale| Value::from(Decimal::new(digits.parse::<BigInt>().unwrap(), scale));
+
+        for (value, target, expected) in [
+            (Value::Int64(300), "int8", None),
+            (Value::text("12"), "int8", Some(Value::Int8(12))),
+            (Value::Float64(-12.9), "int8", Some(Value::Int8(-12))),
+            (Value::Float64(f64::NAN), "int32", None),
+            (Value::Float64(2f64.powi(63)), "int64", None),
+            (Value::Int64(i64::MAX), "int64", Some(Value::Int64(i64::MAX))),
+            (decimal("99999999999999999999", 20), "int8", Some(Value::Int8(0))),
+            (decimal("-9223372036854775808", 0), "int64", Some(Value::Int64(i64::MIN))),
+            (decimal("9223372036854775808", 0), "int64", None),
+            (decimal("18446744073709551617", 0), "int64", None),
+            (Value::Float64(0.1), "float32", Some(Value::Float32(0.1))),
+            (Value::Int64(1 << 53), "float64", Some(Value::Float64(2f64.powi(53)))),
+            (Value::Int64((1 << 53) + 1), "float64", None),
+            (Value::Int64(i64::MAX), "float32", None),
+            (Value::Int8(2), "boolean", Some(true.into())),
+            (Value::Float32(0.5), "boolean", None),
+            (Value::text("FALSE"), "boolean", Some(false.into())),
+            (Value::text("yes"), "boolean", None),
+            (Value::Date(-165), "string", Some(Value::text("1969-07-20"))),
+        ] {
+            let data = SchemaAndValue::new(schema::BYTES.clone(), value.clone());
+            let cast = |settings: &[_]| transform_value(Cast::new(RecordPart::Value), settings, data.clone());
+
+            assert_eq!(cast(&[("spec", target)]).ok().map(|data| data.value), expected, "{value:?} to {target}");
+            assert!(cast(&[("spec", target), (STRICT, "false")]).is_ok(), "{value:?} to {target}");
+        }
     }
 
     #[test]

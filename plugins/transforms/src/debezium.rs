@@ -26,7 +26,7 @@ use connect_api::{
     Transformation, Type, Validator, Value,
 };
 
-use crate::support::{SchemaCache, or_default, require_struct_with_schema};
+use crate::support::{SchemaCache, require_struct_with_schema};
 use event_router::EventRouter;
 use extract_new_record_state::ExtractNewRecordState;
 use logical_topic_router::LogicalTopicRouter;
@@ -98,11 +98,10 @@ fn change_event(data: &SchemaAndValue) -> Result<Option<Arc<Struct>>> {
     }
 }
 
-/// Returns the schema and value of a field, using the default if the value is null.
+/// Returns the schema and value of a field, without applying its default.
 fn field<'a>(data: &'a Struct, name: &str) -> Result<(&'a SchemaRef, &'a Value)> {
     let (index, field) = data.schema().field(name).ok_or_else(|| missing_field_error(name))?;
-    let replace_null = true;
-    Ok((&field.schema, or_default(field, &data.values()[index], replace_null)))
+    Ok((&field.schema, &data.values()[index]))
 }
 
 /// Returns the value of a field that must have the given type, without applying its default (Java: `Struct.getString`

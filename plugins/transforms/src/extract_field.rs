@@ -7,7 +7,7 @@ use connect_api::{
     Type, Value,
 };
 
-use crate::support::{FieldPath, FieldSyntax, REPLACE_NULL, RecordPart, replace_null_key, require_map, require_struct};
+use crate::support::{FieldPath, FieldSyntax, NullPolicy, RecordPart, replace_null_key, require_map, require_struct};
 
 /// The plugin descriptors.
 pub const PLUGINS: &[Plugin] = &[
@@ -33,12 +33,12 @@ struct ExtractField {
     part: RecordPart,
     /// Set by `configure`.
     path: Option<FieldPath>,
-    replace_null: bool,
+    nulls: NullPolicy,
 }
 
 impl ExtractField {
     fn new(part: RecordPart) -> Self {
-        ExtractField { part, path: None, replace_null: true }
+        ExtractField { part, path: None, nulls: NullPolicy::default() }
     }
 }
 
@@ -50,7 +50,7 @@ impl Transformation for ExtractField {
     fn configure(&mut self, props: &Props) -> Result<()> {
         let config = definition().parse(props)?;
         self.path = Some(FieldPath::parse(config.string(FIELD), FieldSyntax::from_config(&config))?);
-        self.replace_null = config.bool(REPLACE_NULL);
+        self.nulls = self.part.null_policy(&config);
         Ok(())
     }
 
@@ -61,11 +61,11 @@ impl Transformation for ExtractField {
 
     fn apply_to(&mut self, record: &mut Record) -> Result<bool> {
         let Some(path) = &self.path else { return Err(ConnectError::fatal("ExtractField has not been configured")) };
-        self.part.update(record, |data| extract_field(path, &data, self.replace_null))
+        self.part.update(record, |data| extract_field(path, &data, self.nulls))
     }
 }
 
-fn extract_field(path: &FieldPath, data: &SchemaAndValue, replace_null: bool) -> Result<SchemaAndValue> {
+fn extract_field(path: &FieldPath, data: &SchemaAndValue, nulls: NullPolicy) -> Result<SchemaAndValue> {
     let SchemaAndValue { schema, value } = data;
     match schema {
         _ if value.is_null() => {}
@@ -78,7 +78,7 @@ fn extract_field(path: &FieldPath, data: &SchemaAndValue, replace_null: bool) ->
         })?),
         None => None,
     };
-    let found = if value.is_null() { None } else { path.find(value, replace_null)? };
+    let found = if value.is_null() { None } else { path.find(value, nulls)? };
     Ok(SchemaAndValue { schema, value: found.cloned().unwrap_or(Value::Null) })
 }
 

@@ -10,8 +10,8 @@ use connect_api::{
 };
 
 use crate::support::{
-    RecordPart, SchemaCache, build_struct, copy_metadata, copy_without_fields, dedup_keys, field_name, or_default,
-    require_map, require_struct_with_schema,
+    NullPolicy, RecordPart, SchemaCache, build_struct, copy_metadata, copy_without_fields, dedup_keys, field_name,
+    replace_null_key, require_map, require_struct_with_schema,
 };
 
 /// The plugin descriptors.
@@ -36,12 +36,13 @@ fn definition() -> ConfigDef {
 struct Flatten {
     part: RecordPart,
     delimiter: String,
+    nulls: NullPolicy,
     schemas: SchemaCache<SchemaRef>,
 }
 
 impl Flatten {
     fn new(part: RecordPart) -> Self {
-        Flatten { part, delimiter: ".".to_owned(), schemas: SchemaCache::new() }
+        Flatten { part, delimiter: ".".to_owned(), nulls: NullPolicy::default(), schemas: SchemaCache::new() }
     }
 
     fn flatten_data(&mut self, data: SchemaAndValue) -> Result<SchemaAndValue> {
@@ -56,7 +57,7 @@ impl Flatten {
         let flat = self.schemas.get_or_try_insert(&schema, || flat_schema(&schema, &self.delimiter))?;
         let data = require_struct_with_schema(&schema, &data.value, PURPOSE)?;
         let mut values = Vec::with_capacity(flat.fields().len());
-        flatten_values(&schema, Some(data.values()), &mut values);
+        flatten_values(&schema, Some(data.values()), self.nulls, &mut values);
         let value = build_struct(&flat, values)?.into();
         Ok(SchemaAndValue { schema: Some(flat), value })
     }
@@ -68,7 +69,9 @@ impl Transformation for Flatten {
     }
 
     fn configure(&mut self, props: &Props) -> Result<()> {
-        self.delimiter = definition().parse(props)?.string(DELIMITER).to_owned();
+        let config = definition().define(replace_null_key()).parse(props)?;
+        self.delimiter = config.string(DELIMITER).to_owned();
+        self.nulls = self.part.null_policy(&config);
         Ok(())
     }
 
@@ -122,15 +125,14 @@ fn add_fields(
 
 /// Appends the values of a struct in the order of [`add_fields`], or nulls if the struct is null. Structs cannot have
 /// defaults, so defaults only apply to the other fields.
-fn flatten_values(schema: &Schema, values: Option<&[Value]>, flat: &mut Vec<Value>) {
-    let replace_null = true;
+fn flatten_values(schema: &Schema, values: Option<&[Value]>, nulls: NullPolicy, flat: &mut Vec<Value>) {
     for (index, field) in schema.fields().iter().enumerate() {
-        let value = values.map(|values| or_default(field, &values[index], replace_null));
+        let value = values.map(|values| nulls.apply(&field.schema, &values[index]));
         match (field.schema.schema_type(), value) {
             (SchemaType::Struct(_), Some(Value::Struct(inner))) => {
-                flatten_values(&field.schema, Some(inner.values()), flat)
+                flatten_values(&field.schema, Some(inner.values()), nulls, flat)
             }
-            (SchemaType::Struct(_), _) => flatten_values(&field.schema, None, flat),
+            (SchemaType::Struct(_), _) => flatten_values(&field.schema, None, nulls, flat),
             (_, value) => flat.push(value.cloned().unwrap_or(Value::Null)),
         }
     }

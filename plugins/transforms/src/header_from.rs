@@ -10,7 +10,7 @@ use connect_api::{
 };
 
 use crate::support::{
-    REPLACE_NULL, RecordPart, SchemaCache, build_struct, copy_metadata, map_get, map_mut, or_default, replace_null_key,
+    NullPolicy, RecordPart, SchemaCache, build_struct, copy_metadata, map_get, map_mut, replace_null_key,
     require_struct,
 };
 
@@ -85,14 +85,14 @@ struct HeaderFrom {
     fields: Vec<ByteString>,
     headers: Vec<ByteString>,
     is_move: bool,
-    replace_null: bool,
+    nulls: NullPolicy,
     plans: SchemaCache<Arc<HeaderPlan>>,
 }
 
 impl HeaderFrom {
     fn new(part: RecordPart) -> Self {
         let (fields, headers) = (Vec::new(), Vec::new());
-        HeaderFrom { part, fields, headers, is_move: false, replace_null: true, plans: SchemaCache::new() }
+        HeaderFrom { part, fields, headers, is_move: false, nulls: NullPolicy::default(), plans: SchemaCache::new() }
     }
 
     fn purpose(&self) -> &'static str {
@@ -106,9 +106,8 @@ impl HeaderFrom {
         let plan = self
             .plans
             .get_or_try_insert(schema, || HeaderPlan::new(schema, &self.fields, self.is_move).map(Arc::new))?;
-        let value = |index: usize| {
-            or_default(&schema.fields()[index], &source_struct.values()[index], self.replace_null).clone()
-        };
+        let value =
+            |index: usize| self.nulls.apply(&schema.fields()[index].schema, &source_struct.values()[index]).clone();
         for (name, &index) in self.headers.iter().zip(&plan.header_indexes) {
             let (field, value) = (&schema.fields()[index], value(index));
             // Unlike a struct field, a header cannot fall back to a default value.
@@ -154,7 +153,7 @@ impl Transformation for HeaderFrom {
             return Err(ConnectError::config(message));
         }
         self.is_move = config.string(OPERATION) == MOVE;
-        self.replace_null = config.bool(REPLACE_NULL);
+        self.nulls = self.part.null_policy(&config);
         Ok(())
     }
 
@@ -207,7 +206,7 @@ mod tests {
         let record = Record::new("t", SchemaAndValue::new(schema, data));
         let mut transformation = configured([(FIELDS, "a"), (HEADERS, "x"), (OPERATION, COPY)]).unwrap();
         assert_eq!(transformation.apply(record.clone()).unwrap().unwrap().headers[0].value.value, Value::Int8(1));
-        transformation.replace_null = false;
+        transformation.nulls = NullPolicy::Keep;
         assert_eq!(transformation.apply(record).unwrap_err().kind(), ErrorKind::Data);
     }
 

@@ -11,7 +11,7 @@ use connect_api::{
 };
 
 use crate::support::{
-    ConstantString, REPLACE_NULL, RecordPart, SchemaCache, build_struct, copy_metadata, into_struct, into_values,
+    ConstantString, NullPolicy, RecordPart, SchemaCache, build_struct, copy_metadata, into_struct, into_values,
     map_mut, map_position, replace_null_key,
 };
 
@@ -111,21 +111,21 @@ struct InsertField {
     part: RecordPart,
     insertions: Vec<Insertion>,
     static_value: ConstantString,
-    replace_null: bool,
+    nulls: NullPolicy,
     schemas: SchemaCache<SchemaRef>,
 }
 
 impl InsertField {
     fn new(part: RecordPart) -> Self {
         let (insertions, static_value) = (Vec::new(), ConstantString::default());
-        InsertField { part, insertions, static_value, replace_null: true, schemas: SchemaCache::new() }
+        InsertField { part, insertions, static_value, nulls: NullPolicy::default(), schemas: SchemaCache::new() }
     }
 
     fn insert_in_struct(&mut self, value: Value, record: &Record) -> Result<SchemaAndValue> {
         let data = into_struct(value, PURPOSE)?;
         let schema =
             self.schemas.get_or_try_insert(data.schema(), || extended_schema(data.schema(), &self.insertions))?;
-        let mut values = into_values(data, self.replace_null);
+        let mut values = into_values(data, self.nulls);
         values.reserve_exact(self.insertions.len());
         for insertion in &self.insertions {
             values.push(insertion.source.value(record, &self.static_value)?);
@@ -188,7 +188,7 @@ impl Transformation for InsertField {
                 .with_setting(STATIC_VALUE));
         }
         self.static_value = ConstantString::new(static_value.unwrap_or_default());
-        self.replace_null = config.bool(REPLACE_NULL);
+        self.nulls = self.part.null_policy(&config);
         Ok(())
     }
 

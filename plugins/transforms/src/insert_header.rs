@@ -5,7 +5,9 @@ use connect_api::{
     ConfigDef, ConfigKey, Header, Importance, Plugin, Props, Record, Result, SchemaAndValue, Transformation, Type,
     Validator,
 };
-use connect_converters::values::parse_string;
+use connect_converters::values::{parse_losslessly, parse_string};
+
+use crate::support::{STRICT, strict_key};
 
 /// The plugin descriptor.
 pub const PLUGINS: &[Plugin] =
@@ -24,8 +26,8 @@ pub(crate) fn non_null() -> Validator {
 }
 
 fn definition() -> ConfigDef {
-    let literal =
-        "The value of the header. Its type is inferred: 1 is a number, true is a boolean and [1,2] is an array.";
+    let literal = "The value of the header. Its type is inferred: 1 is a number, true is a boolean and [1,2] is an array. \
+         Text that this would alter, such as 007, stays a string.";
     ConfigDef::new()
         .define(ConfigKey::new(HEADER, Type::String, Importance::High, "The name of the header.").validator(non_null()))
         .define(ConfigKey::new(VALUE_LITERAL, Type::String, Importance::High, literal).validator(non_null()))
@@ -43,9 +45,11 @@ impl Transformation for InsertHeader {
     }
 
     fn configure(&mut self, props: &Props) -> Result<()> {
-        let config = definition().parse(props)?;
+        let config = definition().define(strict_key()).parse(props)?;
+        let parse = if config.opt_bool(STRICT) == Some(false) { parse_string } else { parse_losslessly };
+
         self.name = config.string(HEADER).into();
-        self.value = parse_string(config.string(VALUE_LITERAL));
+        self.value = parse(config.string(VALUE_LITERAL));
         Ok(())
     }
 
@@ -76,6 +80,18 @@ mod tests {
         let added = |header: &Header| (header.key.to_string(), header.value.value.clone());
         let expected = ("h".to_owned(), Value::Int16(300));
         assert_eq!(twice.headers.iter().map(added).collect::<Vec<_>>(), [expected.clone(), expected]);
+    }
+
+    #[test]
+    fn literal_that_parsing_would_alter_stays_a_string() {
+        for (strict, expected) in [(None, Value::text("007")), (Some("false"), Value::Int8(7))] {
+            let mut settings = connect_api::testing::props([(HEADER, "h"), (VALUE_LITERAL, "007")]);
+            settings.extend(strict.map(|value| (STRICT.to_owned(), value.to_owned())));
+
+            let mut transformation = InsertHeader::default();
+            transformation.configure(&settings).unwrap();
+            assert_eq!(transformation.value.value, expected);
+        }
     }
 
     #[test]

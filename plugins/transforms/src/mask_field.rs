@@ -14,7 +14,7 @@ use connect_json::number::parse_decimal;
 
 use crate::insert_header::non_null;
 use crate::support::{
-    REPLACE_NULL, RecordPart, SchemaCache, build_struct, dedup_list_settings, into_struct, into_values, map_entry,
+    NullPolicy, RecordPart, SchemaCache, build_struct, dedup_list_settings, into_struct, into_values, map_entry,
     map_mut, replace_null_key, with_field_name,
 };
 
@@ -119,14 +119,20 @@ struct MaskField {
     part: RecordPart,
     fields: Vec<ByteString>,
     replacement: Option<Replacement>,
-    replace_null: bool,
+    nulls: NullPolicy,
     /// The indexes of the masked fields, cached per schema.
     field_indexes: SchemaCache<Arc<[usize]>>,
 }
 
 impl MaskField {
     fn new(part: RecordPart) -> Self {
-        MaskField { part, fields: Vec::new(), replacement: None, replace_null: true, field_indexes: SchemaCache::new() }
+        MaskField {
+            part,
+            fields: Vec::new(),
+            replacement: None,
+            nulls: NullPolicy::default(),
+            field_indexes: SchemaCache::new(),
+        }
     }
 
     fn mask(&mut self, data: &mut SchemaAndValue) -> Result<()> {
@@ -161,7 +167,7 @@ impl MaskField {
             }
             return Ok(data);
         }
-        let mut values = into_values(data, self.replace_null);
+        let mut values = into_values(data, self.nulls);
         for &index in field_indexes.iter() {
             values[index] = self.masked_value(&schema.fields()[index].name, &values[index])?;
         }
@@ -195,7 +201,7 @@ impl Transformation for MaskField {
         let config = definition().parse(&dedup_list_settings(props, &[FIELDS]))?;
         self.fields = config.list(FIELDS).iter().map(|name| name.as_str().into()).collect();
         self.replacement = config.opt_string(REPLACEMENT).map(Replacement::new);
-        self.replace_null = config.bool(REPLACE_NULL);
+        self.nulls = self.part.null_policy(&config);
         Ok(())
     }
 

@@ -14,7 +14,7 @@ use connect_api::{
 use connect_json::name_bit;
 
 use crate::support::{
-    ConstantString, MapShapeCache, REPLACE_NULL, RecordPart, SchemaCache, build_struct, copy_metadata, dedup_keys,
+    ConstantString, MapShapeCache, NullPolicy, RecordPart, SchemaCache, build_struct, copy_metadata, dedup_keys,
     dedup_list_settings, into_struct, into_values, map_mut, replace_null_key, split_at_colons,
 };
 
@@ -31,6 +31,8 @@ pub const PLUGINS: &[Plugin] = &[
 const EXCLUDE: &str = "exclude";
 const INCLUDE: &str = "include";
 const RENAMES: &str = "renames";
+/// The names that Kafka 3 also accepts, each with the setting that takes precedence over it.
+const ALIASES: [(&str, &str); 2] = [("blacklist", EXCLUDE), ("whitelist", INCLUDE)];
 const PURPOSE: &str = "field replacement";
 
 fn definition() -> ConfigDef {
@@ -169,7 +171,7 @@ impl MapPlan {
 struct ReplaceField {
     part: RecordPart,
     rules: FieldRules,
-    replace_null: bool,
+    nulls: NullPolicy,
     plans: SchemaCache<Arc<StructPlan>>,
     map_plan: MapShapeCache<MapPlan>,
 }
@@ -177,7 +179,7 @@ struct ReplaceField {
 impl ReplaceField {
     fn new(part: RecordPart) -> Self {
         let (plans, map_plan) = (SchemaCache::new(), MapShapeCache::default());
-        ReplaceField { part, rules: FieldRules::default(), replace_null: true, plans, map_plan }
+        ReplaceField { part, rules: FieldRules::default(), nulls: NullPolicy::default(), plans, map_plan }
     }
 
     fn replace(&mut self, data: &mut SchemaAndValue) -> Result<()> {
@@ -196,7 +198,7 @@ impl ReplaceField {
         let plan = self
             .plans
             .get_or_try_insert(data.schema(), || StructPlan::new(data.schema(), &self.rules).map(Arc::new))?;
-        let mut values = into_values(data, self.replace_null);
+        let mut values = into_values(data, self.nulls);
         // Compacting in place is safe, because the source indexes are ascending, so no swap displaces a value that is
         // still needed.
         for (new, &old) in plan.source_indexes.iter().enumerate() {
@@ -230,10 +232,17 @@ impl Transformation for ReplaceField {
     }
 
     fn configure(&mut self, props: &Props) -> Result<()> {
-        let config = definition().parse(&dedup_list_settings(props, &[EXCLUDE, INCLUDE]))?;
+        let mut props = props.clone();
+        for (alias, setting) in ALIASES {
+            if let Some(fields) = props.remove(alias) {
+                props.entry(setting.to_owned()).or_insert(fields);
+            }
+        }
+
+        let config = definition().parse(&dedup_list_settings(&props, &[EXCLUDE, INCLUDE]))?;
         let renames = parse_renames(config.list(RENAMES)).map_err(ConnectError::config)?;
         self.rules = FieldRules::new(config.list(EXCLUDE), config.list(INCLUDE), renames);
-        self.replace_null = config.bool(REPLACE_NULL);
+        self.nulls = self.part.null_policy(&config);
         Ok(())
     }
 
@@ -254,6 +263,23 @@ mod tests {
 
     use super::*;
     use crate::support::testing::transform_value;
+
+    #[test]
+    fn lists_have_their_kafka_3_names_too() {
+        let row = Value::from(["a", "b", "c"].map(|name| (Value::text(name), Value::Int8(1))).to_vec());
+
+        for (settings, expected) in [
+            (&[("blacklist", "a, b")][..], "{c=1}"),
+            (&[("whitelist", "a,a")], "{a=1}"),
+            (&[("whitelist", "a,b"), ("exclude", "b")], "{a=1}"),
+            (&[("blacklist", "a"), ("exclude", "b")], "{a=1, c=1}"),
+        ] {
+            let data = SchemaAndValue::new(None, row.clone());
+            let replaced = transform_value(ReplaceField::new(RecordPart::Value), settings, data).unwrap();
+
+            assert_eq!(replaced.value.to_string(), expected, "{settings:?}");
+        }
+    }
 
     #[test]
     fn renamed_field_keeps_its_value() {

@@ -8,7 +8,7 @@ use connect_api::{
 };
 
 use crate::support::{
-    REPLACE_NULL, RecordPart, SchemaCache, build_struct, into_struct, into_values, replace_null_key,
+    NullPolicy, RecordPart, SchemaCache, build_struct, into_struct, into_values, replace_null_key,
     require_struct_with_schema,
 };
 
@@ -37,13 +37,13 @@ struct SetSchemaMetadata {
     part: RecordPart,
     name: Option<String>,
     version: Option<i32>,
-    replace_null: bool,
+    nulls: NullPolicy,
     schemas: SchemaCache<SchemaRef>,
 }
 
 impl SetSchemaMetadata {
     fn new(part: RecordPart) -> Self {
-        SetSchemaMetadata { part, name: None, version: None, replace_null: true, schemas: SchemaCache::new() }
+        SetSchemaMetadata { part, name: None, version: None, nulls: NullPolicy::default(), schemas: SchemaCache::new() }
     }
 
     fn update_metadata(&mut self, data: SchemaAndValue) -> Result<SchemaAndValue> {
@@ -60,7 +60,7 @@ impl SetSchemaMetadata {
             return Ok(SchemaAndValue { schema: Some(new_schema), value: Value::Null });
         }
         require_struct_with_schema(schema, &data.value, PURPOSE)?;
-        let values = into_values(into_struct(data.value, PURPOSE)?, self.replace_null);
+        let values = into_values(into_struct(data.value, PURPOSE)?, self.nulls);
         let value = build_struct(&new_schema, values)?.into();
         Ok(SchemaAndValue { schema: Some(new_schema), value })
     }
@@ -75,7 +75,7 @@ impl Transformation for SetSchemaMetadata {
         let config = definition().parse(props)?;
         self.name = config.opt_string(NAME).map(str::to_owned);
         self.version = config.opt_int(VERSION);
-        self.replace_null = config.bool(REPLACE_NULL);
+        self.nulls = self.part.null_policy(&config);
         if self.name.is_none() && self.version.is_none() {
             return Err(ConnectError::config(format!("nothing to change; set {NAME}, {VERSION} or both")));
         }

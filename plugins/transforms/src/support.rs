@@ -15,17 +15,18 @@ use std::sync::Arc;
 use bytestring::ByteString;
 use connect_api::config_def::parse_type;
 use connect_api::{
-    ConfigKey, ConnectError, Field, Importance, ParsedValue, Props, Record, Result, Schema, SchemaAndValue,
+    ConfigKey, ConnectError, Importance, ParsedConfig, ParsedValue, Props, Record, Result, Schema, SchemaAndValue,
     SchemaBuilder, SchemaRef, SchemaType, Struct, Type, Value,
 };
 
+pub use connect_converters::nulls::{NullPolicy, REPLACE_NULL};
 pub use constant::ConstantString;
 pub use field_path::{FieldPath, FieldSyntax};
 pub use schema_cache::SchemaCache;
 pub use shape_cache::MapShapeCache;
 
-/// A setting of most transformations: whether null is replaced with the field's default value.
-pub const REPLACE_NULL: &str = "replace.null.with.default";
+/// The setting with which `false` selects Java's lossy conversions. Java does not have it, so it is not listed.
+pub const STRICT: &str = "strict";
 /// The largest map that is searched linearly for duplicate keys. For small maps, that is cheaper than hashing.
 const SMALL_MAP_ENTRIES: usize = 16;
 
@@ -60,6 +61,11 @@ impl RecordPart {
         Ok(true)
     }
 
+    /// Reads the [`REPLACE_NULL`] setting for this part.
+    pub fn null_policy(self, config: &ParsedConfig) -> NullPolicy {
+        NullPolicy::from_config(config, self == RecordPart::Key)
+    }
+
     /// Returns "key" or "value".
     pub fn name(self) -> &'static str {
         match self {
@@ -77,10 +83,15 @@ impl RecordPart {
     }
 }
 
-/// Defines the [`REPLACE_NULL`] setting, which is enabled by default.
+/// Defines the [`REPLACE_NULL`] setting.
 pub fn replace_null_key() -> ConfigKey {
-    let documentation = "Whether to replace a null field with its default value, if the schema defines one.";
-    ConfigKey::new(REPLACE_NULL, Type::Boolean, Importance::Medium, documentation).default_value(true)
+    NullPolicy::key(Importance::Medium)
+}
+
+/// Defines the [`STRICT`] setting.
+pub fn strict_key() -> ConfigKey {
+    ConfigKey::new(STRICT, Type::Boolean, Importance::Low, "Whether values are protected from silent changes.")
+        .optional()
 }
 
 /// Returns the settings with duplicates removed from the given lists. Only `configure` uses this. As in Java,
@@ -220,23 +231,14 @@ fn has_distinct_keys(entries: &[(Value, Value)]) -> bool {
     entries.iter().all(|(key, _)| seen.insert(key))
 }
 
-/// Returns `value`, or the field's default if `value` is null and `replace_null` is set.
-pub fn or_default<'a>(field: &'a Field, value: &'a Value, replace_null: bool) -> &'a Value {
-    match field.schema.default_value() {
-        Some(default) if replace_null && value.is_null() => default,
-        _ => value,
-    }
-}
-
-/// Returns the values of a struct, replacing nulls with field defaults if `replace_null` is set. The values are cloned
-/// only if the struct is shared.
-pub fn into_values(data: Arc<Struct>, replace_null: bool) -> Vec<Value> {
+/// Returns the values of a struct, with nulls replaced as the policy says. The values are cloned only if the struct is
+/// shared.
+pub fn into_values(data: Arc<Struct>, nulls: NullPolicy) -> Vec<Value> {
     let (schema, mut values) = Arc::unwrap_or_clone(data).into_parts();
-    if replace_null {
-        for (index, value) in values.iter_mut().enumerate().filter(|(_, value)| value.is_null()) {
-            if let Some(default) = schema.fields()[index].schema.default_value() {
-                *value = default.clone();
-            }
+
+    for (field, value) in schema.fields().iter().zip(&mut values).filter(|(_, value)| value.is_null()) {
+        if let Some(default) = nulls.replacement(&field.schema) {
+            *value = default.clone();
         }
     }
     values

@@ -1,8 +1,8 @@
 //! Converts timestamps between strings, Unix time and the Date, Time and Timestamp types (Java: `TimestampConverter`).
 //!
-//! Strings are parsed as leniently as in Java. For example, the pattern `HH:mm:ss.SSS` reads the fraction of
-//! `06:30:01.864123` as 864,123 milliseconds, so the result is about 14 minutes too late. With the `strict` setting,
-//! which Java does not have, such a string is an error.
+//! The digits after the seconds are a fraction, and an impossible date is an error. With `strict=false`, strings are
+//! parsed as leniently as in Java: the pattern `HH:mm:ss.SSS` then reads the fraction of `06:30:01.864123` as 864,123
+//! milliseconds. With `strict=true`, the whole string must match the pattern.
 
 pub(crate) mod date_format;
 
@@ -16,10 +16,10 @@ use connect_api::{
 };
 
 use crate::support::{
-    REPLACE_NULL, RecordPart, SchemaCache, build_struct, copy_metadata, into_struct, into_values, map_entry, map_mut,
-    replace_null_key, with_field_name,
+    NullPolicy, RecordPart, STRICT, SchemaCache, build_struct, copy_metadata, into_struct, into_values, map_entry,
+    map_mut, replace_null_key, strict_key, with_field_name,
 };
-use date_format::DateFormat;
+use date_format::{DateFormat, ReadError, Strictness};
 
 /// The plugin descriptors.
 pub const PLUGINS: &[Plugin] = &[
@@ -35,7 +35,6 @@ const FIELD: &str = "field";
 const TARGET_TYPE: &str = "target.type";
 const FORMAT: &str = "format";
 const UNIX_PRECISION: &str = "unix.precision";
-const STRICT: &str = "strict";
 const PURPOSE: &str = "converting timestamp formats";
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 
@@ -145,7 +144,7 @@ struct Conversion {
     target: TimestampRepr,
     precision: Precision,
     format: Option<DateFormat>,
-    strict: bool,
+    strictness: Strictness,
 }
 
 impl Conversion {
@@ -157,7 +156,10 @@ impl Conversion {
         let millis = self.millis(value, source)?;
         Ok(match self.target {
             TimestampRepr::Text => self.required_format()?.write(millis).into(),
-            TimestampRepr::Unix => self.precision.millis_to_units(millis).into(),
+            TimestampRepr::Unix => {
+                self.check_overflow(millis, self.precision.units_per_milli)?;
+                self.precision.millis_to_units(millis).into()
+            }
             TimestampRepr::Date => date(millis),
             TimestampRepr::Time => Value::Time(millis.rem_euclid(DAY_MS) as i32),
             TimestampRepr::Timestamp => Value::Timestamp(millis),
@@ -184,15 +186,22 @@ impl Conversion {
     fn millis(&self, value: &Value, source: TimestampRepr) -> Result<i64> {
         match (source, value) {
             (TimestampRepr::Text, Value::String(text)) => {
-                let format = self.required_format()?;
-                let millis = if self.strict { format.read_exactly(text) } else { format.read(text) };
-                millis.ok_or_else(|| {
-                    ConnectError::data(format!(
-                        "the timestamp string does not match the pattern in the `{FORMAT}` setting"
-                    ))
+                self.required_format()?.read(text, self.strictness).map_err(|error| {
+                    ConnectError::data(match error {
+                        ReadError::Mismatch => {
+                            format!("the timestamp string does not match the pattern in the `{FORMAT}` setting")
+                        }
+                        ReadError::Impossible => format!(
+                            "the timestamp string is an impossible date or time; check the `{FORMAT}` setting, or set \
+                             {STRICT}=false to let its fields roll over as Kafka Connect does"
+                        ),
+                    })
                 })
             }
-            (TimestampRepr::Unix, Value::Int64(time)) => Ok(self.precision.to_millis(*time)),
+            (TimestampRepr::Unix, Value::Int64(time)) => {
+                self.check_overflow(*time, self.precision.millis_per_unit)?;
+                Ok(self.precision.to_millis(*time))
+            }
             (TimestampRepr::Date | TimestampRepr::Time | TimestampRepr::Timestamp, Value::Date(days)) => {
                 Ok(i64::from(*days) * DAY_MS)
             }
@@ -207,6 +216,13 @@ impl Conversion {
                 Err(ConnectError::data(format!("found a value of type {found} where the schema requires {source:?}")))
             }
         }
+    }
+
+    fn check_overflow(&self, time: i64, factor: i64) -> Result<()> {
+        if self.strictness == Strictness::Lenient || time.checked_mul(factor).is_some() {
+            return Ok(());
+        }
+        Err(ConnectError::data(format!("the Unix time does not fit in 64 bits; check the `{UNIX_PRECISION}` setting")))
     }
 
     fn required_format(&self) -> Result<&DateFormat> {
@@ -245,7 +261,7 @@ struct TimestampConverter {
     field: ByteString,
     /// Set by `configure`.
     conversion: Option<Conversion>,
-    replace_null: bool,
+    nulls: NullPolicy,
     /// The output schema and the index of the timestamp field, for each input schema.
     schemas: SchemaCache<(SchemaRef, Option<usize>)>,
 }
@@ -253,7 +269,7 @@ struct TimestampConverter {
 impl TimestampConverter {
     fn new(part: RecordPart) -> Self {
         let schemas = SchemaCache::new();
-        TimestampConverter { part, field: ByteString::new(), conversion: None, replace_null: true, schemas }
+        TimestampConverter { part, field: ByteString::new(), conversion: None, nulls: NullPolicy::default(), schemas }
     }
 
     fn convert_data(&mut self, data: SchemaAndValue) -> Result<SchemaAndValue> {
@@ -278,7 +294,7 @@ impl TimestampConverter {
         }
         let data = into_struct(value, PURPOSE)?;
         let old_schema = data.schema().clone();
-        let mut values = into_values(data, self.replace_null);
+        let mut values = into_values(data, self.nulls);
         let mut fields = old_schema.fields().iter().zip(&mut values);
         if let Some((field, value)) = index.and_then(|index| fields.nth(index)) {
             let converted =
@@ -296,9 +312,12 @@ impl Transformation for TimestampConverter {
     }
 
     fn configure(&mut self, props: &Props) -> Result<()> {
-        let documentation = "Whether a string that does not exactly match the pattern is an error.";
-        let strict = ConfigKey::new(STRICT, Type::Boolean, Importance::Low, documentation).default_value(false);
-        let config = definition().define(strict).parse(props)?;
+        let config = definition().define(strict_key()).parse(props)?;
+        let strictness = match config.opt_bool(STRICT) {
+            Some(false) => Strictness::Lenient,
+            None => Strictness::Valid,
+            Some(true) => Strictness::Exact,
+        };
         let target = lookup_by_name(&TARGET_TYPES, config.string(TARGET_TYPE))?;
         let precision = lookup_by_name(&PRECISIONS, config.string(UNIX_PRECISION))?;
         let format = match config.string(FORMAT) {
@@ -310,9 +329,10 @@ impl Transformation for TimestampConverter {
                 ConnectError::config(format!("{FORMAT} {pattern:?} is not a valid date pattern: {reason}"))
             })?),
         };
+        let format = if strictness == Strictness::Lenient { format } else { format.map(DateFormat::with_fractions) };
         self.field = config.string(FIELD).into();
-        self.conversion = Some(Conversion { target, precision, format, strict: config.bool(STRICT) });
-        self.replace_null = config.bool(REPLACE_NULL);
+        self.conversion = Some(Conversion { target, precision, format, strictness });
+        self.nulls = self.part.null_policy(&config);
         Ok(())
     }
 

@@ -8,7 +8,7 @@ use connect_api::{
 };
 
 use crate::support::{
-    FieldPath, FieldSyntax, REPLACE_NULL, SchemaCache, build_struct, dedup_list_settings, replace_null_key,
+    FieldPath, FieldSyntax, NullPolicy, RecordPart, SchemaCache, build_struct, dedup_list_settings, replace_null_key,
     require_map, require_struct,
 };
 
@@ -37,8 +37,8 @@ struct KeyField {
 }
 
 impl KeyField {
-    fn value_from(&self, value: &Value, replace_null: bool) -> Result<Value> {
-        let found = self.path.find(value, replace_null)?;
+    fn value_from(&self, value: &Value, nulls: NullPolicy) -> Result<Value> {
+        let found = self.path.find(value, nulls)?;
         Ok(found.cloned().unwrap_or(Value::Null))
     }
 }
@@ -59,7 +59,7 @@ fn key_schema(value_schema: &SchemaRef, fields: &[KeyField]) -> Result<SchemaRef
 #[derive(Default)]
 struct ValueToKey {
     fields: Vec<KeyField>,
-    replace_null: bool,
+    nulls: NullPolicy,
     key_schemas: SchemaCache<SchemaRef>,
 }
 
@@ -69,7 +69,7 @@ impl ValueToKey {
 
         let mut entries = Vec::with_capacity(self.fields.len());
         for field in &self.fields {
-            entries.push((Value::String(field.name.clone()), field.value_from(value, self.replace_null)?));
+            entries.push((Value::String(field.name.clone()), field.value_from(value, self.nulls)?));
         }
 
         Ok(SchemaAndValue { schema: None, value: entries.into() })
@@ -81,7 +81,7 @@ impl ValueToKey {
 
         let mut values = Vec::with_capacity(self.fields.len());
         for field in &self.fields {
-            values.push(field.value_from(value, self.replace_null)?);
+            values.push(field.value_from(value, self.nulls)?);
         }
 
         let key = build_struct(&schema, values)?;
@@ -101,7 +101,7 @@ impl Transformation for ValueToKey {
         let parse_field =
             |name: &String| Ok(KeyField { name: name.as_str().into(), path: FieldPath::parse(name, syntax)? });
         self.fields = config.list(FIELDS).iter().map(parse_field).collect::<Result<_>>()?;
-        self.replace_null = config.bool(REPLACE_NULL);
+        self.nulls = RecordPart::Key.null_policy(&config);
         Ok(())
     }
 

@@ -430,10 +430,16 @@ async fn upsert_mode_follows_unwrapped_events() {
 }
 
 #[tokio::test]
-async fn null_that_became_a_default_is_marked() {
-    let mut replica = Replica::with(Product::Sqlite, [("auto.create", "true")]).await;
+async fn null_becomes_a_default_only_on_request_and_is_then_marked() {
     let consent = SchemaBuilder::new(SchemaType::Boolean).optional().default_value(true).build();
 
+    let mut replica = Replica::with(Product::Sqlite, [("auto.create", "true")]).await;
+    replica.put(&[unwrapped(1, &[("consent", consent.clone(), Value::Null)])]).await;
+    replica.assert_rows("id, consent IS NULL", &["1|1"]).await;
+    assert!(replica.tables().marks().is_empty());
+
+    let settings = [("auto.create", "true"), ("replace.null.with.default", "true")];
+    let mut replica = Replica::with(Product::Sqlite, settings).await;
     replica.put(&[unwrapped(1, &[("consent", consent.clone(), true.into())])]).await;
     assert!(replica.tables().marks().is_empty());
 

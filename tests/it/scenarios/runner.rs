@@ -14,6 +14,7 @@ use super::client::{Body, Reply, call};
 use super::compare::{abbreviate, normalise};
 use super::reduce::CompareMode;
 use super::variables::Variables;
+use crate::vectors::with_null_default;
 
 /// Default polling timeout of a step, in seconds.
 const POLL_TIMEOUT_SECONDS: f64 = 60.0;
@@ -139,7 +140,8 @@ impl Scenario {
     /// Reads a scenario file and checks that the runner supports all of its steps.
     pub fn read(path: &Path) -> Result<Scenario, String> {
         let text = std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
-        let scenario: Scenario = serde_json::from_str(&text).map_err(|error| format!("{}: {error}", path.display()))?;
+        let scenario = serde_json::from_str(&text).map(with_null_default).and_then(serde_json::from_value);
+        let scenario: Scenario = scenario.map_err(|error| format!("{}: {error}", path.display()))?;
         for step in &scenario.steps {
             let validation = match (&step.request, step.action) {
                 (Some(_), None) if step.expect.is_none() => Err("the request has no expected response".to_owned()),

@@ -25,6 +25,12 @@ impl<'a> Parser<'a> {
         self
     }
 
+    /// Sets whether a number is an error if it is too large for a 64-bit integer or float.
+    pub fn reject_overflow(mut self, is_rejected: bool) -> Self {
+        self.0.rejects_overflow = is_rejected;
+        self
+    }
+
     /// Parses the document like [`Json::read`].
     pub fn into_json(self) -> Result<Option<Json>, ReadError> {
         self.into_document()

@@ -57,7 +57,7 @@ fn equal_schemas_are_read_once_and_shared() {
 
 #[test]
 fn envelope_with_cached_prefix_is_fully_validated() {
-    let mut converter = converter(&[]);
+    let mut converter = converter(&[(STRICT_CONFIG, "false")]);
     let mut read = |text: &str| converter.read(Some(&text.to_owned().into())).map(|data| data.value);
     for _ in 0..2 {
         for (payload, value) in [("1}", 1i32), (" 2 } 3", 2), ("3,\"payload\":4}", 4), ("\"x\"}", 0)] {
@@ -91,9 +91,10 @@ fn dates_outside_int32_wrap_around() {
     const DAY_MS: i64 = 86_400_000;
     let schema = SchemaBuilder::new(SchemaType::Int32).name(schema::logical::DATE).build();
     let last = Value::Timestamp(i64::MAX - i64::MAX % DAY_MS);
-    let written = converter(&[(SCHEMAS_ENABLE_CONFIG, "false")]).write(Some(&schema), &last).unwrap();
+    let written =
+        converter(&[(SCHEMAS_ENABLE_CONFIG, "false"), (STRICT_CONFIG, "false")]).write(Some(&schema), &last).unwrap();
     assert_eq!(written.unwrap(), "-622191233");
-    assert!(converter(&[(STRICT_CONFIG, "true")]).write(Some(&schema), &last).is_err());
+    assert!(converter(&[]).write(Some(&schema), &last).is_err());
 }
 
 #[test]
@@ -110,7 +111,7 @@ fn strict_mode_rejects_lossy_conversions() {
         assert_eq!(read("true").unwrap_err().kind(), ErrorKind::Data, "{envelope}");
     }
     let error = converter(&[(STRICT_CONFIG, "true")]).read(Some(&Bytes::from(overflowing_field))).unwrap_err();
-    assert_eq!(error.message(), "field n: the JSON value is not a valid INT8");
+    assert!(error.message().starts_with("field n: the JSON value is not a valid INT8;"), "{error}");
     let mut schemaless_converter = converter(&[(STRICT_CONFIG, "true"), (SCHEMAS_ENABLE_CONFIG, "false")]);
     assert!(schemaless_converter.read(Some(&Bytes::from("[18446744073709551617]"))).is_err());
     assert_eq!(schemaless_converter.read(Some(&Bytes::from("[1.5]"))).unwrap().value.to_string(), "[1.5]");
@@ -121,9 +122,9 @@ fn null_key_collides_with_key_named_null() {
     let map = SchemaBuilder::map(schema::OPTIONAL_STRING.clone(), schema::INT8.clone()).build();
     let entries = [(Value::Null, 1i8), (Value::text("a"), 2), (Value::text("null"), 3)];
     let entries = Value::from(entries.map(|(key, value)| (key, Value::Int8(value))).to_vec());
-    let written = converter(&[(SCHEMAS_ENABLE_CONFIG, "false")]).write(Some(&map), &entries);
+    let written = converter(&[(SCHEMAS_ENABLE_CONFIG, "false"), (STRICT_CONFIG, "false")]).write(Some(&map), &entries);
     assert_eq!(written.unwrap().unwrap(), r#"{"null":3,"a":2}"#);
-    assert!(converter(&[(STRICT_CONFIG, "true")]).write(Some(&map), &entries).is_err());
+    assert!(converter(&[]).write(Some(&map), &entries).is_err());
 }
 
 #[test]
@@ -156,6 +157,51 @@ const ROW: &str = r#"{"n":1,"l":2,"s":"3","d":4,"o":{"f":5}}"#;
 
 fn envelope(schema: &str, payload: &str) -> Bytes {
     format!(r#"{{"schema":{schema},"payload":{payload}}}"#).into()
+}
+
+#[test]
+fn null_stays_null_in_optional_data_but_absent_fields_and_keys_get_defaults() {
+    const SCHEMA: &str = r#"{"type":"struct","fields":[
+        {"field":"a","type":"int8","optional":true,"default":5},{"field":"b","type":"int8","default":6},
+        {"field":"snapshot","type":"string","optional":true,"default":"false","name":"io.debezium.data.Enum",
+         "parameters":{"allowed":"true,last,false,incremental"}}]}"#;
+    const NULLS: &str = r#"{"a":null,"b":null,"snapshot":null}"#;
+    const KEPT: &str = r#"{"a":null,"b":6,"snapshot":"false"}"#;
+    const REPLACED: &str = r#"{"a":5,"b":6,"snapshot":"false"}"#;
+
+    for (setting, is_key, expected) in [(None, false, KEPT), (None, true, REPLACED), (Some("true"), false, REPLACED)] {
+        let settings = setting.into_iter().map(|value| (REPLACE_NULL_WITH_DEFAULT_CONFIG.into(), value.into()));
+        let mut converter = JsonConverter::default();
+        converter.configure(&settings.collect(), is_key).unwrap();
+
+        // The second read takes the one-pass reader.
+        for _ in 0..2 {
+            let read = converter.read(Some(&envelope(SCHEMA, NULLS))).unwrap();
+            assert_eq!(read.value.to_string().contains("a=5"), expected == REPLACED, "{read:?}");
+        }
+
+        let absent = converter.read(Some(&envelope(SCHEMA, "{}"))).unwrap();
+        assert_eq!(absent.value.to_string(), "Struct{a=5,b=6,snapshot=false}");
+
+        let schema = absent.schema.unwrap();
+        let written = converter.write(Some(&schema), &Struct::new(schema.clone()).into()).unwrap().unwrap();
+        assert!(written.ends_with(format!("{expected}}}").as_bytes()), "{written:?}");
+    }
+}
+
+#[test]
+fn values_must_fit_by_default() {
+    let read = |settings: &[_], json: Bytes| converter(settings).read(Some(&json)).map(|data| data.value.to_string());
+
+    assert!(read(&[], envelope(r#"{"type":"int8"}"#, "300")).unwrap_err().message().contains("strict=false"));
+    assert_eq!(read(&[], envelope(r#"{"type":"int8"}"#, "12.0")).unwrap(), "12");
+    assert_eq!(read(&[], envelope(r#"{"type":"double"}"#, r#""NaN""#)).unwrap(), "NaN");
+
+    let schemaless = (SCHEMAS_ENABLE_CONFIG, "false");
+    for number in ["[9223372036854775808]".to_owned(), "-1e999".to_owned(), "9".repeat(400) + ".5"] {
+        assert!(read(&[schemaless], number.clone().into()).unwrap_err().message().contains("64 bits"));
+        assert!(read(&[schemaless, (STRICT_CONFIG, "false")], number.into()).is_ok());
+    }
 }
 
 #[test]

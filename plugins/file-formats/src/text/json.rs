@@ -5,6 +5,7 @@ use std::error::Error;
 
 use connect_api::{ConnectError, Schema, SchemaAndValue, Value};
 use connect_converters::json::append_payload;
+use connect_converters::nulls::NullPolicy;
 use connect_json::NameCache;
 use connect_json::writer::{write_array, write_i64, write_name, write_object, write_value_at, write_value_cached};
 
@@ -38,7 +39,7 @@ pub struct JsonOptions {
     /// Whether decimals are numbers instead of base64 strings.
     pub numeric_decimals: bool,
     /// Whether null is replaced with the default of its schema.
-    pub replace_null_with_default: bool,
+    pub nulls: NullPolicy,
     /// Whether a row that is not a struct is written as Jackson writes Java's objects, whatever its schema: dates are
     /// milliseconds, decimals are numbers, and every map is an object.
     pub plain_values_like_jackson: bool,
@@ -52,7 +53,7 @@ impl Default for JsonOptions {
         JsonOptions {
             layout: JsonLayout::Lines,
             numeric_decimals: false,
-            replace_null_with_default: true,
+            nulls: NullPolicy::default(),
             plain_values_like_jackson: false,
             compression: Compression::None,
         }
@@ -116,7 +117,7 @@ impl JsonOptions {
     }
 
     fn append_with_schema(&self, out: &mut Vec<u8>, schema: &Schema, value: &Value) -> Result<(), Failure> {
-        Ok(append_payload(out, schema, value, self.numeric_decimals, self.replace_null_with_default)?)
+        Ok(append_payload(out, schema, value, self.numeric_decimals, self.nulls)?)
     }
 
     /// Appends a schemaless value that contains structs or logical values.

@@ -140,7 +140,7 @@ mod tests {
             key_names: vec!["id".to_owned()],
             included_fields: vec![],
             delete_enabled: true,
-            replace_null_with_default: true,
+            nulls: Default::default(),
             string_column: "text".to_owned(),
         };
         let schemas = RecordSchemas { key: Some(&schema::INT32), value: Some(&schema::STRING) };

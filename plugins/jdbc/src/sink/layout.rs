@@ -2,6 +2,7 @@
 
 use connect_api::{SchemaAndValue, SchemaRef, SchemaType, SinkRecord, Value, schema};
 use connect_change_events::{Entry, EventPart, FieldType, SourceColumn, encoding_loss};
+use connect_converters::nulls::NullPolicy;
 use connect_sql::dialect::postgres_names::renamed_columns;
 use connect_sql::{Dialect, NewColumn, Result, SqlError};
 
@@ -48,7 +49,7 @@ pub(super) struct RecordMapping {
     /// `delete.enabled`.
     pub delete_enabled: bool,
     /// `replace.null.with.default`.
-    pub replace_null_with_default: bool,
+    pub nulls: NullPolicy,
     /// `string.output.value.column.name`: the column for record values that are plain strings.
     pub string_column: String,
 }
@@ -211,7 +212,7 @@ pub(super) struct RowLayout {
     pub fields: Vec<ColumnField>,
     /// Indexes into `fields`, in the column order of a new table.
     creation_order: Vec<usize>,
-    replace_null_with_default: bool,
+    nulls: NullPolicy,
     /// The field of a change event that holds the row, or `None` if the value is the row.
     image: Option<EventPart>,
 }
@@ -240,12 +241,7 @@ impl RowLayout {
         }
         let mut creation_order: Vec<usize> = (0..fields.len()).collect();
         creation_order.sort_by_key(|position| column_sort_key(&fields[*position], schemas.value));
-        Ok(RowLayout {
-            fields,
-            creation_order,
-            replace_null_with_default: mapping.replace_null_with_default,
-            image: None,
-        })
+        Ok(RowLayout { fields, creation_order, nulls: mapping.nulls, image: None })
     }
 
     /// Builds the layout for the row that change events delete or write. A truncation's layout has no fields.
@@ -298,7 +294,7 @@ impl RowLayout {
                 .any(|record| self.parts_of_entry(record).value_fields.get(position).is_some_and(Value::is_null))
         };
 
-        let mut fields = self.fields.iter().filter(|_| self.replace_null_with_default);
+        let mut fields = self.fields.iter().filter(|_| self.nulls == NullPolicy::Replace);
         fields.find(|field| field.is_nullable_with_default() && field.position_in_row().is_some_and(has_null))
     }
 
@@ -374,10 +370,11 @@ impl RowLayout {
                 ValueSource::ValueField(position) => value_fields.get(position),
             };
             match field_value {
-                None | Some(Value::Null) if self.replace_null_with_default => {
-                    field.schema.default_value().unwrap_or(&Value::Null)
+                None | Some(Value::Null) => {
+                    let nulls = if field.is_key { self.nulls.outside_data() } else { self.nulls };
+                    nulls.replacement(&field.schema).unwrap_or(&Value::Null)
                 }
-                field_value => field_value.unwrap_or(&Value::Null),
+                Some(field_value) => field_value,
             }
         })
     }
@@ -486,7 +483,7 @@ mod tests {
             key_names,
             included_fields: vec![],
             delete_enabled: false,
-            replace_null_with_default: true,
+            nulls: NullPolicy::Replace,
             string_column,
         }
     }
@@ -567,13 +564,22 @@ mod tests {
     #[test]
     fn whitelist_and_default_settings_are_applied() {
         let included_fields = vec!["size".to_owned()];
-        let mapping = RecordMapping {
-            included_fields,
-            replace_null_with_default: false,
-            ..mapping(KeyMode::RecordValue, &["id"])
-        };
+        let mapping =
+            RecordMapping { included_fields, nulls: NullPolicy::Keep, ..mapping(KeyMode::RecordValue, &["id"]) };
         let found = columns(&mapping, &record(string_key(), order()));
         assert_eq!(found, Ok(("id* size".to_owned(), vec![Value::Int64(1), Value::Null])));
+    }
+
+    #[test]
+    fn null_stays_null_by_default_except_in_a_key_column() {
+        let row = |key: &[&str]| {
+            let mapping = RecordMapping { nulls: NullPolicy::default(), ..mapping(KeyMode::RecordValue, key) };
+            columns(&mapping, &record(string_key(), order())).unwrap()
+        };
+
+        let (names, values) = row(&["id"]);
+        assert!(values[names.split(' ').position(|name| name == "size").unwrap()].is_null());
+        assert!(!row(&["size"]).1[0].is_null());
     }
 
     #[test]

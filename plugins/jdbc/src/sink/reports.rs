@@ -23,8 +23,8 @@ use super::statement::StatementRows;
 use super::targets::SinkTarget;
 use super::type_drift::TypeDrift;
 
-pub(super) const NULL_REMEDY: &str = "Set replace.null.with.default=false on the sink. On both connectors, set \
-    value.converter, and value.converter.replace.null.with.default=false.";
+pub(super) const NULL_REMEDY: &str = "Remove replace.null.with.default=true from the sink, and from the value \
+    converters of both connectors.";
 
 const NO_KEY: &str = "the source table has no key, so changes that are delivered again after a restart leave duplicate \
     rows. Add a primary key to it, or set message.key.columns on the source";

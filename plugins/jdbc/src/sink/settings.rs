@@ -6,6 +6,7 @@ use connect_api::{
     ConfigDef, ConfigKey, ConfigValue, ConnectError, Importance, ParsedConfig, ParsedValue, Props, Type, Validator,
 };
 use connect_change_events::Placeholder;
+use connect_converters::nulls::{NullPolicy, REPLACE_NULL};
 use connect_copy::sink_settings;
 use connect_sql::health::HEALTH_CHECKS_ENABLED;
 use connect_sql::target_settings::{self, INSERT_MODE, TABLE_NAME_FORMAT, TABLE_NAME_NORMALIZE, URL, replicates};
@@ -22,7 +23,6 @@ pub(super) const POSITIONS_ENABLE: &str = connect_positions::ENABLE_SETTING;
 const PK_MODE: &str = "pk.mode";
 const PK_FIELDS: &str = "pk.fields";
 const FIELDS_WHITELIST: &str = "fields.whitelist";
-const REPLACE_NULL_WITH_DEFAULT: &str = "replace.null.with.default";
 const STRING_COLUMN: &str = "string.output.value.column.name";
 const TIMESTAMP_FIELDS: &str = "timestamp.fields.list";
 pub(super) const AUTO_CREATE: &str = "auto.create";
@@ -42,7 +42,7 @@ const REPLICATE_DEFAULTS: [(&str, &str); 6] = [
     (DELETE_ENABLED, "true"),
     (AUTO_CREATE, "true"),
     (AUTO_EVOLVE, "true"),
-    (REPLACE_NULL_WITH_DEFAULT, "false"),
+    (REPLACE_NULL, "false"),
 ];
 
 /// The parsed settings of a sink task.
@@ -120,7 +120,7 @@ impl SinkSettings {
             key_names: config.list(PK_FIELDS).to_vec(),
             included_fields: config.list(FIELDS_WHITELIST).to_vec(),
             delete_enabled: config.bool(DELETE_ENABLED),
-            replace_null_with_default: config.bool(REPLACE_NULL_WITH_DEFAULT),
+            nulls: NullPolicy::from_config(&config, false),
             string_column: config.string(STRING_COLUMN).to_owned(),
         };
 
@@ -199,16 +199,14 @@ fn parse_config(props: &Props) -> connect_api::Result<ParsedConfig> {
     definition().parse(&props)
 }
 
-/// The worker's converter is unknown here, and is assumed to be the JSON converter with its defaults.
+/// The worker's converter is unknown here, and is assumed to have its defaults.
 fn null_replacing_setting(config: &ParsedConfig, props: &Props) -> Option<&'static str> {
-    if config.bool(REPLACE_NULL_WITH_DEFAULT) {
-        return Some(REPLACE_NULL_WITH_DEFAULT);
+    if config.opt_bool(REPLACE_NULL) == Some(true) {
+        return Some(REPLACE_NULL);
     }
 
-    let writes_json = |class: &str| class.ends_with("JsonConverter") || class.ends_with("BlockConverter");
-    let is_json = props.get("value.converter").is_none_or(|class| writes_json(class.trim()));
-    let keeps_null = props.get(CONVERTER_REPLACES_NULL).is_some_and(|value| value.trim().eq_ignore_ascii_case("false"));
-    (is_json && !keeps_null).then_some(CONVERTER_REPLACES_NULL)
+    let replaces = props.get(CONVERTER_REPLACES_NULL).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
+    (replaces && props.contains_key("value.converter")).then_some(CONVERTER_REPLACES_NULL)
 }
 
 fn action(config: &ParsedConfig) -> WriteAction {
@@ -363,12 +361,7 @@ fn mapping_keys() -> Vec<ConfigKey> {
             "The fields of the record value to write in addition to the key columns. If empty, all fields are \
              written.",
         ),
-        bool_key(
-            REPLACE_NULL_WITH_DEFAULT,
-            true,
-            Medium,
-            "Whether to replace a null value with the default value of its field.",
-        ),
+        NullPolicy::key(Medium),
         string_key(
             STRING_COLUMN,
             Medium,
@@ -482,7 +475,7 @@ mod tests {
         assert_eq!((settings.action, settings.mapping.key_mode), (WriteAction::Insert, KeyMode::None));
         assert_eq!((settings.batch_rows, settings.max_retries), (3000, 10));
         assert_eq!(settings.retry_backoff, Duration::from_secs(3));
-        assert!(settings.database.quote_identifiers && settings.mapping.replace_null_with_default);
+        assert!(settings.database.quote_identifiers && settings.mapping.nulls == NullPolicy::KeepInData);
         assert!(!settings.ddl_policy.auto_create && !settings.ddl_policy.auto_evolve);
     }
 

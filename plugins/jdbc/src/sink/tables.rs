@@ -192,7 +192,7 @@ mod tests {
             key_names,
             included_fields: vec![],
             delete_enabled: true,
-            replace_null_with_default: true,
+            nulls: Default::default(),
             string_column: String::new(),
         };
         let value = fields.iter().fold(SchemaBuilder::new_struct(), |value, (name, schema)| {

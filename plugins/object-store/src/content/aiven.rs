@@ -4,6 +4,7 @@ mod compressed;
 mod rows;
 
 use connect_api::{ConfigKey, Importance, ParsedConfig, Props, Result, Type, Validator};
+use connect_converters::nulls::NullPolicy;
 use connect_file_formats::avro::Mapping;
 use connect_file_formats::parquet::Layout;
 use connect_file_formats::text::{self, BytesOptions, JsonLayout, JsonOptions};
@@ -117,7 +118,7 @@ pub(super) fn keys() -> Vec<ConfigKey> {
         compression(FORMER_COMPRESSION, "The former name of file.compression.type."),
         text(AVRO_CODEC, "The compression of Avro blocks: null, deflate, snappy or zstandard.").default_value("null"),
     ];
-    keys.extend(Output::keys().into_iter().chain([level_key(), scrub_key()]));
+    keys.extend(Output::keys().into_iter().chain([level_key(), scrub_key(), NullPolicy::key(Importance::Low)]));
     keys
 }
 
@@ -127,12 +128,13 @@ pub(super) fn encoder(config: &ParsedConfig, props: &Props) -> Result<Encoder> {
     let level = compression_level(config, codec.unwrap_or("gzip"))?;
     let compression = compression_named(codec.unwrap_or("gzip")).with_level(level);
     let mut extension = compression.extension().to_owned();
+    let nulls = NullPolicy::from_config(config, false);
     let json = |layout| {
         text::json_writers(JsonOptions {
             layout,
             compression,
             numeric_decimals: false,
-            replace_null_with_default: true,
+            nulls,
             plain_values_like_jackson: false,
         })
     };
@@ -141,7 +143,7 @@ pub(super) fn encoder(config: &ParsedConfig, props: &Props) -> Result<Encoder> {
         "jsonl" => (json(JsonLayout::LinesWithoutLastNewline), rows::json(output)),
         "avro" => {
             extension.insert_str(0, ".avro");
-            let mapping = Mapping { scrub_invalid_names: config.bool(SCRUB_NAMES), ..Mapping::default() };
+            let mapping = Mapping { nulls, scrub_invalid_names: config.bool(SCRUB_NAMES), ..Mapping::default() };
             let writers = avro_writers(config.string(AVRO_CODEC), mapping)?;
             (compressed::wrap(writers, compression), Some(rows::typed(output, "io.aiven.avro.output.schema")))
         }

@@ -4,6 +4,7 @@ use connect_api::{
     ConfigKey, ConnectError, Importance, ParsedConfig, Props, Result, SchemaAndValue, SchemaBuilder, SchemaRef, Struct,
     Type, Validator, Value, schema,
 };
+use connect_converters::nulls::NullPolicy;
 use connect_converters::values::convert_to_string;
 use connect_file_formats::WriterFactory;
 use connect_file_formats::avro::Mapping;
@@ -115,6 +116,7 @@ pub fn keys(family: ContentFamily) -> Vec<ConfigKey> {
         flag(STORE_HEADERS, "Whether to store the headers in files of their own.").default_value(false),
         class(HEADERS_CLASS, Low, "The class that names the format of the headers. The default is Avro.").optional(),
         scrub_key(),
+        NullPolicy::key(Low),
     ];
     keys.extend(compression_setting(family).map(|name| {
         text(name, "The compression of files in JsonFormat and ByteArrayFormat.")
@@ -196,6 +198,7 @@ fn writers(
     };
     let compression = compression_named(codec).with_level(level);
     let suffix = compression.extension();
+    let nulls = NullPolicy::from_config(config, false);
     let bytes = |separator| {
         text::bytes_writers(BytesOptions {
             separator,
@@ -207,8 +210,13 @@ fn writers(
     Ok(match format {
         Format::Json => {
             let numeric_decimals = config.string(DECIMAL_FORMAT).eq_ignore_ascii_case("NUMERIC");
-            let options =
-                JsonOptions { numeric_decimals, plain_values_like_jackson: true, compression, ..Default::default() };
+            let options = JsonOptions {
+                numeric_decimals,
+                nulls,
+                plain_values_like_jackson: true,
+                compression,
+                ..Default::default()
+            };
             (format!(".json{suffix}"), text::json_writers(options))
         }
         Format::ByteArray => {
@@ -221,6 +229,7 @@ fn writers(
                 enhanced_schema_support: config.bool(ENHANCED_AVRO),
                 allow_optional_map_keys: config.bool(OPTIONAL_MAP_KEYS),
                 scrub_invalid_names: config.bool(SCRUB_NAMES),
+                nulls,
                 ..Mapping::default()
             };
             (".avro".to_owned(), avro_writers(config.string(AVRO_CODEC), mapping)?)

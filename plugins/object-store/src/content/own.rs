@@ -1,6 +1,7 @@
 //! Defines the format settings of `ObjectStoreSinkConnector`.
 
 use connect_api::{ConfigKey, Importance, ParsedConfig, Props, Result, Type, Validator};
+use connect_converters::nulls::NullPolicy;
 use connect_file_formats::avro::{self, AvroCodec, AvroOptions, Mapping};
 use connect_file_formats::parquet::Layout;
 use connect_file_formats::text::{self, BytesOptions, CsvOptions, JsonOptions};
@@ -76,9 +77,8 @@ pub fn encoder(config: &ParsedConfig, props: &Props) -> Result<Encoder> {
     let suffix = compression.extension();
     let (extension, writers) = match format {
         "jsonl" => {
-            let (numeric_decimals, replace_null_with_default) = (true, false);
             let options =
-                JsonOptions { compression, numeric_decimals, replace_null_with_default, ..Default::default() };
+                JsonOptions { compression, numeric_decimals: true, nulls: NullPolicy::Keep, ..Default::default() };
             (format!(".jsonl{suffix}"), text::json_writers(options))
         }
         "csv" => {
@@ -93,8 +93,11 @@ pub fn encoder(config: &ParsedConfig, props: &Props) -> Result<Encoder> {
             (format!(".bin{suffix}"), text::bytes_writers(options))
         }
         "avro" => {
-            let mapping =
-                Mapping { ignore_default: true, scrub_invalid_names: config.bool(SCRUB_NAMES), ..Mapping::default() };
+            let mapping = Mapping {
+                nulls: NullPolicy::Keep,
+                scrub_invalid_names: config.bool(SCRUB_NAMES),
+                ..Mapping::default()
+            };
             let options = AvroOptions {
                 codec: avro_codec(codec)?,
                 level,

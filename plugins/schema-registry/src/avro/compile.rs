@@ -393,8 +393,13 @@ impl EncoderCompiler<'_> {
             let encoder = self
                 .compile_nested(Some(&source.schema), &field.schema)
                 .map_err(|error| ConnectError::data(format!("field '{}': {error}", field.name)))?;
-            let keeps_null = self.options.ignore_default && source.schema.is_optional();
-            let default = source.schema.default_value().filter(|_| !keeps_null);
+            let is_nullable =
+                matches!(&field.schema.kind, Kind::Union(types) if types.iter().any(|avro| avro.is_null()));
+            let default = match (source.schema.is_optional(), is_nullable) {
+                (true, true) => self.options.nulls.replacement(&source.schema),
+                (true, false) => self.options.nulls.outside_data().replacement(&source.schema),
+                (false, _) => source.schema.default_value(),
+            };
             field_encoders.push(FieldEncoder::Field {
                 name: source.name.clone(),
                 index,

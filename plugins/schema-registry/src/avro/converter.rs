@@ -67,8 +67,8 @@ impl Format for AvroFormat {
         options::define(definition)
     }
 
-    fn new(config: &ParsedConfig, _cache_size: usize) -> Self {
-        AvroFormat(Options::new(config))
+    fn new(config: &ParsedConfig, is_key: bool, _cache_size: usize) -> Self {
+        AvroFormat(Options::new(config, is_key))
     }
 
     fn writer(&mut self, registry: &mut Registry, topic: &str, schema: Option<&SchemaRef>) -> Result<Writer> {

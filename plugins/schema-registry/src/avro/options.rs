@@ -1,6 +1,9 @@
 //! Defines Confluent's settings for the mapping between Avro and Connect.
 
 use connect_api::{ConfigDef, ConfigKey, Importance, ParsedConfig, Type};
+use connect_converters::nulls::NullPolicy;
+
+use crate::converter::{ignore_default_key, null_policy};
 
 const ENHANCED: &str = "enhanced.avro.schema.support";
 const GENERALIZED: &str = "generalized.sum.type.support";
@@ -8,7 +11,6 @@ const SCRUB: &str = "scrub.invalid.names";
 const META_DATA: &str = "connect.meta.data";
 const OPTIONAL_KEYS: &str = "allow.optional.map.keys";
 const FLATTEN: &str = "flatten.singleton.unions";
-const IGNORE_DEFAULT: &str = "ignore.default.for.nullables";
 const FIELD_DOCS: &str = "discard.type.doc.default";
 
 /// The parsed mapping settings.
@@ -26,8 +28,8 @@ pub struct Options {
     pub allow_optional_map_keys: bool,
     /// Treats a union with a single type as that type.
     pub flatten_singleton_unions: bool,
-    /// Keeps null values even if the field has a default.
-    pub ignore_default: bool,
+    /// Whether a null is replaced with its field's default.
+    pub nulls: NullPolicy,
     /// Uses the documentation of the Avro field, rather than of its type, as the Connect schema's documentation.
     pub field_docs: bool,
 }
@@ -41,7 +43,7 @@ impl Default for Options {
             connect_metadata: true,
             allow_optional_map_keys: false,
             flatten_singleton_unions: true,
-            ignore_default: false,
+            nulls: NullPolicy::default(),
             field_docs: false,
         }
     }
@@ -73,22 +75,17 @@ pub fn define(definition: ConfigDef) -> ConfigDef {
         ),
         (FLATTEN, default.flatten_singleton_unions, "Whether to treat a union with a single type as that type."),
         (
-            IGNORE_DEFAULT,
-            default.ignore_default,
-            "Whether to keep a null value instead of replacing it with the field's default.",
-        ),
-        (
             FIELD_DOCS,
             default.field_docs,
             "Whether a Connect schema takes its documentation from the Avro field instead of the field's type.",
         ),
     ];
-    flags.map(bool_key).into_iter().fold(definition, ConfigDef::define)
+    flags.map(bool_key).into_iter().fold(definition, ConfigDef::define).define(ignore_default_key())
 }
 
 impl Options {
     /// Reads the settings declared by [`define`].
-    pub fn new(config: &ParsedConfig) -> Options {
+    pub fn new(config: &ParsedConfig, is_key: bool) -> Options {
         Options {
             enhanced_schema_support: config.bool(ENHANCED),
             generalized_sum_types: config.bool(GENERALIZED),
@@ -96,7 +93,7 @@ impl Options {
             connect_metadata: config.bool(META_DATA),
             allow_optional_map_keys: config.bool(OPTIONAL_KEYS),
             flatten_singleton_unions: config.bool(FLATTEN),
-            ignore_default: config.bool(IGNORE_DEFAULT),
+            nulls: null_policy(config, is_key),
             field_docs: config.bool(FIELD_DOCS),
         }
     }

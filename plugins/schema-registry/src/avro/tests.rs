@@ -77,9 +77,9 @@ fn assert_fails<T: std::fmt::Debug>(result: connect_api::Result<T>, expected: &s
 }
 
 /// Parses a schema-and-payload envelope like Kafka's JsonConverter.
-fn parse_envelope(json: &Json) -> connect_api::Result<SchemaAndValue> {
+fn parse_envelope(json: &Json, replaces_null: bool) -> connect_api::Result<SchemaAndValue> {
     let mut converter = JsonConverter::default();
-    converter.configure(&props([]), false)?;
+    converter.configure(&props([("replace.null.with.default", replaces_null.to_string().as_str())]), false)?;
     converter.to_connect_data("t", &[], Some(&json.to_bytes().unwrap()))
 }
 
@@ -94,13 +94,18 @@ fn read_json(text: &str) -> Json {
 /// Checks one test vector: a record, with the schema and bytes that Confluent's converter produced for it.
 fn check_vector(vector: &Object) {
     let name = vector.get("name").and_then(Json::as_str).unwrap();
-    let settings: Vec<(&str, &str)> =
+    let mut settings: Vec<(&str, &str)> =
         vector.get("options").and_then(Json::as_object).map_or_else(Vec::new, |options| {
             options.iter().map(|(name, value)| (&**name, value.as_str().unwrap())).collect()
         });
+    // By default, this null stays null. Confluent's converter replaces it with the field's default.
+    if name == "all nulls" {
+        settings.push(("ignore.default.for.nullables", "false"));
+    }
     let registry = FakeRegistry::start();
     let mut converter = converter(&registry, &settings);
-    let written = parse_envelope(vector.get("record").unwrap())
+    // In this recording, the JSON converter replaced the null before the Avro converter saw it.
+    let written = parse_envelope(vector.get("record").unwrap(), name == "ignore default")
         .and_then(|record| converter.from_connect_data("t", &[], record.schema.as_deref(), &record.value));
     if vector.get("error").is_some() {
         assert!(written.is_err(), "{name}: {written:?}");
@@ -112,7 +117,7 @@ fn check_vector(vector: &Object) {
     let registered = registry.schema(1).unwrap();
     assert!(read_json(&registered) == *avro, "{name}: registered {registered}");
     let back = converter.to_connect_data("t", &[], written.as_ref()).unwrap();
-    assert_eq!(back, parse_envelope(vector.get("back").unwrap()).unwrap(), "{name}");
+    assert_eq!(back, parse_envelope(vector.get("back").unwrap(), false).unwrap(), "{name}");
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use connect_api::testing::props;
-use connect_api::{Bytes, Converter, ErrorKind, Result, SchemaBuilder, Struct, schema};
+use connect_api::{Bytes, Converter, ErrorKind, Result, SchemaBuilder, SchemaType, Struct, schema};
 use connect_json::{Json, Object};
 
 use crate::avro::AvroConverter;
@@ -30,6 +30,10 @@ const FORMATS: [Format; 3] = [Format::Avro, Format::Json, Format::Protobuf];
 
 impl Format {
     fn converter(self, url: &str, settings: &[(&str, &str)]) -> Box<dyn Converter> {
+        self.converter_for(url, settings, false)
+    }
+
+    fn converter_for(self, url: &str, settings: &[(&str, &str)], is_key: bool) -> Box<dyn Converter> {
         let mut converter: Box<dyn Converter> = match self {
             Format::Avro => Box::<AvroConverter>::default(),
             Format::Json => Box::<JsonSchemaConverter>::default(),
@@ -37,7 +41,7 @@ impl Format {
         };
         let mut props = props([("schema.registry.url", url), ("max.retries", "0")]);
         props.extend(settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
-        converter.configure(&props, false).unwrap();
+        converter.configure(&props, is_key).unwrap();
         converter
     }
 
@@ -211,4 +215,55 @@ fn references_resolve_in_the_context_of_their_schema() {
     registry.add(":.us:inner", &record("Inner", "right", "int"), Object::new());
     let read = Format::Avro.read(&mut *Format::Avro.converter(&registry.url(), &[]), "t", "").unwrap();
     assert_eq!(read, "Struct{a=Struct{b=Struct{c=Struct{right=7}}}}");
+}
+
+/// Writes and reads a row whose fields are null. `a` is optional with a default, `b` is required with a default, and
+/// `c` is optional without one.
+fn round_trip_nulls(converter: &mut dyn Converter) -> String {
+    let number = |default: i32| SchemaBuilder::new(SchemaType::Int32).default_value(default);
+    let schema = SchemaBuilder::new_struct().name("shop.Order").field("a", number(5).optional().build());
+    let schema = schema.field("b", number(6).build()).field("c", schema::OPTIONAL_INT32.clone()).build();
+
+    let bytes = converter.from_connect_data("t", &[], Some(&schema), &Struct::new(schema.clone()).into()).unwrap();
+    converter.to_connect_data("t", &[], bytes.as_ref()).unwrap().value.to_string()
+}
+
+#[test]
+fn null_stays_null_in_values_but_not_in_keys() {
+    let as_in_java = [("ignore.default.for.nullables", "false"), ("optional.for.nullables", "false")];
+
+    for (format, replaced) in FORMATS.into_iter().zip(["Struct{a=5,b=6}", "Struct{a=5,b=6}", "Struct{a=5,b=6,c=0}"]) {
+        for (settings, is_key, expected) in
+            [(&[][..], false, "Struct{b=6}"), (&[], true, replaced), (&as_in_java, false, replaced)]
+        {
+            let registry = FakeRegistry::start();
+            let mut converter = format.converter_for(&registry.url(), settings, is_key);
+
+            assert_eq!(round_trip_nulls(&mut *converter), expected, "{format:?} {settings:?} {is_key}");
+        }
+    }
+}
+
+#[test]
+fn protobuf_schema_gets_optional_labels_only_if_the_converter_registers_it() {
+    let registry = FakeRegistry::start();
+    let converter = |settings: &[_]| Format::Protobuf.converter(&registry.url(), settings);
+    round_trip_nulls(&mut *converter(&[("optional.for.nullables", "false")]));
+
+    for settings in [&LATEST[..1], &LATEST] {
+        assert_eq!(round_trip_nulls(&mut *converter(settings)), "Struct{a=5,b=6,c=0}");
+    }
+
+    let read = converter(&[]).to_connect_data("t", &[], Some(&Bytes::from_static(&[0, 0, 0, 0, 1, 0]))).unwrap();
+    assert!(read.schema.unwrap().fields().iter().all(|field| field.schema.is_optional()));
+}
+
+#[test]
+fn absent_json_property_gets_its_default() {
+    let registry = FakeRegistry::start();
+    let mut converter = Format::Json.converter(&registry.url(), &[]);
+    round_trip_nulls(&mut *converter);
+
+    let read = converter.to_connect_data("t", &[], Some(&Bytes::from_static(b"\0\0\0\0\x01{}"))).unwrap();
+    assert_eq!(read.value.to_string(), "Struct{a=5,b=6}");
 }

@@ -37,13 +37,12 @@ struct EncoderCompiler<'a> {
 impl EncoderCompiler<'_> {
     /// Compiles the encoder for a non-null value.
     fn encoder(&self, schema: Option<&SchemaRef>, target: Option<&MappedType>) -> Result<Encoder> {
+        let is_nullable = target.is_none_or(|target| target.nullable);
+        let default = schema.map(|schema| self.null_replacement(schema, is_nullable)).unwrap_or_default();
+
         if let Some(schema) = schema.filter(|schema| target.is_some_and(|target| self.is_embedded_json(schema, target)))
         {
-            return Ok(Encoder {
-                kind: EncoderKind::JsonText,
-                optional: schema.is_optional(),
-                default: self.null_replacement(schema),
-            });
+            return Ok(Encoder { kind: EncoderKind::JsonText, optional: schema.is_optional(), default });
         }
         // Ignore a target that is untyped or maps to JSON text. Any value can be encoded for such a target, and the
         // validator checks the result.
@@ -61,7 +60,7 @@ impl EncoderCompiler<'_> {
         if let Some(MappedType { kind: MappedKind::OneOf(branches), .. }) = target
             && !is_union
         {
-            return self.first_compatible(schema, branches);
+            return Ok(Encoder { default, ..self.first_compatible(schema, branches)? });
         }
         let target = match target {
             Some(target) if !is_union && !self.is_accepted(schema, target) => {
@@ -110,7 +109,7 @@ impl EncoderCompiler<'_> {
                 }
             }
         };
-        Ok(Encoder { kind, optional: schema.is_optional(), default: self.null_replacement(schema) })
+        Ok(Encoder { kind, optional: schema.is_optional(), default })
     }
 
     /// Returns whether the value is JSON text that must be embedded as JSON rather than written as a string.
@@ -165,14 +164,19 @@ impl EncoderCompiler<'_> {
         Err(reason.unwrap_or_else(|| ConnectError::data("the oneOf has no non-null branch")))
     }
 
-    /// Returns the schema's default, or null if it has none or the settings ignore it.
-    fn null_replacement(&self, schema: &Schema) -> Value {
-        let default = schema.default_value().filter(|_| !(self.options.ignore_default && schema.is_optional()));
+    /// Returns what is written for a null. `is_nullable` says whether the JSON schema allows null.
+    fn null_replacement(&self, schema: &Schema, is_nullable: bool) -> Value {
+        let default = match (schema.is_optional(), is_nullable) {
+            (true, true) => self.options.nulls.replacement(schema),
+            (true, false) => self.options.nulls.outside_data().replacement(schema),
+            (false, _) => schema.default_value(),
+        };
         default.cloned().unwrap_or_default()
     }
 
+    /// Returns whether a null could be written even if the JSON schema does not allow it.
     fn may_be_null(&self, schema: &Schema) -> bool {
-        schema.is_optional() && self.null_replacement(schema).is_null()
+        schema.is_optional() && self.null_replacement(schema, false).is_null()
     }
 
     /// Compiles the encoder for an array element, a map key or a map value.

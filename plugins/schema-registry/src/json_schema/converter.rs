@@ -63,8 +63,8 @@ impl Format for JsonSchemaFormat {
         options::define(definition)
     }
 
-    fn new(config: &ParsedConfig, _cache_size: usize) -> Self {
-        JsonSchemaFormat { options: Options::new(config), drop_reporter: Arc::default() }
+    fn new(config: &ParsedConfig, is_key: bool, _cache_size: usize) -> Self {
+        JsonSchemaFormat { options: Options::new(config, is_key), drop_reporter: Arc::default() }
     }
 
     fn plugin_metrics(&self) -> Option<Arc<dyn PluginMetrics>> {
@@ -101,7 +101,7 @@ impl Format for JsonSchemaFormat {
 
     fn writes_null(&self, schema: &Schema) -> Result<bool> {
         // JSON `null` is a value, and Java consumers distinguish it from a tombstone.
-        Ok(schema.is_optional() || (schema.default_value().is_some() && !self.options.ignore_default))
+        Ok(schema.is_optional() || self.options.nulls.replacement(schema).is_some())
     }
 
     fn write(writer: &Writer, value: &Value) -> Result<Bytes> {

@@ -25,6 +25,8 @@ pub struct MappedType {
     pub default: Option<Json>,
     /// The value used for null and for a missing field. `None` if a null or missing value is an error.
     pub if_missing: Option<Value>,
+    /// Whether an explicit null stays null, although a missing field gets the default.
+    pub keeps_null: bool,
     /// Whether the JSON schema allows null.
     pub nullable: bool,
     /// Whether the JSON schema requires the property.
@@ -139,6 +141,7 @@ impl MappedType {
             allowed: Vec::new(),
             default: None,
             if_missing: Some(Value::Null),
+            keeps_null: false,
             nullable: true,
             required: false,
             origin: Origin::Common,
@@ -211,16 +214,18 @@ impl MappedType {
         let builder = if optional { builder.optional() } else { builder };
         self.schema = Some(builder.clone().try_build()?);
         self.if_missing = optional.then_some(Value::Null);
+        self.keeps_null = false;
         // A struct value refers to its schema, so it cannot be the default of that schema. An invalid default is
         // ignored.
         let default = self.default.as_ref().filter(|_| !matches!(self.kind, MappedKind::Struct(_)));
         if let Some(default) = default.and_then(|json| self.read(json).ok())
             && let Ok(schema) = builder.default_value(default.clone()).try_build()
         {
-            self.schema = Some(schema);
-            if !(optional && options.ignore_default) {
+            self.keeps_null = optional && options.nulls.replacement(&schema).is_none();
+            if !optional || options.nulls.outside_data().replacement(&schema).is_some() {
                 self.if_missing = Some(default);
             }
+            self.schema = Some(schema);
         }
         Ok(())
     }

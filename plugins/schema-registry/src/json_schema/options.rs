@@ -1,12 +1,14 @@
 //! Defines Confluent's settings for the mapping between JSON Schema and Connect.
 
 use connect_api::{ConfigDef, ConfigKey, Importance, ParsedConfig, ParsedValue, Type, Validator};
+use connect_converters::nulls::NullPolicy;
+
+use crate::converter::{ignore_default_key, null_policy};
 
 const ADDITIONAL_PROPERTIES: &str = "object.additional.properties";
 const OPTIONAL_FOR_NONREQUIRED: &str = "use.optional.for.nonrequired";
 const GENERALIZED: &str = "generalized.sum.type.support";
 const FLATTEN: &str = "flatten.singleton.unions";
-const IGNORE_DEFAULT: &str = "ignore.default.for.nullables";
 const FAIL_INVALID: &str = "json.fail.invalid.schema";
 const DECIMAL_FORMAT: &str = "decimal.format";
 const INDENT: &str = "json.indent.output";
@@ -25,8 +27,8 @@ pub struct Options {
     pub generalized_sum_types: bool,
     /// Treats a `oneOf` or `anyOf` with a single schema as that schema.
     pub flatten_singleton_unions: bool,
-    /// Keeps null values even if the field has a default.
-    pub ignore_default: bool,
+    /// Whether a null is replaced with its field's default.
+    pub nulls: NullPolicy,
     /// Writes decimals as numbers rather than base64 strings.
     pub numeric_decimals: bool,
     /// Validates records against their schema.
@@ -40,7 +42,7 @@ impl Default for Options {
             optional_for_nonrequired: false,
             generalized_sum_types: false,
             flatten_singleton_unions: true,
-            ignore_default: false,
+            nulls: NullPolicy::default(),
             numeric_decimals: false,
             validate_records: false,
         }
@@ -70,11 +72,6 @@ pub fn define(definition: ConfigDef) -> ConfigDef {
             "Whether to represent enums and unions in a way that is compatible with other formats.",
         ),
         (FLATTEN, default.flatten_singleton_unions, "Whether to treat a union with a single schema as that schema."),
-        (
-            IGNORE_DEFAULT,
-            default.ignore_default,
-            "Whether to keep a null value in an optional field instead of replacing it with the field's default.",
-        ),
         (FAIL_INVALID, default.validate_records, "Whether to reject records that are not valid against their schema."),
     ];
     let description = "Whether decimals are written as base64 strings or as numbers. Both forms can be read.";
@@ -96,18 +93,23 @@ pub fn define(definition: ConfigDef) -> ConfigDef {
         }
         _ => Ok(()),
     }));
-    flags.map(bool_key).into_iter().chain([decimals, indent]).fold(definition, ConfigDef::define)
+    flags
+        .map(bool_key)
+        .into_iter()
+        .chain([decimals, indent])
+        .fold(definition, ConfigDef::define)
+        .define(ignore_default_key())
 }
 
 impl Options {
     /// Reads the settings declared by [`define`].
-    pub fn new(config: &ParsedConfig) -> Options {
+    pub fn new(config: &ParsedConfig, is_key: bool) -> Options {
         Options {
             additional_properties: config.bool(ADDITIONAL_PROPERTIES),
             optional_for_nonrequired: config.bool(OPTIONAL_FOR_NONREQUIRED),
             generalized_sum_types: config.bool(GENERALIZED),
             flatten_singleton_unions: config.bool(FLATTEN),
-            ignore_default: config.bool(IGNORE_DEFAULT),
+            nulls: null_policy(config, is_key),
             numeric_decimals: config.string(DECIMAL_FORMAT).eq_ignore_ascii_case(NUMERIC),
             validate_records: config.bool(FAIL_INVALID),
         }

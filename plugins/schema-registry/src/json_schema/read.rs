@@ -58,6 +58,7 @@ impl MappedType {
     fn read_with_state(&self, json: &Json, state: &mut ReadState) -> Result<Value> {
         let Some(schema) = &self.schema else { return schemaless(json) };
         Ok(match (&self.kind, json) {
+            (_, Json::Null) if self.keeps_null => Value::Null,
             (_, Json::Null) => self.missing_value()?,
             (MappedKind::Scalar, json) => match &self.written_as {
                 Some(writer_schema) => convert_unit(writer_schema, schema, json)?,
@@ -317,7 +318,9 @@ fn read_struct(schema: &SchemaRef, fields: &Fields, object: &Object, state: &mut
         }
     }
     for (value, (name, field)) in values.iter_mut().zip(&fields.entries).filter(|(value, _)| value.is_null()) {
-        *value = field.missing_value().map_err(|error| with_field_name(name, error))?;
+        if !(field.keeps_null && object.get(name) == Some(&Json::Null)) {
+            *value = field.missing_value().map_err(|error| with_field_name(name, error))?;
+        }
     }
     Ok(Struct::from_values(schema.clone(), values)?.into())
 }

@@ -253,7 +253,7 @@ fn settings_change_schemas_and_data() {
         let record = converter(&registry, settings).from_connect_data("t", &[], Some(&schema), &value).unwrap();
         (registry.schema(1).unwrap(), json_of(record))
     };
-    let (text, json) = write(&[]);
+    let (text, json) = write(&[("ignore.default.for.nullables", "false")]);
     assert!(!text.contains("additionalProperties") && !text.contains("required"), "{text}");
     assert_eq!(json, r#"{"a":"AJY=","b":"x"}"#);
     let settings = [

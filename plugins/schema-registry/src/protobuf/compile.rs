@@ -121,8 +121,10 @@ impl EncoderCompiler<'_> {
         }
         // A oneof member gets no default. Its null means that another member is set, and writing a default would
         // overwrite that member.
-        let default = source.schema.default_value().filter(|_| !self.options.ignore_default && field.oneof.is_none());
         let is_required = field.label == Label::Required;
+        let is_nullable = !is_required && field.label != Label::Repeated && !message.omits_zero(field);
+        let nulls = if is_nullable { self.options.nulls } else { self.options.nulls.outside_data() };
+        let default = nulls.replacement(source.schema).filter(|_| field.oneof.is_none());
         if is_required && self.strict && source.schema.is_optional() && default.is_none() {
             return Err(ConnectError::data("the value is optional, but the Protobuf field is required"));
         }

@@ -16,6 +16,7 @@ use super::write::Encoder;
 use super::{from_connect, wire};
 use crate::LruCache;
 use crate::converter::{Format, RegistryConverter, incompatible_schema, unreadable_record, unusable_schema};
+use crate::registry::settings::WriteMode;
 use crate::registry::{self, NewSchema, Registry, SchemaId, SchemaKind, StoredSchema};
 
 /// Confluent's class name.
@@ -64,8 +65,8 @@ impl Format for ProtobufFormat {
         options::define(definition)
     }
 
-    fn new(config: &ParsedConfig, cache_size: usize) -> Self {
-        ProtobufFormat { options: Options::new(config), parsed_schemas: LruCache::new(cache_size) }
+    fn new(config: &ParsedConfig, is_key: bool, cache_size: usize) -> Self {
+        ProtobufFormat { options: Options::new(config, is_key), parsed_schemas: LruCache::new(cache_size) }
     }
 
     fn writer(&mut self, registry: &mut Registry, topic: &str, schema: Option<&SchemaRef>) -> Result<Writer> {
@@ -75,7 +76,13 @@ impl Format for ProtobufFormat {
                  schema",
             )
         })?;
-        let text = from_connect::schema_text(schema, &self.options)?;
+        // A schema that is only looked up must stay the same as the one that somebody else has registered.
+        let mut options = self.options;
+        if registry.settings().write_mode == WriteMode::Register {
+            options.optional_for_nullables = options.optional_when_registering;
+        }
+
+        let text = from_connect::schema_text(schema, &options)?;
         let generated = Types::new(&text, &[])?;
         let message = from_connect::message(schema, &generated)?;
         let name = generated.messages[message].name.as_str();

@@ -1,6 +1,9 @@
 //! Defines Confluent's settings for the mapping between Protobuf and Connect.
 
 use connect_api::{ConfigDef, ConfigKey, Importance, ParsedConfig, Type};
+use connect_converters::nulls::NullPolicy;
+
+use crate::converter::{ignore_default_key, null_policy};
 
 const ENHANCED: &str = "enhanced.protobuf.schema.support";
 const GENERALIZED: &str = "generalized.sum.type.support";
@@ -13,7 +16,6 @@ const OPTIONAL_FOR_NULLABLES: &str = "optional.for.nullables";
 const OPTIONAL_FOR_PROTO2: &str = "optional.for.proto2";
 const WRAPPER_FOR_NULLABLES: &str = "wrapper.for.nullables";
 const RAW_PRIMITIVES: &str = "wrapper.for.raw.primitives";
-const IGNORE_DEFAULT: &str = "ignore.default.for.nullables";
 
 /// The parsed mapping settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,14 +36,16 @@ pub struct Options {
     pub integers_for_enums: bool,
     /// Marks nullable fields with the `optional` label, and treats other fields as non-nullable.
     pub optional_for_nullables: bool,
+    /// Marks nullable fields with the `optional` label in the schemas that the converter registers.
+    pub optional_when_registering: bool,
     /// Also treats the proto2 `optional` label as nullable.
     pub optional_for_proto2: bool,
     /// Uses wrapper messages for nullable values, and treats other values as non-nullable.
     pub wrapper_for_nullables: bool,
     /// Unwraps a record that is a top-level wrapper message.
     pub unwrap_top_level_wrappers: bool,
-    /// Keeps null values even if the field has a default.
-    pub ignore_default: bool,
+    /// Whether a null is replaced with its field's default.
+    pub nulls: NullPolicy,
 }
 
 impl Default for Options {
@@ -55,10 +59,11 @@ impl Default for Options {
             structs_for_nulls: false,
             integers_for_enums: false,
             optional_for_nullables: false,
+            optional_when_registering: true,
             optional_for_proto2: true,
             wrapper_for_nullables: false,
             unwrap_top_level_wrappers: true,
-            ignore_default: false,
+            nulls: NullPolicy::default(),
         }
     }
 }
@@ -87,11 +92,6 @@ pub fn define(definition: ConfigDef) -> ConfigDef {
         ),
         (INTEGERS_FOR_ENUMS, default.integers_for_enums, "Whether to read enums as integers instead of strings."),
         (
-            OPTIONAL_FOR_NULLABLES,
-            default.optional_for_nullables,
-            "Whether to mark nullable fields with the optional label.",
-        ),
-        (
             OPTIONAL_FOR_PROTO2,
             default.optional_for_proto2,
             "Whether fields with the optional label in proto2 schemas are nullable.",
@@ -106,21 +106,23 @@ pub fn define(definition: ConfigDef) -> ConfigDef {
             default.unwrap_top_level_wrappers,
             "Whether to read a top-level wrapper message as the primitive value that it contains.",
         ),
-        (
-            IGNORE_DEFAULT,
-            default.ignore_default,
-            "Whether to keep a null value instead of replacing it with the field's default.",
-        ),
     ];
     let flags = flags.map(|(name, default, description)| {
         ConfigKey::new(name, Type::Boolean, Importance::Medium, description).default_value(default)
     });
-    flags.into_iter().fold(definition, ConfigDef::define)
+    let description = "Whether to mark nullable fields with the optional label, and to read other scalars as required. \
+                       If this is not set, only the value schemas that the converter registers are marked. \
+                       Confluent's default is false.";
+    let optional = ConfigKey::new(OPTIONAL_FOR_NULLABLES, Type::Boolean, Importance::Medium, description).optional();
+
+    flags.into_iter().fold(definition, ConfigDef::define).define(optional).define(ignore_default_key())
 }
 
 impl Options {
     /// Reads the settings declared by [`define`].
-    pub fn new(config: &ParsedConfig) -> Options {
+    pub fn new(config: &ParsedConfig, is_key: bool) -> Options {
+        let optional_for_nullables = config.opt_bool(OPTIONAL_FOR_NULLABLES);
+
         Options {
             enhanced_schema_support: config.bool(ENHANCED),
             generalized_sum_types: config.bool(GENERALIZED),
@@ -129,11 +131,12 @@ impl Options {
             flatten_oneofs: config.bool(FLATTEN),
             structs_for_nulls: config.bool(STRUCTS_FOR_NULLS),
             integers_for_enums: config.bool(INTEGERS_FOR_ENUMS),
-            optional_for_nullables: config.bool(OPTIONAL_FOR_NULLABLES),
+            optional_for_nullables: optional_for_nullables.unwrap_or(false),
+            optional_when_registering: optional_for_nullables.unwrap_or(!is_key && !config.bool(WRAPPER_FOR_NULLABLES)),
             optional_for_proto2: config.bool(OPTIONAL_FOR_PROTO2),
             wrapper_for_nullables: config.bool(WRAPPER_FOR_NULLABLES),
             unwrap_top_level_wrappers: config.bool(RAW_PRIMITIVES),
-            ignore_default: config.bool(IGNORE_DEFAULT),
+            nulls: null_policy(config, is_key),
         }
     }
 

@@ -163,7 +163,8 @@ fn repeated_occurrences_of_a_message_are_merged() {
 fn decoded_record_is_reencoded_identically() {
     let registry = FakeRegistry::start();
     registry.add("t-value", ALL_TYPES, protobuf_type());
-    let mut converter = converter(&registry, &[("enhanced.protobuf.schema.support", "true")]);
+    let settings = [("enhanced.protobuf.schema.support", "true"), ("optional.for.nullables", "false")];
+    let mut converter = converter(&registry, &settings);
     let bytes =
         [0, 0, 0, 0, 1, 0, 0x08, 0x05, 0x10, 0x03, 0x62, 0x02, 1, 2, 0x72, 0x05, 0x0a, 1, b'k', 0x10, 7, 0x78, 1];
     let bytes = [&bytes[..], &[0x8a, 0x01, 0x01, b't', 0xa2, 0x01, 0x02, 0x08, 0x01]].concat();

@@ -21,7 +21,9 @@ use super::json_payload::JsonExpander;
 use super::name_adjustment::ADJUSTMENTS;
 use super::{TopicCache, change_event, choice_key, field, intern_schema, parse_choice, typed_field};
 use crate::regex_router::{RenameRule, valid_regex};
-use crate::support::{SchemaCache, build_struct, require_struct, split_at_colons};
+use crate::support::{
+    NullPolicy, RecordPart, SchemaCache, build_struct, replace_null_key, require_struct, split_at_colons,
+};
 
 const ID: &str = "table.field.event.id";
 const KEY: &str = "table.field.event.key";
@@ -119,6 +121,7 @@ struct EventRouterConfig {
     route_by: String,
     rule: RenameRule,
     tombstone_on_empty_payload: bool,
+    nulls: NullPolicy,
 }
 
 impl EventRouterConfig {
@@ -183,6 +186,7 @@ impl EventRouterConfig {
         schema_cache: &mut SchemaCache<SchemaRef>,
     ) -> Result<(SchemaRef, Value)> {
         let (schema, payload) = field(row, &self.payload_column)?;
+        let payload = self.nulls.apply(schema, payload);
         let expanded = match (&self.json, payload) {
             (None, _) | (_, Value::Null) => return Ok((schema.clone(), payload.clone())),
             (Some(json), Value::String(text)) => json.read(&self.payload_column, text, schema_cache),
@@ -222,7 +226,7 @@ impl EventRouterConfig {
         for placement in self.placements_in(row).filter(|placement| placement.target == PlacementTarget::Envelope) {
             let (schema, value) = field(row, &placement.column)?;
             builder = builder.field(placement.name.clone(), schema.clone());
-            values.push(value.clone());
+            values.push(self.nulls.apply(schema, value).clone());
         }
         let schema = intern_schema(schema_cache, builder.try_build()?)?;
         let value = build_struct(&schema, values)?;
@@ -231,7 +235,9 @@ impl EventRouterConfig {
 
     /// Adds the headers and sets the partition.
     fn apply_placements(&self, record: &mut Record, row: &Struct) -> Result<()> {
-        record.headers.push(Header { key: ByteString::from_static("id"), value: column(row, &self.id_column)? });
+        record
+            .headers
+            .push(Header { key: ByteString::from_static("id"), value: column(row, &self.id_column, self.nulls)? });
         // The partition in the outbox topic is meaningless in the new topic. Sink records keep it anyway, because they
         // must have a partition.
         let is_source_record = record.kafka_offset.is_none();
@@ -241,7 +247,7 @@ impl EventRouterConfig {
         for placement in self.placements_in(row) {
             match placement.target {
                 PlacementTarget::Header => {
-                    let value = column(row, &placement.column)?;
+                    let value = column(row, &placement.column, self.nulls)?;
                     record.headers.push(Header { key: placement.name.clone(), value });
                 }
                 PlacementTarget::Partition => {
@@ -256,9 +262,9 @@ impl EventRouterConfig {
     }
 }
 
-fn column(row: &Struct, name: &str) -> Result<SchemaAndValue> {
+fn column(row: &Struct, name: &str, nulls: NullPolicy) -> Result<SchemaAndValue> {
     let (schema, value) = field(row, name)?;
-    Ok(SchemaAndValue::new(schema.clone(), value.clone()))
+    Ok(SchemaAndValue::new(schema.clone(), nulls.apply(schema, value).clone()))
 }
 
 /// Returns the name of the row schema with the route inserted before its last segment.
@@ -380,7 +386,7 @@ impl Transformation for EventRouter {
     }
 
     fn configure(&mut self, props: &Props) -> Result<()> {
-        let config = definition().parse(props)?;
+        let config = definition().define(replace_null_key()).parse(props)?;
         let text = |name: &str| config.string(name).to_owned();
         let json = JsonExpander {
             keeps_nulls: parse_choice(&config, NULL_BEHAVIOR, NULL_CHOICES),
@@ -401,6 +407,7 @@ impl Transformation for EventRouter {
             route_by: text(ROUTE_BY),
             rule: RenameRule::new(config.string(REGEX), config.string(REPLACEMENT))?,
             tombstone_on_empty_payload: config.bool(TOMBSTONES),
+            nulls: RecordPart::Value.null_policy(&config),
         });
         Ok(())
     }
@@ -424,7 +431,7 @@ impl Transformation for EventRouter {
         let payload = settings.payload(row, &record.topic, &mut self.schemas)?;
         record.timestamp = settings.timestamp(&event, row)?;
         settings.apply_placements(&mut record, row)?;
-        record.key = column(row, &settings.key_column)?;
+        record.key = column(row, &settings.key_column, settings.nulls.outside_data())?;
         record.value = settings.value(row, route, payload, &mut self.schemas)?;
         record.topic = self.topics.get_or_try_insert(route, || settings.topic(route))?.clone();
         Ok(Some(record))

@@ -17,8 +17,7 @@ use connect_api::{
 
 use super::{change_event, choice_key, field, intern_schema, missing_field_error, parse_choice, typed_field};
 use crate::support::{
-    REPLACE_NULL, SchemaCache, build_struct, copy_metadata, or_default, replace_null_key, require_struct,
-    split_at_colons,
+    NullPolicy, RecordPart, SchemaCache, build_struct, copy_metadata, replace_null_key, require_struct, split_at_colons,
 };
 
 const DELETE_MODE: &str = "delete.tombstone.handling.mode";
@@ -208,7 +207,7 @@ struct ExtractedRow {
 pub struct ExtractNewRecordState {
     delete_handling: DeleteHandling,
     keeps_tombstones: bool,
-    replace_null: bool,
+    nulls: NullPolicy,
     /// The row field that contains the target topic. If empty, the topic is not changed.
     route_by: String,
     fields: Vec<FieldReference>,
@@ -301,10 +300,10 @@ impl ExtractNewRecordState {
         let make = || RowPlan::new(event.schema(), row.schema(), &self.fields, has_deleted_field).map(Arc::new);
         let plans = if is_deleted { &mut self.deleted_row_plans } else { &mut self.row_plans };
         let plan = plans.get_or_try_insert(event.schema(), make)?;
-        let replace_null = has_deleted_field && self.replace_null;
+        let nulls = if has_deleted_field { self.nulls } else { NullPolicy::Keep };
         let mut values = Vec::with_capacity(plan.schema.fields().len());
         let fields = row.schema().fields().iter().zip(row.values());
-        values.extend(fields.map(|(field, value)| or_default(field, value, replace_null).clone()));
+        values.extend(fields.map(|(field, value)| nulls.apply(&field.schema, value).clone()));
         if has_deleted_field {
             values.push(Value::text(ByteString::from_static(if is_deleted { "true" } else { "false" })));
         }
@@ -345,6 +344,7 @@ impl ExtractNewRecordState {
         names: &[Value],
         data: SchemaAndValue,
         protected_field_count: usize,
+        nulls: NullPolicy,
     ) -> Result<SchemaAndValue> {
         let Value::Struct(row) = &data.value else { return Ok(data) };
         let fields = row.schema().fields();
@@ -365,7 +365,7 @@ impl ExtractNewRecordState {
             builder = builder.field(fields[*index].name.clone(), fields[*index].schema.clone());
         }
         let schema = intern_schema(&mut self.reduced_schemas, builder.try_build()?)?;
-        let value = |index: &usize| or_default(&fields[*index], &row.values()[*index], self.replace_null).clone();
+        let value = |index: &usize| nulls.apply(&fields[*index].schema, &row.values()[*index]).clone();
         let value = build_struct(&schema, kept_indexes.iter().map(value).collect())?;
         Ok(SchemaAndValue::new(schema, value))
     }
@@ -422,7 +422,7 @@ impl Transformation for ExtractNewRecordState {
             FieldReference::parse_all(config.list(list), config.string(prefix)).map_err(ConnectError::config)
         };
         (self.delete_handling, self.keeps_tombstones) = DeleteHandling::from_config(&config, props);
-        self.replace_null = config.bool(REPLACE_NULL);
+        self.nulls = RecordPart::Value.null_policy(&config);
         self.route_by = config.string(ROUTE_BY).to_owned();
         self.fields = additions(FIELDS, FIELDS_PREFIX)?;
         self.headers = additions(HEADERS, HEADERS_PREFIX)?;
@@ -451,9 +451,9 @@ impl Transformation for ExtractNewRecordState {
         if self.drop_from_key {
             let key = std::mem::take(&mut record.key);
             let protected_field_count = 0;
-            record.key = self.drop_fields(&dropped, key, protected_field_count)?;
+            record.key = self.drop_fields(&dropped, key, protected_field_count, self.nulls.outside_data())?;
         }
-        record.value = self.drop_fields(&dropped, data, protected_field_count)?;
+        record.value = self.drop_fields(&dropped, data, protected_field_count, self.nulls)?;
         Ok(Some(record))
     }
 }

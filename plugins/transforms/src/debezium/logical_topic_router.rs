@@ -15,7 +15,7 @@ use connect_api::{
 use super::name_adjustment::{ADJUSTMENTS, NameAdjustment};
 use super::{TopicCache, change_event, choice_key, parse_choice};
 use crate::regex_router::{RenameRule, valid_regex};
-use crate::support::{SchemaCache, build_struct, copy_metadata, or_default, require_struct};
+use crate::support::{NullPolicy, SchemaCache, build_struct, copy_metadata, require_struct};
 
 const TOPIC_REGEX: &str = "topic.regex";
 const TOPIC_REPLACEMENT: &str = "topic.replacement";
@@ -107,14 +107,13 @@ struct EventPlan {
 
 impl EventPlan {
     fn rewrite_event(&self, original: &Struct) -> Result<SchemaAndValue> {
-        let replace_null = true;
         let mut values = Vec::with_capacity(original.values().len());
         for (field, value) in original.schema().fields().iter().zip(original.values()) {
             values.push(match (&self.row, value) {
                 (Some((old, new)), Value::Struct(row)) if is_row_field(&field.name) => {
                     converted_row(row, old, new)?.into()
                 }
-                _ => or_default(field, value, replace_null).clone(),
+                _ => NullPolicy::Replace.apply(&field.schema, value).clone(),
             });
         }
         let value = build_struct(&self.schema, values)?;

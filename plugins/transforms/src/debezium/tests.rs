@@ -52,7 +52,7 @@ fn settings_match_debezium() {
         for setting in settings.as_array().unwrap() {
             let key = definition.key(setting["name"].as_str().unwrap()).unwrap_or_else(|| panic!("{class}: {setting}"));
             let found = json!([key.setting_type.as_str(), key.default_text(), key.importance.as_str()]);
-            let expected = json!([setting["type"], setting["default"], setting["importance"]]);
+            let expected = json!([setting["type"], crate::tests::expected_default(setting), setting["importance"]]);
             assert_eq!(found, expected, "{class}: {setting}");
         }
     }
@@ -88,6 +88,19 @@ fn dropping_fields_preserves_nulls() {
         let changed = configured("ExtractNewRecordState", &settings).apply(record.clone()).unwrap().unwrap();
         assert_eq!(changed.value.value.to_string(), format!("{row}__source=Struct{{table=t}}}}"));
     }
+}
+
+#[test]
+fn null_columns_stay_null_except_in_keys() {
+    let row = [("id", Some("1")), ("aggregatetype", Some("t")), ("aggregateid", None), ("payload", None)];
+    let apply = |class, settings: &[_]| configured(class, settings).apply(insert_event(&row)).unwrap().unwrap();
+
+    let rewritten = apply("ExtractNewRecordState", &[("delete.tombstone.handling.mode", "rewrite")]);
+    assert_eq!(rewritten.value.value.to_string(), "Struct{id=1,aggregatetype=t,__deleted=false}");
+
+    let message = apply("EventRouter", &[]);
+    assert_eq!((message.key.value, message.value.value), (Value::text("d"), Value::Null));
+    assert_eq!(apply("EventRouter", &[("replace.null.with.default", "true")]).value.value, Value::text("d"));
 }
 
 #[test]

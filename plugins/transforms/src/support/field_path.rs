@@ -6,7 +6,7 @@ use connect_api::{
     ConfigKey, ConnectError, Importance, ParsedConfig, Result, SchemaRef, SchemaType, Type, Validator, Value,
 };
 
-use super::map_get;
+use super::{NullPolicy, map_get};
 
 /// The setting that selects the field name syntax.
 const SYNTAX: &str = "field.syntax.version";
@@ -81,26 +81,25 @@ impl FieldPath {
         Ok(Some(current))
     }
 
-    /// Returns the value of the field in a struct or map, or `None` if it does not exist. If `replace_null` is set, a
-    /// null is replaced with the field's default. Returns a `Data` error if the path passes through a value that has no
-    /// fields.
-    pub fn find<'a>(&self, value: &'a Value, replace_null: bool) -> Result<Option<&'a Value>> {
+    /// Returns the value of the field in a struct or map, or `None` if it does not exist. Returns a `Data` error if
+    /// the path passes through a value that has no fields.
+    pub fn find<'a>(&self, value: &'a Value, nulls: NullPolicy) -> Result<Option<&'a Value>> {
         let mut current = value;
-        let replace_null_parent = true;
         for name in &self.parents {
-            match get_field(current, name, replace_null_parent)? {
+            match get_field(current, name, NullPolicy::Replace)? {
                 None | Some(Value::Null) => return Ok(None),
                 Some(inner) => current = inner,
             }
         }
-        get_field(current, &self.last, replace_null)
+        get_field(current, &self.last, nulls)
     }
 }
 
-fn get_field<'a>(data: &'a Value, name: &str, replace_null: bool) -> Result<Option<&'a Value>> {
+fn get_field<'a>(data: &'a Value, name: &str, nulls: NullPolicy) -> Result<Option<&'a Value>> {
     match data {
-        Value::Struct(data) if replace_null => Ok(data.get_or_default(name)),
-        Value::Struct(data) => Ok(data.get(name)),
+        Value::Struct(data) => {
+            Ok(data.schema().field(name).map(|(index, field)| nulls.apply(&field.schema, &data.values()[index])))
+        }
         Value::Map(map) => Ok(map_get(map, name)),
         other => Err(no_fields_error(name, other.type_name())),
     }
@@ -184,7 +183,7 @@ mod tests {
         let data = Value::from(vec![(Value::text("a"), inner), (Value::text("n"), Value::Null)]);
         let find = |path: &str| {
             let path = FieldPath::parse(path, FieldSyntax::V2).unwrap();
-            path.find(&data, true).map(|found| found.cloned())
+            path.find(&data, NullPolicy::Replace).map(|found| found.cloned())
         };
         assert_eq!(find("a.b").unwrap(), Some(Value::Int8(1)));
         assert_eq!(find("a.c").unwrap(), None);

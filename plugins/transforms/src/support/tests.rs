@@ -66,11 +66,9 @@ fn null_requires_optional_field() {
     let schema = SchemaBuilder::new_struct().field("a", with_default).field("b", schema::OPTIONAL_INT8.clone()).build();
     assert!(build_struct(&schema, vec![Value::Null, Value::Null]).is_err());
     let data = build_struct(&schema, vec![Value::Int8(1), Value::Null]).unwrap();
-    assert_eq!(or_default(&schema.fields()[0], &Value::Null, true), &Value::Int8(7));
-    assert_eq!(or_default(&schema.fields()[0], &Value::Null, false), &Value::Null);
     let nulls = Arc::new(Struct::new(schema.clone()));
-    assert_eq!(into_values(nulls.clone(), true), [Value::Int8(7), Value::Null]);
-    assert_eq!(into_values(nulls, false), [Value::Null, Value::Null]);
+    assert_eq!(into_values(nulls.clone(), NullPolicy::Replace), [Value::Int8(7), Value::Null]);
+    assert_eq!(into_values(nulls, NullPolicy::Keep), [Value::Null, Value::Null]);
     let value = Value::from(data);
     assert!(require_struct_with_schema(&schema, &value, "tests").is_ok());
     assert!(require_struct_with_schema(&schema::INT8, &value, "tests").is_err());

@@ -9,6 +9,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use calendar::{CalendarField, CivilTime};
 use connect_api::java_text::calendar::{civil_date, days_from_civil};
+pub(crate) use read::{ReadError, Strictness};
 
 /// The maximum number of digits that Java pads a number to, regardless of how often the pattern letter is repeated.
 const MAX_DIGITS: usize = 309;
@@ -17,6 +18,8 @@ const MAX_DIGITS: usize = 309;
 const MAX_ISO_LETTERS: usize = 3;
 /// The number of years before now at which the 100-year window for two-digit years starts.
 const CENTURY_START_YEARS_AGO: i64 = 80;
+/// The digits of a fraction of a second that count milliseconds.
+const MILLISECOND_DIGITS: usize = 3;
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 
 const ERAS: &[&str] = &["BC", "AD"];
@@ -43,6 +46,8 @@ const SHORT_NAME_LEN: usize = 3;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum FieldStyle {
     Number,
+    /// The decimal places of the seconds. See [`DateFormat::with_fractions`].
+    Fraction,
     /// A number for which 0 is written as the given maximum, like hour 0 as 12 on a 12-hour clock.
     OneBased(i64),
     /// A number. Exactly two pattern letters select a two-digit year.
@@ -121,6 +126,27 @@ impl DateFormat {
         Ok(DateFormat { items: items(pattern)?, century_start: first_day * DAY_MS + now.rem_euclid(DAY_MS) })
     }
 
+    /// Treats the `S` in `ss.S`, `ss,S` and `ssS` as decimal places. Java takes it for a number of milliseconds, which is
+    /// only the same with three digits.
+    pub(crate) fn with_fractions(mut self) -> Self {
+        for index in 0..self.items.len() {
+            let (before, rest) = self.items.split_at_mut(index);
+            let before = match &*before {
+                [before @ .., PatternItem::Literal(point)] if point == "." || point == "," => before,
+                before => before,
+            };
+
+            if let [PatternItem::Field(part), after @ ..] = rest
+                && part.field == CalendarField::Millisecond
+                && matches!(before.last(), Some(PatternItem::Field(last)) if last.field == CalendarField::Second)
+                && !matches!(after.first(), Some(PatternItem::Field(next)) if next.is_number())
+            {
+                part.style = FieldStyle::Fraction;
+            }
+        }
+        self
+    }
+
     /// Formats an instant given in milliseconds since 1970.
     pub(crate) fn write(&self, millis: i64) -> String {
         let moment = CivilTime::new(millis);
@@ -174,7 +200,11 @@ impl PatternField {
     /// Returns whether the field is formatted as a number.
     fn is_number(self) -> bool {
         match self.style {
-            FieldStyle::Number | FieldStyle::OneBased(_) | FieldStyle::Year | FieldStyle::IsoWeekday => true,
+            FieldStyle::Number
+            | FieldStyle::Fraction
+            | FieldStyle::OneBased(_)
+            | FieldStyle::Year
+            | FieldStyle::IsoWeekday => true,
             FieldStyle::Month => self.count < SHORT_NAME_LEN,
             FieldStyle::Name(_) | FieldStyle::ZoneName | FieldStyle::ZoneOffset | FieldStyle::IsoOffset => false,
         }
@@ -182,7 +212,11 @@ impl PatternField {
 
     fn write(self, out: &mut String, value: i64) {
         match self.style {
-            FieldStyle::Number => write_number(out, value, self.count),
+            FieldStyle::Fraction if value != 0 => {
+                write_number(out, value, MILLISECOND_DIGITS);
+                out.push_str(&"0".repeat(self.count.min(MAX_DIGITS).saturating_sub(MILLISECOND_DIGITS)));
+            }
+            FieldStyle::Number | FieldStyle::Fraction => write_number(out, value, self.count),
             FieldStyle::OneBased(max_value) => {
                 write_number(out, if value == 0 { max_value } else { value }, self.count)
             }

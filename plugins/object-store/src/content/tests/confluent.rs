@@ -35,6 +35,26 @@ fn structured_formats_have_the_extensions_of_the_java_sinks() {
 }
 
 #[test]
+fn null_is_replaced_with_its_default_only_on_request() {
+    let discount = SchemaBuilder::like(&schema::INT32).optional().default_value(5).build();
+    let records = [record(structure(None, &[("discount", &discount, Value::Null)]))];
+    let aiven = |format| [format, "format.output.envelope=false", "file.compression.type=none"];
+
+    for (family, config, format) in [
+        (ConfluentS3, &[JSON][..], "jsonl"),
+        (ConfluentS3, &[AVRO], "avro"),
+        (ContentFamily::Aiven, &aiven("format.output.type=jsonl"), "jsonl"),
+        (ContentFamily::Aiven, &aiven("format.output.type=avro"), "avro"),
+    ] {
+        let has_default =
+            |config: &[&str]| write(family, config, &records).rows(0, format)[0][0].to_string().contains('5');
+
+        assert!(!has_default(config), "{config:?}");
+        assert!(has_default(&[config, &["replace.null.with.default=true"]].concat()), "{config:?}");
+    }
+}
+
+#[test]
 fn raw_formats() {
     let records = [record(bytes(b"a\nb")), record(bytes(b"c"))];
     let written = write(ConfluentS3, &[BYTES], &records);

@@ -1,15 +1,35 @@
-//! Parses dates as leniently as Java: numbers may have more or fewer digits than the pattern and may be out of range,
-//! and trailing text is ignored.
+//! Parses dates as Java does, and then checks the result as far as the [`Strictness`] demands.
 
 use connect_api::java_text::calendar::civil_date;
 
 use super::calendar::{CalendarField, CivilTime, ParsedFields};
-use super::{DAY_MS, DateFormat, FieldStyle, MONTHS, PatternField, PatternItem, SHORT_NAME_LEN, zones};
+use super::{
+    DAY_MS, DateFormat, FieldStyle, MILLISECOND_DIGITS, MONTHS, PatternField, PatternItem, SHORT_NAME_LEN, zones,
+};
 
 /// The full names of the eras. Java parses them in addition to the abbreviations that it writes.
 const ERAS_IN_FULL: &[&str] = &["Before Christ", "Anno Domini"];
 const CENTURY: i64 = 100;
 const MINUTE_MS: i64 = 60 * 1000;
+
+/// Which strings are accepted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Strictness {
+    /// As in Java, numbers may have any number of digits and may be out of range, and trailing text is ignored.
+    Lenient,
+    /// The date and time must also exist.
+    Valid,
+    /// The string must also have the pattern's digits, and no trailing text.
+    Exact,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ReadError {
+    /// The string does not match the pattern.
+    Mismatch,
+    /// A field is out of range, or contradicts another.
+    Impossible,
+}
 
 struct DateParser<'a> {
     text: &'a str,
@@ -19,27 +39,37 @@ struct DateParser<'a> {
     /// Whether a two-digit year matches the year in which the 100-year window starts. The rest of the date then decides
     /// between that year and the one 100 years later.
     is_year_ambiguous: bool,
-    /// Whether every number has at least as many digits as its pattern field has letters.
-    has_enough_digits: bool,
+    /// Whether every number has at least as many digits as its pattern field has letters, and no fraction has more.
+    has_expected_digits: bool,
 }
 
 impl DateFormat {
-    /// Parses a string into milliseconds since 1970. Returns `None` if it does not match the pattern.
-    pub(crate) fn read(&self, text: &str) -> Option<i64> {
-        self.parse_fields(text).map(|(_, millis)| millis)
+    /// Parses a string into milliseconds since 1970.
+    pub(crate) fn read(&self, text: &str, strictness: Strictness) -> Result<i64, ReadError> {
+        let (parser, millis) = self.parse_fields(text).ok_or(ReadError::Mismatch)?;
+
+        let is_valid = match strictness {
+            Strictness::Lenient => true,
+            Strictness::Valid => self.is_in_range(&normalized_clock(parser.fields)),
+            Strictness::Exact if parser.has_expected_digits && parser.position == text.len() => {
+                self.is_in_range(&parser.fields)
+            }
+            Strictness::Exact => return Err(ReadError::Mismatch),
+        };
+        if is_valid { Ok(millis) } else { Err(ReadError::Impossible) }
     }
 
-    /// Like `read`, but rejects trailing text, numbers with fewer digits than the pattern, and out-of-range values.
-    pub(crate) fn read_exactly(&self, text: &str) -> Option<i64> {
-        let (DateParser { position: parsed_len, fields, has_enough_digits, .. }, millis) = self.parse_fields(text)?;
-        let local = CivilTime::new(millis.checked_add(fields.get(CalendarField::Offset).unwrap_or(0) * MINUTE_MS)?);
-        let is_in_range = |item: &PatternItem| match item {
+    /// Returns whether the instant that the fields resolve to has these same fields.
+    fn is_in_range(&self, fields: &ParsedFields) -> bool {
+        let offset = fields.get(CalendarField::Offset).unwrap_or(0) * MINUTE_MS;
+        let local = CivilTime::new(fields.millis().wrapping_add(offset));
+
+        self.items.iter().all(|item| match item {
             PatternItem::Field(part) if part.field != CalendarField::Offset => {
                 fields.get(part.field) == Some(local.get(part.field))
             }
             PatternItem::Field(_) | PatternItem::Literal(_) => true,
-        };
-        (has_enough_digits && parsed_len == text.len() && self.items.iter().all(is_in_range)).then_some(millis)
+        })
     }
 
     /// Parses a string and returns the final parser state and the resulting instant.
@@ -49,7 +79,7 @@ impl DateFormat {
             position: 0,
             fields: ParsedFields::default(),
             is_year_ambiguous: false,
-            has_enough_digits: true,
+            has_expected_digits: true,
         };
         for (index, item) in self.items.iter().enumerate() {
             match item {
@@ -74,6 +104,24 @@ impl DateFormat {
     }
 }
 
+/// Brings the clock readings into range that are out of it, but name the instant that Java reads: the end of a day as
+/// 24:00, a leap second, and an afternoon hour for an `hh` without AM or PM.
+fn normalized_clock(mut fields: ParsedFields) -> ParsedFields {
+    use CalendarField::{AmPm, HourOfAmPm, HourOfDay, Millisecond, Minute, Second};
+
+    let is_full_hour = [Minute, Second, Millisecond].into_iter().all(|field| fields.get(field).unwrap_or(0) == 0);
+    if fields.get(HourOfDay) == Some(24) && is_full_hour {
+        fields.set(HourOfDay, 0);
+    }
+    if fields.get(Minute) == Some(59) && fields.get(Second) == Some(60) {
+        fields.set(Second, 59);
+    }
+    if let (Some(hour @ 13..24), None) = (fields.get(HourOfAmPm), fields.get(AmPm)) {
+        fields.set(HourOfAmPm, hour - 12);
+    }
+    fields
+}
+
 impl DateParser<'_> {
     fn read(&mut self, part: PatternField, is_fixed_width: bool, century_start: i64) -> Option<()> {
         let text = self.text;
@@ -85,10 +133,15 @@ impl DateParser<'_> {
         let (value, length) = match part.style {
             FieldStyle::ZoneName | FieldStyle::ZoneOffset => zones::read(rest)?,
             FieldStyle::IsoOffset => zones::read_iso(rest, part.count)?,
+            FieldStyle::Fraction => {
+                let (millis, length) = read_fraction(rest)?;
+                self.has_expected_digits &= (part.count..=part.count.max(MILLISECOND_DIGITS)).contains(&length);
+                (millis, length)
+            }
             _ if part.is_number() => {
                 let end = if is_fixed_width { self.position + part.count } else { text.len() };
                 let (value, length) = read_number(text.get(start..end)?)?;
-                self.has_enough_digits &= length >= part.count;
+                self.has_expected_digits &= length >= part.count;
                 (self.field_value(part, value, length, century_start), length)
             }
             // Java skips whitespace only before numbers.
@@ -115,6 +168,14 @@ impl DateParser<'_> {
             _ => number,
         }
     }
+}
+
+/// Parses the decimal places at the start of `text`, and returns their whole milliseconds and their length.
+fn read_fraction(text: &str) -> Option<(i64, usize)> {
+    let length = text.bytes().take_while(u8::is_ascii_digit).count();
+    let kept = length.min(MILLISECOND_DIGITS);
+
+    Some((text[..kept].parse::<i64>().ok()? * 10i64.pow((MILLISECOND_DIGITS - kept) as u32), length))
 }
 
 /// Parses the integer at the start of `text` and returns it with its length. Like Java, keeps only the low 32 bits of a

@@ -10,7 +10,7 @@ fn formatted(pattern: &str, millis: i64) -> String {
 }
 
 fn read(pattern: &str, text: &str) -> Option<i64> {
-    DateFormat::new(pattern).unwrap().read(text)
+    DateFormat::new(pattern).unwrap().read(text, Strictness::Lenient).ok()
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn parsing_is_as_lenient_as_java() {
         ("d MMMM yyyy", "3 jan 2017", Some(1_483_401_600_000)),
         ("yyyy-MM-dd G", "0044-03-15 BC", Some(-63_517_996_800_000)),
         // A number that does not fit in 64 bits is read as `i32::MAX`.
-        ("yyyy", "99999999999999999999", DateFormat::new("yyyy").unwrap().read("2147483647")),
+        ("yyyy", "99999999999999999999", read("yyyy", "2147483647")),
     ] {
         assert_eq!(read(pattern, text), millis, "{pattern}: {text}");
     }
@@ -98,10 +98,10 @@ fn strict_parsing_requires_exact_match() {
         ("YYYY-'W'ww-u", "2017-W05-3", true),
         ("yyyy-DDD", "2017-366", false),
     ] {
-        let format = DateFormat::new(pattern).unwrap();
-        let read = format.read(text);
+        let format = DateFormat::new(pattern).unwrap().with_fractions();
+        let read = read(pattern, text);
         assert!(read.is_some(), "{pattern}: {text}");
-        assert_eq!(format.read_exactly(text), read.filter(|_| is_exact), "{pattern}: {text}");
+        assert_eq!(format.read(text, Strictness::Exact).ok(), read.filter(|_| is_exact), "{pattern}: {text}");
     }
 }
 
@@ -133,7 +133,7 @@ fn zones_are_read_by_offset_and_by_name() {
 fn two_digit_years_use_sliding_century() {
     // The century window starts on 3 January 1937.
     let format = DateFormat::with_now("dd.MM.yy", TUESDAY).unwrap();
-    let year = |text| formatted("yyyy", format.read(text).unwrap());
+    let year = |text| formatted("yyyy", format.read(text, Strictness::Lenient).unwrap());
     for (text, expected) in [
         ("01.01.17", "2017"),
         ("01.01.36", "2036"),
