@@ -6,6 +6,7 @@
 //! not compared. [`known::KNOWN_DIFFERENCES`] lists the intended differences. Any other difference is shrunk to a
 //! minimal case and printed with its seed.
 
+mod defaults;
 mod floats;
 mod known;
 mod random;

@@ -19,7 +19,7 @@ use connect_node::java_host::{
 use serde_json::Value as Json;
 
 use crate::support::kafka_lib;
-use crate::vectors::{converter, notation};
+use crate::vectors::{AS_IN_JAVA, converter, notation};
 
 const JSON: &str = "org.apache.kafka.connect.json.JsonConverter";
 const BYTES: &str = "org.apache.kafka.connect.converters.ByteArrayConverter";
@@ -100,7 +100,10 @@ async fn all_types_transfer_to_and_from_java() {
     let keep_alive = chain(&java_runtime, 0, Props::new()).await;
     let (mut count, mut failures) = (0, Vec::new());
     for (task, vectors) in (1..).zip(vectors().into_values()) {
-        let mut chain = chain(&java_runtime, task, notation::props(&vectors[0]["config"])).await;
+        let mut settings = connect_api::testing::props(AS_IN_JAVA);
+        settings.extend(notation::props(&vectors[0]["config"]));
+
+        let mut chain = chain(&java_runtime, task, settings).await;
         let (source_vectors, records): (Vec<_>, Vec<_>) = source_cases(&vectors).into_iter().unzip();
         let mut converted = Vec::new();
         chain.convert(&records, STOP_AT_ERROR, &mut converted).await.unwrap();

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::debezium::{Table, prerequisites};
 use super::{Config, Probe, jars, numbers, rows, start_worker};
-use crate::expressions::{MISTYPED, has_both_warnings};
+use crate::expressions::{DELETING, has_notice};
 use crate::programs::PluginPath;
 use crate::support::batched::{self, BATCHED};
 use crate::support::java_plugins::{self, Journal, PREDICATE, SINK, SOURCE, TRANSFORMATION};
@@ -96,15 +96,15 @@ async fn expressions_of_java_connectors_report_warnings() {
     for class in [SOURCE, SINK] {
         let probe = Probe::new("mistyped").await;
         probe.write(&["1"]).await;
-        probe.put(class, &[&MISTYPED[..], &[("count", "1")]].concat()).await;
+        probe.put(class, &[&DELETING[..], &[("count", "1")]].concat()).await;
 
         let health = format!("/connectors/{}/health", probe.name);
-        let warns = async || has_both_warnings(probe.worker.get(&health).await.body.json());
+        let warns = async || has_notice(probe.worker.get(&health).await.body.json());
         probe.worker.eventually("the health warns", warns).await;
 
         let request = json!({"records": [{"topic": "t", "value": "1", "raw": true}]});
         let trial = crate::tap::trial::run(probe.worker.url(), &probe.name, request).await;
-        assert!(has_both_warnings(&json!(trial.warnings)), "{trial:?}");
+        assert!(has_notice(&json!(trial.warnings)), "{trial:?}");
         probe.request("DELETE", "").await;
     }
 }

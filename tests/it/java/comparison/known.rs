@@ -11,7 +11,10 @@ use super::sides::{Outcome, bytes};
 use super::{Case, Difference, to_notation};
 use crate::vectors::notation;
 
-/// A quotation from docs/reference/compatibility.md that documents a difference, and a predicate that recognizes it.
+/// The pages that document the differences.
+const PAGES: [&str; 2] = ["docs/reference/compatibility.md", "docs/plugins/transformations.md"];
+
+/// A quotation from one of the [`PAGES`] that documents a difference, and a predicate that recognizes it.
 type KnownDifference = (&'static str, fn(&Difference) -> bool);
 
 pub const KNOWN_DIFFERENCES: &[KnownDifference] = &[
@@ -28,6 +31,7 @@ pub const KNOWN_DIFFERENCES: &[KnownDifference] = &[
     }),
     ("an escaped unpaired surrogate becomes U+FFFD", has_unpaired_surrogate),
     ("reads a header such as `20E1-01-02` as a string", has_year_with_exponent),
+    ("reads a schema's default of NaN or infinity as 0", has_default_that_is_not_finite),
 ];
 
 /// Returns the documentation for a difference, or `None` if it is a bug.
@@ -114,11 +118,29 @@ fn has_year_with_exponent(difference: &Difference) -> bool {
     difference.case.is_sink && headers.any(|text| has_exponent(&text))
 }
 
+/// Matches a sink record whose JSON schema has NaN or an infinity in a default.
+fn has_default_that_is_not_finite(difference: &Difference) -> bool {
+    fn has_one(json: &Json, is_default: bool) -> bool {
+        match json {
+            Json::String(text) => is_default && matches!(text.as_str(), "NaN" | "Infinity" | "-Infinity"),
+            Json::Array(items) => items.iter().any(|item| has_one(item, is_default)),
+            Json::Object(fields) => fields.iter().any(|(name, value)| has_one(value, is_default || name == "default")),
+            _ => false,
+        }
+    }
+
+    let Case { is_sink, record, .. } = &difference.case;
+    let data = record.headers.iter().map(|header| &header.value).chain([&record.key, &record.value]);
+    let mut envelopes = data.filter_map(|data| serde_json::Deserializer::from_slice(&bytes(data)?).into_iter().next());
+    *is_sink && envelopes.any(|envelope| envelope.is_ok_and(|envelope: Json| has_one(&envelope["schema"], false)))
+}
+
 #[test]
 fn known_differences_are_documented() {
-    let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/reference/compatibility.md");
-    let text = std::fs::read_to_string(path).unwrap().split_whitespace().collect::<Vec<_>>().join(" ");
+    let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
+    let pages = PAGES.map(|page| std::fs::read_to_string(root.join(page)).unwrap()).concat();
+    let text = pages.split_whitespace().collect::<Vec<_>>().join(" ");
     for (documented, _) in KNOWN_DIFFERENCES {
-        assert!(text.contains(documented), "{documented:?} is missing from docs/reference/compatibility.md");
+        assert!(text.contains(documented), "{documented:?} is missing from {PAGES:?}");
     }
 }

@@ -28,9 +28,11 @@ const RECORD_TRANSFORMS: [&str; 6] =
     ["DropHeaders", "Filter", "InsertHeader", "RegexRouter", "TimestampRouter", "ValueToKey"];
 /// These transformations change field names, so they are usually placed last.
 const RENAMING_TRANSFORMS: [&str; 4] = ["ExtractField", "Flatten", "HoistField", "ReplaceField"];
-/// These transformations have no `replace.null.with.default` setting.
+/// These transformations have no `replace.null.with.default` setting in Java.
 const WITHOUT_NULL_REPLACEMENT: [&str; 7] =
     ["DropHeaders", "Filter", "Flatten", "HoistField", "InsertHeader", "RegexRouter", "TimestampRouter"];
+/// With `strict=false`, Java's class runs unwrapped, so that it is compared as Kafka ships it.
+const WITH_STRICT: [&str; 3] = ["Cast", "InsertHeader", "TimestampConverter"];
 
 const DATE_FORMATS: [&str; 10] = [
     "yyyy-MM-dd",
@@ -85,7 +87,9 @@ pub fn converters(random: &mut Random) -> (Props, Option<SchemaRef>) {
                 ("decimal.format", &["BASE64", "NUMERIC", "numeric"]),
                 ("replace.null.with.default", &["true", "false"]),
                 ("schemas.cache.size", &["0", "1", "2"]),
+                ("strict", &["false"]),
             ],
+            SIMPLE => &[("strict", &["false"])],
             STRING => {
                 &[("converter.encoding", &["UTF-8", "ISO-8859-1", "US-ASCII", "UTF-16", "windows-1252", "ISO-8859-15"])]
             }
@@ -162,6 +166,9 @@ pub fn transformations(random: &mut Random, keys: &Fields, values: &Fields) -> P
         chosen.into_iter().for_each(|(setting, text)| _ = put(setting, text));
         if !WITHOUT_NULL_REPLACEMENT.contains(&name) && random.chance(30) {
             put("replace.null.with.default", random.one_of(&["true", "false"]).to_owned());
+        }
+        if WITH_STRICT.contains(&name) && random.chance(50) {
+            put("strict", "false".to_owned());
         }
         if random.chance(if name == "Filter" { 90 } else { 20 }) {
             put("predicate", format!("p{index}"));

@@ -1,8 +1,10 @@
 package connectnode.host;
 
 import java.util.ArrayList;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.function.Supplier;
 
 import org.apache.kafka.common.header.Headers;
 import org.apache.kafka.common.header.internals.RecordHeaders;
@@ -63,8 +65,18 @@ final class Chain<R extends ConnectRecord<R>> implements AutoCloseable {
     private Plugin<Converter> converter(String name, boolean isKey) {
         Plugin<Converter> converter = make(name + ".", Converter.class);
         Map<String, String> config = settings.below(name + ".config.");
-        configure(converter, () -> converter.get().configure(config, isKey));
+        Plugin<Converter> safe = configure(converter, () -> {
+            converter.get().configure(new HashMap<>(config), isKey);
+            return SafeDefaults.wrap(converter.get(), config, isKey, writing -> writer(name, writing));
+        });
         meters.attach(converter, "converter", name);
+        return safe;
+    }
+
+    /** Makes the second instance of a value or header converter, for {@link SafeConverter}. */
+    private Converter writer(String name, Map<String, String> config) {
+        Converter converter = make(name + ".", Converter.class).get();
+        converter.configure(config, false);
         return converter;
     }
 
@@ -73,9 +85,12 @@ final class Chain<R extends ConnectRecord<R>> implements AutoCloseable {
         Map<String, String> config = settings.below("header.config.");
         // One class may convert all three, and this setting tells it that it has headers.
         config.put("converter.type", "header");
-        configure(converter, () -> converter.get().configure(config));
+        Plugin<HeaderConverter> safe = configure(converter, () -> {
+            converter.get().configure(new HashMap<>(config));
+            return SafeDefaults.wrapForHeaders(converter.get(), config, writing -> writer("header", writing));
+        });
         meters.attach(converter, "converter", "header");
-        return converter;
+        return safe;
     }
 
     @SuppressWarnings("unchecked")
@@ -84,9 +99,11 @@ final class Chain<R extends ConnectRecord<R>> implements AutoCloseable {
         Stage.InWorker workerPredicate = Stage.InWorker.from(settings, prefix + "predicate.");
         if (workerPredicate == null && settings.has(prefix + "predicate.class")) {
             Plugin<Predicate<R>> test = (Plugin<Predicate<R>>) (Plugin<?>) make(prefix + "predicate.", Predicate.class);
-            configure(test, () -> test.get().configure(settings.below(prefix + "predicate.config.")));
+            predicate = configure(test, () -> {
+                test.get().configure(settings.below(prefix + "predicate.config."));
+                return test.get();
+            });
             meters.attach(test, "predicate", settings.text(prefix + "predicate.alias", prefix));
-            predicate = test;
         }
 
         boolean negate = Boolean.parseBoolean(settings.text(prefix + "negate", "false"));
@@ -96,9 +113,10 @@ final class Chain<R extends ConnectRecord<R>> implements AutoCloseable {
         }
 
         Plugin<Transformation<R>> change = (Plugin<Transformation<R>>) (Plugin<?>) make(prefix, Transformation.class);
-        configure(change, () -> change.get().configure(settings.below(prefix + "config.")));
+        Plugin<Transformation<R>> safe =
+            configure(change, () -> SafeDefaults.configure(change.get(), settings.below(prefix + "config.")));
         meters.attach(change, "transformation", settings.text(prefix + "alias", prefix));
-        return new Stage<>(change, null, predicate, workerPredicate, negate);
+        return new Stage<>(safe, null, predicate, workerPredicate, negate);
     }
 
     private <T> Plugin<T> make(String prefix, Class<T> type) {
@@ -107,10 +125,11 @@ final class Chain<R extends ConnectRecord<R>> implements AutoCloseable {
         return plugin;
     }
 
-    private static void configure(Plugin<?> plugin, Runnable configure) {
+    /** `configure` returns what the chain calls: the plugin or its wrapper. */
+    private static <T> Plugin<T> configure(Plugin<T> plugin, Supplier<T> configure) {
         ClassLoader before = Loaders.enter(plugin.loader());
         try {
-            configure.run();
+            return plugin.wrappedIn(configure.get());
         } catch (RuntimeException error) {
             throw new ChainError(plugin.name() + " cannot be configured", ChainError.RECORD, error);
         } finally {

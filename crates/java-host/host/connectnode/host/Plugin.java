@@ -4,11 +4,16 @@ import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 
 /** An instance of a plug-in with its class loader, which is that of the thread during each call. */
-record Plugin<T>(T get, ClassLoader loader) implements AutoCloseable {
+record Plugin<T>(T get, ClassLoader loader, String name) implements AutoCloseable {
     private static final Logger LOG = LoggerFactory.getLogger(Plugin.class);
 
-    String name() {
-        return get.getClass().getName();
+    Plugin(T instance, ClassLoader loader) {
+        this(instance, loader, instance.getClass().getName());
+    }
+
+    /** Returns a wrapper of this plugin that keeps its name in messages. */
+    Plugin<T> wrappedIn(T wrapper) {
+        return new Plugin<>(wrapper, loader, name);
     }
 
     /** Converters have no `close` in older versions of Kafka. */

@@ -8,6 +8,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.function.Supplier;
+import java.util.function.UnaryOperator;
 
 import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.common.TopicPartition;
@@ -34,6 +35,7 @@ final class SinkRunner {
     private final RemovedCallback oldClose;
     private final Chain<SinkRecord> chain;
     private final SinkRecords records;
+    private final UnaryOperator<SinkRecord> forTask;
     private final boolean hasWindow;
     private final Out out = new Out();
     /** What `put` has not taken yet: it gets these again after a retriable error. */
@@ -53,6 +55,7 @@ final class SinkRunner {
         In window = Window.open(settings);
         hasWindow = window != null;
         records = new SinkRecords(chain, window);
+        forTask = SafeDefaults.forSink(settings.text("task.class"), config);
         reports = settings.has("reports") ? new Reports(line, settings.text("reports").equals("tolerated")) : null;
         context = new SinkContext(config, meters, reports);
     }
@@ -187,7 +190,9 @@ final class SinkRunner {
         }
         try {
             // The task may change its list, and a second attempt needs all of it.
-            task.put(new ArrayList<>(batch.subList(0, count)));
+            List<SinkRecord> copy = new ArrayList<>(batch.subList(0, count));
+            copy.replaceAll(forTask);
+            task.put(copy);
         } catch (RetriableException error) {
             // As in Kafka's worker, that of Kafka's clients asks for no other attempt here.
             return error;
