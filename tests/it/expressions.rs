@@ -148,25 +148,18 @@ async fn expressions_are_validated_and_tried_over_rest() {
     node.stop().await;
 }
 
-/// A chain that keeps all records, although it compares their strings with other types.
-pub const MISTYPED: [(&str, &str); 9] = [
+/// A chain that turns each record into a tombstone, because it lacks a header.
+pub const DELETING: [(&str, &str); 5] = [
     ("key.converter", "org.apache.kafka.connect.storage.StringConverter"),
     ("value.converter", "org.apache.kafka.connect.storage.StringConverter"),
     ("transforms", "edit"),
     ("transforms.edit.type", "connect.node.ExpressionTransformation"),
-    ("transforms.edit.filter", "string(value) != 1"),
-    ("transforms.edit.predicate", "all"),
-    ("predicates", "all"),
-    ("predicates.all.type", "connect.node.ExpressionPredicate"),
-    ("predicates.all.condition", "topic != true"),
+    ("transforms.edit.set", "value = string(headers.?payload)"),
 ];
 
-/// Returns whether a response has the warnings of [`MISTYPED`].
-pub fn has_both_warnings(response: &Value) -> bool {
-    let text = response.to_string();
-    ["transforms.edit.filter", "predicates.all.condition"]
-        .iter()
-        .all(|name| text.contains(&format!(r#""setting":"{name}""#)))
+/// Returns whether a response has the notice of [`DELETING`].
+pub fn has_notice(response: &Value) -> bool {
+    response.to_string().contains(r#""setting":"transforms.edit.set""#)
 }
 
 #[tokio::test]
@@ -176,23 +169,24 @@ async fn warnings_reach_the_health_the_trial_and_the_connection_test() {
 
     let setup = Setup::memory();
     setup.create_topic("orders", 1).await;
+    setup.write(&[ProducerRecord::keyed("orders".to_owned(), "k", Some("1".into()))]).await;
     let node = setup.start().await;
 
     for (name, class, topics) in [("source", "FileStreamSource", "topic"), ("sink", "FileStreamSink", "topics")] {
         let file = directory.path().join(name);
         let connector = [("connector.class", class), ("file", file.to_str().unwrap()), (topics, "orders")];
-        node.create(name, &[&connector[..], &MISTYPED].concat()).await;
+        node.create(name, &[&connector[..], &DELETING].concat()).await;
 
         let health = format!("/connectors/{name}/health");
-        node.until("the health warns", async || has_both_warnings(node.get(&health).await.body.json())).await;
+        node.until("the health warns", async || has_notice(node.get(&health).await.body.json())).await;
 
         let request = json!({"records": [{"topic": "t", "value": "1", "raw": true}]});
         let trial = node.call("POST", &format!("/connectors/{name}/trial"), Some(request.to_string())).await;
-        assert!(has_both_warnings(&trial.body.json()["warnings"]), "{trial:?}");
+        assert!(has_notice(&trial.body.json()["warnings"]), "{trial:?}");
     }
 
     let test = node.call("PATCH", "/connectors/sink/connection-test", Some("{}".to_owned())).await;
-    assert!(has_both_warnings(test.body.json()), "{test:?}");
+    assert!(has_notice(test.body.json()), "{test:?}");
     node.stop().await;
 }
 
@@ -201,7 +195,7 @@ fn transform_prints_each_warning_once_to_standard_error() {
     let directory = tempfile::tempdir().unwrap();
     let config = directory.path().join("connector.json");
     let input = directory.path().join("records");
-    std::fs::write(&config, settings(&MISTYPED).to_string()).unwrap();
+    std::fs::write(&config, settings(&DELETING).to_string()).unwrap();
     std::fs::write(&input, format!("{}\n", json!({"topic": "t", "value": "a".repeat(200_000)})).repeat(2)).unwrap();
 
     let mut command = std::process::Command::new(binary());
@@ -210,5 +204,5 @@ fn transform_prints_each_warning_once_to_standard_error() {
 
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{errors}");
-    assert_eq!(errors.matches("warning: transforms.edit.filter: ").count(), 1, "{errors}");
+    assert_eq!(errors.matches("transforms.edit.set: ").count(), 1, "{errors}");
 }

@@ -10,7 +10,10 @@ pub type Result<T> = std::result::Result<T, Error>;
 #[derive(Debug)]
 pub enum Error {
     /// The expression needs the contents of the value, but the record is a tombstone.
-    Tombstone,
+    Tombstone {
+        /// Whether the expression allows for a missing value, with `.?` or `has`.
+        is_expected: bool,
+    },
     Failed(String),
 }
 
@@ -30,10 +33,18 @@ macro_rules! fail {
 pub(crate) use {fail, failure};
 
 impl Error {
+    /// Marks a tombstone as expected if the step that met it is optional.
+    pub fn expected_if(self, is_optional: bool) -> Error {
+        match self {
+            Error::Tombstone { is_expected } => Error::Tombstone { is_expected: is_expected || is_optional },
+            failed => failed,
+        }
+    }
+
     /// Prefixes the message with the place where the error occurred.
     pub fn at(self, place: impl Display) -> Error {
         match self {
-            Error::Tombstone => Error::Tombstone,
+            Error::Tombstone { .. } => self,
             Error::Failed(message) => Error::Failed(format!("{place}: {message}")),
         }
     }
@@ -43,15 +54,27 @@ impl Error {
 pub fn unless_tombstone<T>(setting: &str, result: Result<T>) -> connect_api::Result<Option<T>> {
     match result {
         Ok(value) => Ok(Some(value)),
-        Err(Error::Tombstone) => Ok(None),
+        Err(Error::Tombstone { .. }) => Ok(None),
         Err(Error::Failed(message)) => Err(ConnectError::data(format!("{setting}: {message}"))),
+    }
+}
+
+/// Rejects a tombstone that would keep its `part`, which is its topic, key or partition, while the other records get
+/// theirs from the value. The delete would miss its record.
+pub fn reject_misplaced_tombstone<T>(part: &str, result: Result<T>) -> Result<T> {
+    match result {
+        Err(Error::Tombstone { is_expected: false }) => fail!(
+            "the {part} comes from the value, so this tombstone would not follow its record; use the key or a header \
+             instead, handle value == null in the expression, or set tombstones=drop"
+        ),
+        result => result,
     }
 }
 
 impl Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Error::Tombstone => f.write_str("the record is a tombstone"),
+            Error::Tombstone { .. } => f.write_str("the record is a tombstone"),
             Error::Failed(message) => f.write_str(message),
         }
     }

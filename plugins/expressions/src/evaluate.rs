@@ -237,7 +237,7 @@ impl<'a> Evaluator<'a> {
     }
 
     fn index(&mut self, [container, key]: &[Node; 2], is_optional: bool) -> Result<Val> {
-        let container = self.operand(container)?;
+        let container = self.operand(container).map_err(|error| error.expected_if(is_optional))?;
         if is_optional && container.is_null() {
             return Ok(Val::Null);
         }
@@ -264,7 +264,7 @@ impl<'a> Evaluator<'a> {
         {
             return Ok(Val::read(found));
         }
-        self.select_each(path)
+        self.select_each(path).map_err(|error| error.expected_if(path.optional_from == Some(0)))
     }
 
     /// Follows a path one field at a time. This works for any operand, and finds out which field is missing.
@@ -300,7 +300,7 @@ impl<'a> Evaluator<'a> {
         let record = self.record;
         Ok(match variable {
             Variable::Key => Val::read(data_ref(&record.key)),
-            Variable::Value if self.is_value_unavailable => return Err(Error::Tombstone),
+            Variable::Value if self.is_value_unavailable => return Err(Error::Tombstone { is_expected: false }),
             Variable::Value => Val::read(data_ref(&record.value)),
             Variable::Headers => self.headers(|_| true)?,
             Variable::Topic => Val::String(record.topic.clone()),
@@ -336,7 +336,7 @@ impl<'a> Evaluator<'a> {
     fn schema(&self, variable: Variable, is_selected: impl Fn(&str) -> bool) -> Result<Val> {
         let data = match variable {
             Variable::KeySchema => &self.record.key,
-            _ if self.is_value_unavailable => return Err(Error::Tombstone),
+            _ if self.is_value_unavailable => return Err(Error::Tombstone { is_expected: false }),
             _ => &self.record.value,
         };
         let Some(schema) = &data.schema else { return Ok(Val::Null) };

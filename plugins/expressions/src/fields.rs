@@ -159,6 +159,23 @@ impl FieldEdit {
         FieldEdit { path: path.to_vec(), schemas: SchemaCache::new() }
     }
 
+    /// Fails if the schema lacks one of the first `required` fields of the path. `root` is `key` or `value`.
+    pub fn check_exists(&self, root: &str, data: &SchemaAndValue, required: usize) -> Result<()> {
+        let Some(mut schema) = data.schema.as_ref().filter(|_| !data.value.is_null()) else { return Ok(()) };
+
+        for (position, name) in self.path[..required].iter().enumerate() {
+            match child(schema, name) {
+                Some(found) => schema = found,
+                None if matches!(schema.schema_type(), SchemaType::Struct(_)) => {
+                    let parent = self.path[..position].iter().fold(root.to_owned(), |text, field| text + "." + field);
+                    return fail!("{parent} has no field {name}; write .?{name} if only some records have it");
+                }
+                None => break,
+            }
+        }
+        Ok(())
+    }
+
     pub fn remove(&mut self, data: &mut SchemaAndValue) -> Result<()> {
         if data.value.is_null() {
             return Ok(());

@@ -16,6 +16,7 @@ mod fields;
 mod functions;
 mod infer;
 mod node;
+mod notices;
 mod operators;
 mod predicate;
 mod settings;
@@ -25,9 +26,9 @@ mod temporal;
 #[cfg(test)]
 mod tests;
 mod transformation;
+mod type_check;
 mod type_names;
 mod val;
-mod warnings;
 
 use connect_api::Plugin;
 

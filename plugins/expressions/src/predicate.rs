@@ -1,6 +1,6 @@
 //! Implements the predicate.
 
-use connect_api::{ConfigDef, ConnectError, HealthReporter, Predicate, Props, Record, Result};
+use connect_api::{ConfigDef, ConnectError, Predicate, Props, Record, Result};
 
 use crate::budget::Budget;
 use crate::compile;
@@ -8,7 +8,7 @@ use crate::error::unless_tombstone;
 use crate::evaluate::Evaluator;
 use crate::node::Node;
 use crate::settings::{Setting, hmac_secret_key};
-use crate::warnings::{Warnings, health_warnings_key};
+use crate::type_check::TypeCheck;
 
 const CONDITION: Setting<Node> = Setting {
     name: "condition",
@@ -22,32 +22,27 @@ const CONDITION: Setting<Node> = Setting {
 #[derive(Default)]
 pub struct ExpressionPredicate {
     condition: Option<Node>,
-    warnings: Warnings,
-    health: HealthReporter,
+    types: TypeCheck,
 }
 
 impl Predicate for ExpressionPredicate {
     fn config(&self) -> ConfigDef {
-        ConfigDef::new().define(CONDITION.key()).define(hmac_secret_key()).define(health_warnings_key())
+        ConfigDef::new().define(CONDITION.key()).define(hmac_secret_key())
     }
 
     fn configure(&mut self, props: &Props) -> Result<()> {
         let config = self.config().parse(props)?;
 
         self.condition = CONDITION.read(&config)?;
-        self.warnings = Warnings::new(&config);
+        self.types = TypeCheck::default();
         Ok(())
-    }
-
-    fn set_health(&mut self, health: HealthReporter) {
-        self.health = health;
     }
 
     fn test(&mut self, record: &Record) -> Result<bool> {
         let condition =
             self.condition.as_ref().ok_or_else(|| ConnectError::fatal("the predicate is not configured"))?;
 
-        self.warnings.check_types(CONDITION.name, condition, record, &self.health);
+        self.types.check(CONDITION.name, condition, record)?;
 
         let skips_tombstones = true;
         let matches = Evaluator::new(record, &Budget::default(), skips_tombstones).test(condition);

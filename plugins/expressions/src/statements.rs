@@ -14,7 +14,12 @@ use crate::type_names;
 
 /// What `remove` lists.
 pub enum Removal {
-    Field(RecordPart, Vec<ByteString>),
+    Field {
+        part: RecordPart,
+        path: Vec<ByteString>,
+        /// How many of the path's fields come before a `.?`.
+        required: usize,
+    },
     Header(ByteString),
 }
 
@@ -62,10 +67,17 @@ fn has_single_equals_sign(code: &str) -> bool {
 /// Parses paths that are separated by commas or semicolons.
 pub fn removals(source: &Source) -> Result<Vec<Removal>> {
     let mut compiler = Compiler::new(source);
-    let removal = |range: Range<usize>| match target(compiler.compile(range.clone())?) {
-        Some(Target::Field(part, path)) => Ok(Removal::Field(part, path)),
-        Some(Target::Header(name)) => Ok(Removal::Header(name)),
-        _ => Err(source.error_at(range.start, "expected a field or a header, such as value.card or headers.trace")),
+    let removal = |range: Range<usize>| {
+        let mut node = compiler.compile(range.clone())?;
+        let optional_from = if let Node::Path(path) = &mut node { path.optional_from.take() } else { None };
+
+        match target(node) {
+            Some(Target::Field(part, path)) => {
+                Ok(Removal::Field { part, required: optional_from.unwrap_or(path.len()), path })
+            }
+            Some(Target::Header(name)) => Ok(Removal::Header(name)),
+            _ => Err(source.error_at(range.start, "expected a field or a header, such as value.card or headers.trace")),
+        }
     };
 
     source.split(&[',', ';']).into_iter().map(removal).collect()

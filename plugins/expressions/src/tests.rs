@@ -3,9 +3,9 @@
 mod edits;
 mod language;
 mod limits;
+mod mistakes;
 mod schemas;
 mod translations;
-mod warnings;
 
 use connect_api::schema::{self, logical};
 use connect_api::testing::props;

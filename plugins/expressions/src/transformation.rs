@@ -12,14 +12,15 @@ use connect_transforms::support::RecordPart;
 use crate::assignment::{Assignment, Target};
 use crate::budget::Budget;
 use crate::compile;
-use crate::error::{self, fail, unless_tombstone};
+use crate::error::{self, fail, reject_misplaced_tombstone, unless_tombstone};
 use crate::evaluate::Evaluator;
 use crate::fields::FieldEdit;
 use crate::node::Node;
+use crate::notices::Notices;
 use crate::settings::{Setting, hmac_secret_key};
 use crate::statements::{self, Removal};
+use crate::type_check::TypeCheck;
 use crate::val::Val;
-use crate::warnings::{Warnings, health_warnings_key};
 
 const FILTER: Setting<Node> = Setting {
     name: "filter",
@@ -43,7 +44,8 @@ const SET: Setting<Vec<Assignment>> = Setting {
 const REMOVE: Setting<Vec<Removal>> = Setting {
     name: "remove",
     compile: statements::removals,
-    documentation: "The fields and headers to remove after the assignments, such as value.card.number, headers.trace.",
+    documentation: "The fields and headers to remove after the assignments, such as value.card.number, headers.trace. \
+                    A field that the schema lacks is an error, unless it is written as in value.?card.",
 };
 
 const TOMBSTONES: &str = "tombstones";
@@ -54,16 +56,17 @@ const TOPIC_BYTES_MAX: usize = 249;
 /// Filters, routes and edits records.
 #[derive(Default)]
 pub struct ExpressionTransformation {
-    filter: Option<(Node, Warnings)>,
-    topic: Option<(Node, Warnings)>,
-    assignments: Vec<(Assignment, Warnings)>,
-    removed_fields: Vec<(RecordPart, FieldEdit)>,
+    filter: Option<(Node, TypeCheck)>,
+    topic: Option<(Node, TypeCheck)>,
+    assignments: Vec<(Assignment, TypeCheck)>,
+    /// Each with the number of fields in its path that must exist.
+    removed_fields: Vec<(RecordPart, FieldEdit, usize)>,
     removed_headers: Vec<ByteString>,
     /// The fields whose schemas may have changed, with children before their parents.
     edited_fields: Vec<(RecordPart, FieldEdit)>,
     drops_tombstones: bool,
     skips_tombstones: bool,
-    health: HealthReporter,
+    notices: Notices,
 }
 
 struct TombstoneModes;
@@ -86,7 +89,7 @@ impl Transformation for ExpressionTransformation {
 
         // The order in which they apply, which is also the order in a form.
         let keys = [FILTER.key(), TOPIC.key(), SET.key(), REMOVE.key()].map(ConfigKey::optional);
-        let keys = (1..).zip(keys.into_iter().chain([tombstones, hmac_secret_key(), health_warnings_key()]));
+        let keys = (1..).zip(keys.into_iter().chain([tombstones, hmac_secret_key()]));
         keys.fold(ConfigDef::new(), |definition, (order_in_group, key)| {
             definition.define(ConfigKey { order_in_group, ..key })
         })
@@ -98,10 +101,10 @@ impl Transformation for ExpressionTransformation {
         let removals = REMOVE.read(&config)?.unwrap_or_default();
 
         *self = ExpressionTransformation {
-            filter: FILTER.read(&config)?.map(|filter| (filter, Warnings::new(&config))),
-            topic: TOPIC.read(&config)?.map(|topic| (topic, Warnings::new(&config))),
+            filter: FILTER.read(&config)?.map(|filter| (filter, TypeCheck::default())),
+            topic: TOPIC.read(&config)?.map(|topic| (topic, TypeCheck::default())),
             edited_fields: edited_fields(&assignments, &removals),
-            assignments: assignments.into_iter().map(|assignment| (assignment, Warnings::new(&config))).collect(),
+            assignments: assignments.into_iter().map(|assignment| (assignment, TypeCheck::default())).collect(),
             drops_tombstones: config.string(TOMBSTONES) == "drop",
             skips_tombstones: config.string(TOMBSTONES) != "evaluate",
             ..Default::default()
@@ -115,7 +118,9 @@ impl Transformation for ExpressionTransformation {
 
         for removal in removals {
             match removal {
-                Removal::Field(part, path) => self.removed_fields.push((part, FieldEdit::new(&path))),
+                Removal::Field { part, path, required } => {
+                    self.removed_fields.push((part, FieldEdit::new(&path), required))
+                }
                 Removal::Header(name) => self.removed_headers.push(name),
             }
         }
@@ -123,7 +128,7 @@ impl Transformation for ExpressionTransformation {
     }
 
     fn set_health(&mut self, health: HealthReporter) {
-        self.health = health;
+        self.notices.health = health;
     }
 
     fn apply(&mut self, mut record: Record) -> Result<Option<Record>> {
@@ -137,8 +142,8 @@ impl Transformation for ExpressionTransformation {
 
         let budget = Budget::default();
         let mut evaluator = Evaluator::new(record, &budget, self.skips_tombstones);
-        if let Some((filter, warnings)) = &mut self.filter {
-            warnings.check_types(FILTER.name, filter, record, &self.health);
+        if let Some((filter, types)) = &mut self.filter {
+            types.check(FILTER.name, filter, record)?;
 
             if unless_tombstone(FILTER.name, evaluator.test(filter))? == Some(false) {
                 return Ok(false);
@@ -146,12 +151,13 @@ impl Transformation for ExpressionTransformation {
         }
 
         let mut topic = None;
-        if let Some((node, warnings)) = &mut self.topic {
-            warnings.check_types(TOPIC.name, node, record, &self.health);
+        if let Some((node, types)) = &mut self.topic {
+            types.check(TOPIC.name, node, record)?;
 
-            match unless_tombstone(TOPIC.name, evaluator.evaluate(node).and_then(topic_name))? {
+            let name = reject_misplaced_tombstone("topic", evaluator.evaluate(node).and_then(topic_name));
+            match unless_tombstone(TOPIC.name, name)? {
                 Some(name) => topic = name,
-                None => warnings.report_skipped_tombstone(TOPIC.name, "topic", &self.health),
+                None => self.notices.report_skipped_tombstone(TOPIC.name, "topic"),
             }
         }
 
@@ -169,24 +175,33 @@ impl ExpressionTransformation {
         // The null can reach the value through a field.
         let mut has_absorbed_null = false;
 
-        for (assignment, warnings) in &mut self.assignments {
-            warnings.check_types(SET.name, assignment.node(), record, &self.health);
+        for (assignment, types) in &mut self.assignments {
+            types.check(SET.name, assignment.node(), record)?;
 
-            let applied = unless_tombstone(SET.name, assignment.apply(record, budget, self.skips_tombstones))?;
-            match (applied, identifying_part(assignment.target())) {
-                (None, Some(part)) => warnings.report_skipped_tombstone(SET.name, part, &self.health),
+            let part = identifying_part(assignment.target());
+            let mut applied = assignment.apply(record, budget, self.skips_tombstones);
+            if let Some(part) = part {
+                applied = reject_misplaced_tombstone(part, applied);
+            }
+
+            match (unless_tombstone(SET.name, applied)?, part) {
+                (None, Some(part)) => self.notices.report_skipped_tombstone(SET.name, part),
                 (None, None) => {}
                 (Some(outcome), _) => {
                     has_absorbed_null |= outcome.has_absorbed_null;
 
                     if has_absorbed_null && outcome.has_lost_value {
-                        warnings.report_implicit_tombstone(SET.name, &self.health);
+                        self.notices.report_implicit_tombstone(SET.name);
                     }
                 }
             }
         }
 
-        for (part, field) in &mut self.removed_fields {
+        // Check all fields first, because one removal may include another.
+        for (part, field, required) in &self.removed_fields {
+            unless_tombstone(REMOVE.name, field.check_exists(part.name(), part.select(record), *required))?;
+        }
+        for (part, field, _) in &mut self.removed_fields {
             unless_tombstone(REMOVE.name, field.remove(part.select_mut(record)))?;
         }
         for name in &self.removed_headers {
@@ -215,7 +230,7 @@ fn edited_fields(assignments: &[Assignment], removals: &[Removal]) -> Vec<(Recor
         _ => None,
     });
     let parents_of_removed = removals.iter().filter_map(|removal| match removal {
-        Removal::Field(part, path) => Some((*part, &path[..path.len() - 1])),
+        Removal::Field { part, path, .. } => Some((*part, &path[..path.len() - 1])),
         Removal::Header(_) => None,
     });
 

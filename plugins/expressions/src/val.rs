@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use connect_api::{ByteString, Bytes, Decimal, Field, SchemaAndValue, SchemaRef, Value};
-use connect_transforms::support::{map_get, or_default};
+use connect_transforms::support::{NullPolicy, map_get};
 
 use crate::budget::Budget;
 use crate::decimal;
@@ -199,7 +199,10 @@ pub fn element_schema(container: Option<&SchemaRef>) -> Option<&SchemaRef> {
 
 /// The default replaces null only in a required field. The null of an optional field is real data.
 fn of_field<'a>(field: &'a Field, value: &'a Value) -> DataRef<'a> {
-    (or_default(field, value, !field.schema.is_optional()), Some(&field.schema))
+    (
+        if field.schema.is_optional() { value } else { NullPolicy::Replace.apply(&field.schema, value) },
+        Some(&field.schema),
+    )
 }
 
 /// Converts a float by its decimal digits, so that a field that holds 0.1 equals the literal `0.1`.

@@ -168,6 +168,6 @@ impl Display for Mismatch {
             "convert one side, for example with string() or int()"
         };
 
-        write!(f, "compares {left} with {right}, which can never be equal; {remedy}")
+        write!(f, "compares {left} with {right}, which can never be equal; {remedy}, or use dyn() if that is intended")
     }
 }

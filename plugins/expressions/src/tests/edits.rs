@@ -81,7 +81,7 @@ fn tombstones_follow_the_edits_that_do_not_need_the_value() {
 
     assert!(!keeps("value.op == 'c' && key.id == 8", record("null")));
     assert!(!keeps("value != null && value.op == 'c'", record("null")));
-    assert_eq!(apply("topic", "value.target", record("null")).topic, "orders");
+    assert_eq!(apply("topic", "value.?target", record("null")).topic, "orders");
 }
 
 #[test]

@@ -143,7 +143,7 @@ fn functions_work_on_strings_and_times() {
 #[test]
 fn errors_do_not_quote_data() {
     for function in ["int", "double", "bool", "decimal", "duration", "timestamp", "parseJson", "base64.decode"] {
-        let filter = format!("{function}(value) == 1");
+        let filter = format!("dyn({function}(value)) == 1");
         let error = configured(&[("filter", &filter)]).apply(record(r#""12 secret""#)).unwrap_err();
         assert!(error.message().contains(function) && !error.message().contains("secret"), "{error}");
     }

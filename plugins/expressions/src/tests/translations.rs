@@ -71,11 +71,11 @@ fn filters_of_debezium() {
 
 #[test]
 fn routers_of_debezium() {
-    let by_operation = "value.op == 'u' ? 'updates' : null";
+    let by_operation = "value.?op == 'u' ? 'updates' : null";
     assert_eq!(translated("topic", by_operation, update("new", "paid")).topic, "updates");
     assert_eq!(translated("topic", by_operation, insert()).topic, "orders");
 
-    let by_column = "{'new': 'inbox', 'paid': 'billing'}[?value.after.orValue(value.before).?status]";
+    let by_column = "{'new': 'inbox', 'paid': 'billing'}[?value.?after.orValue(value.before).?status]";
     let topics =
         [delete(), update("new", "paid"), update("new", "void")].map(|it| translated("topic", by_column, it).topic);
     assert_eq!(topics, ["inbox", "billing", "orders"]);

@@ -1,10 +1,10 @@
-//! Tests of the warnings about comparisons and tombstones.
+//! Tests of the errors and notices about comparisons, removals and tombstones.
 
 use connect_api::{Condition, HealthReporter, Severity};
 
 use super::*;
 
-fn warnings(settings: &[(&str, &str)], records: impl IntoIterator<Item = Record>) -> Vec<Condition> {
+fn notices(settings: &[(&str, &str)], records: impl IntoIterator<Item = Record>) -> Vec<Condition> {
     let health = HealthReporter::default();
     let mut transformation = configured(settings);
     transformation.set_health(health.clone());
@@ -17,7 +17,7 @@ fn warnings(settings: &[(&str, &str)], records: impl IntoIterator<Item = Record>
 }
 
 #[test]
-fn sides_that_can_never_be_equal_cause_a_warning() {
+fn sides_that_can_never_be_equal_are_an_error() {
     for (setting, text, expected) in [
         ("filter", "value.at == '2024-03-01'", "value.at (a timestamp) with a string"),
         ("filter", "true != value.id", "a bool with value.id (a number)"),
@@ -29,24 +29,25 @@ fn sides_that_can_never_be_equal_cause_a_warning() {
         ("topic", "value.id == '7' ? 'a' : 'b'", "value.id"),
         ("set", "value.id: string = string(value.id); value.x = value.id == 7", "value.id (a string)"),
     ] {
-        let found = warnings(&[(setting, text)], [record_of(row("new")), record_of(row("paid"))]);
-
-        assert!(found.len() == 1 && found[0].message.contains(expected), "{text}: {found:?}");
-        assert_eq!(found[0].setting.as_deref(), Some(setting));
+        assert_rejects(setting, text, record_of(row("new")), expected);
     }
 
-    assert!(!keeps("value.id == '7'", record_of(row("new"))));
+    let mut predicate = ExpressionPredicate::default();
+    predicate.configure(&props([("condition", "value.id == true")])).unwrap();
+    for _ in 0..2 {
+        assert_eq!(predicate.test(&record_of(row("new"))).unwrap_err().kind(), ErrorKind::Data);
+    }
 }
 
 #[test]
-fn sides_that_can_be_equal_cause_no_warning() {
+fn sides_that_can_be_equal_are_accepted() {
     for filter in [
         "value.price == 1 || value.id == 1.5 || value.status == b'a' || value.at == timestamp",
         "value.id != null && value.?other == 1 && 'id' in value && type(value.id) == int",
         "value.id in [true, 1] || value.id in [] || value.id in ['a', key.id] || value.id in {1: 'a'}",
         "dyn(value.id) == '7' || headers.origin == 1 || key.id == '7'",
     ] {
-        assert_eq!(warnings(&[("filter", filter)], [record_of(row("new")), record("null")]), [], "{filter}");
+        assert_eq!(notices(&[("filter", filter)], [record_of(row("new")), record("null")]), [], "{filter}");
     }
 }
 
@@ -56,48 +57,58 @@ fn each_new_schema_is_checked() {
         key: SchemaAndValue::new(SchemaBuilder::new(schema_type).build(), key),
         ..record("{}")
     };
-    let records = (0..2000).map(|number: i32| match number {
-        1999 => keyed(SchemaType::String, "7".into()),
-        _ => keyed(SchemaType::Int32, number.into()),
-    });
+    let mut transformation = configured(&[("filter", "key == 7")]);
 
-    assert_eq!(warnings(&[("filter", "key == 7")], records).len(), 1);
+    for number in 0..2000 {
+        transformation.apply(keyed(SchemaType::Int32, Value::Int32(number))).unwrap();
+    }
+    assert!(transformation.apply(keyed(SchemaType::String, "7".into())).is_err());
 }
 
 #[test]
-fn tombstone_that_does_not_follow_its_record_causes_a_warning() {
-    for (setting, text, expected) in [
-        ("topic", "value.status", 1),
-        ("set", "key = value.id", 1),
-        ("set", "key.id = value.id; partition = value.id", 2),
-        ("topic", "'eu-' + topic", 0),
+fn removing_a_field_that_the_schema_lacks_is_an_error() {
+    let update = || change("u", None, Some("paid"));
+
+    assert_rejects("remove", "value.emial", record_of(row("new")), "value has no field emial");
+    assert_rejects("remove", "value.before.emial", update(), "value.before has no field emial");
+    assert_rejects("remove", "value.aftre.?note", update(), "value has no field aftre");
+
+    for paths in ["value.?emial", "value.after.?emial", "value.?aftre.note, headers.?absent"] {
+        assert_eq!(apply("remove", paths, update()), update());
+    }
+    assert_eq!(apply("remove", "value.emial", record("{}")), record("{}"));
+    assert_eq!(apply("remove", "value.after, value.after.note", update()), apply("remove", "value.?after", update()));
+}
+
+#[test]
+fn tombstone_that_would_not_follow_its_record_is_an_error() {
+    let tombstone = || record("null");
+
+    for (setting, text) in [
+        ("topic", "value.status"),
+        ("topic", "valueSchema.name"),
+        ("set", "key = value.id"),
+        ("set", "key.id = value.after.?id"),
+        ("set", "partition = value.id"),
+    ] {
+        assert_rejects(setting, text, tombstone(), "would not follow its record");
+        assert_eq!(notices(&[(setting, text), ("tombstones", "drop")], [tombstone()]), []);
+    }
+
+    for (setting, text, notice_count) in [
+        ("topic", "value.?status", 1),
+        ("topic", "has(value.status) ? value.status : null", 1),
+        ("set", "key = value[?'id']; partition = value.?id.orValue(0)", 2),
         ("set", "key = value == null ? key : value.id; headers.status = value.status; timestamp = value.at", 0),
         ("filter", "value.id == 7", 0),
     ] {
-        let order = || Record { key: row("key"), ..record_of(row("new")) };
-        let tombstone = || Record { value: SchemaAndValue::NULL, ..order() };
-
-        assert_eq!(warnings(&[(setting, text)], [tombstone(), tombstone()]).len(), expected, "{text}");
-        assert_eq!(warnings(&[(setting, text), ("tombstones", "drop")], [tombstone()]), []);
-
-        if expected > 0 {
-            assert_eq!(warnings(&[(setting, text)], [order()]), []);
-        }
+        assert_eq!(apply(setting, text, tombstone()), tombstone(), "{text}");
+        assert_eq!(notices(&[(setting, text)], [tombstone(), tombstone()]).len(), notice_count, "{text}");
     }
 }
 
 fn severities(settings: &[(&str, &str)], record: Record) -> Vec<Severity> {
-    warnings(settings, [record]).iter().map(|condition| condition.severity).collect()
-}
-
-#[test]
-fn warnings_can_be_left_out_of_the_health() {
-    for (setting, record) in
-        [(("set", "key = value.id"), record("null")), (("filter", "value.id == '7'"), record_of(row("new")))]
-    {
-        assert_eq!(severities(&[setting], record.clone()), [Severity::Warning]);
-        assert_eq!(severities(&[setting, ("health.warnings.enable", "false")], record), [Severity::Info]);
-    }
+    notices(settings, [record]).iter().map(|condition| condition.severity).collect()
 }
 
 #[test]
