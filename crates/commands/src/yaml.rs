@@ -127,8 +127,7 @@ impl Node {
 
 /// Parses all documents of a file, and omits the empty ones.
 pub fn parse(text: &str) -> Result<Vec<Rc<Node>>, String> {
-    // Concatenated files have a byte order mark before each part.
-    let text = text.replace("\r\n", "\n").replace('\r', "\n").replace("\n\u{feff}", "\n");
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
     check_lines(&text)?;
 
     let parser = Parser::new_from_str(&text);
@@ -186,6 +185,12 @@ impl Reader<'_> {
     }
 
     fn syntax_error(&self, line: usize, cause: &str) -> String {
+        // The parser reads such a space as text, and fails only in a later line.
+        let mut earlier = (1..=line).zip(self.text.lines()).filter(|(_, source)| !source.trim_start().starts_with('#'));
+        if let Some(error) = earlier.find_map(|(line, source)| Some(space_error(line, false_separator(source)?))) {
+            return format!("{error}. Line {line} is invalid YAML: {cause}");
+        }
+
         let source = self.text.lines().nth(line.saturating_sub(1)).unwrap_or_default();
         let is_action =
             |line: &str| line.trim_start().starts_with("{{") || line.contains(": {{") || line.contains("{%");
@@ -206,6 +211,10 @@ impl Reader<'_> {
         let (value, anchor, tag) = match event {
             Event::Alias(anchor) => return self.alias(anchor, line, depth),
             Event::Scalar(text, style, anchor, tag) => {
+                if let Some(space) = false_separator(&text).filter(|_| style == TScalarStyle::Plain) {
+                    return Err(space_error(line, space));
+                }
+
                 let is_string = tag.as_ref().is_some_and(|tag| tag.suffix == "str");
                 (Value::Scalar { text, is_plain: style == TScalarStyle::Plain && !is_string }, anchor, tag)
             }
@@ -261,8 +270,8 @@ impl Reader<'_> {
             let Value::Scalar { text, is_plain } = &key.value else {
                 return Err(self.syntax_error(line, "a key is a list or a mapping"));
             };
-            if *is_plain && text.starts_with(|it: char| it.is_whitespace() || matches!(it, '\u{200b}' | '\u{feff}')) {
-                return Err(format!("line {line}: the key starts with an invisible character; indent with spaces"));
+            if let Some(space) = text.chars().next_back().filter(|last| *is_plain && is_false_space(*last)) {
+                return Err(space_error(line, space));
             }
 
             let (event, value_line) = self.next()?;
@@ -279,6 +288,28 @@ impl Reader<'_> {
             }
         }
     }
+}
+
+/// Returns whether a character looks like a space or like nothing, but is text to YAML. Web pages often have these.
+fn is_false_space(character: char) -> bool {
+    !character.is_ascii() && (character.is_whitespace() || matches!(character, '\u{200b}' | '\u{2060}' | '\u{feff}'))
+}
+
+/// Finds such a character where YAML needs a real space: in the indentation, after a dash, or after a key's colon.
+fn false_separator(text: &str) -> Option<char> {
+    let start = text.trim_start_matches([' ', '-']);
+    let after_key = start.split_once(':').filter(|(key, _)| !key.contains(' ')).map_or("", |(_, rest)| rest);
+
+    [start, after_key].into_iter().filter_map(|rest| rest.chars().next()).find(|first| is_false_space(*first))
+}
+
+fn space_error(line: usize, space: char) -> String {
+    let name = if matches!(space, '\u{a0}' | '\u{202f}') { "a no-break space" } else { "an invisible character" };
+
+    format!(
+        "line {line}: there is {name} (U+{:04X}); replace it with an ordinary space, or quote the text if it is meant",
+        u32::from(space)
+    )
 }
 
 fn check_depth(depth: usize, line: usize) -> Result<(), String> {

@@ -33,8 +33,7 @@ fn own_keys_override_merged_ones_and_earlier_merges_override_later_ones() {
 #[test]
 fn line_ends_and_empty_documents_make_no_difference() {
     for end in ["\n", "\r\n", "\r"] {
-        let documents =
-            parse(&"---\n# none\n---\na: |\n  x\n  y\n\u{feff}---\nb: 1\n---\n".replace('\n', end)).unwrap();
+        let documents = parse(&"---\n# none\n---\na: |\n  x\n  y\n---\nb: 1\n---\n".replace('\n', end)).unwrap();
         assert_eq!(documents.iter().flat_map(|it| pairs(it)).collect::<Vec<_>>(), ["a=x\ny\n", "b=1"]);
     }
 }
@@ -51,7 +50,13 @@ fn mistakes_are_reported_with_their_line_and_without_values() {
         ("a: &a [*a]", "line 1: an alias must follow"),
         ("a: &a 1\n---\nb: *a", "line 3: "),
         ("a:\n  <<: hunter2", "line 2: << takes a mapping"),
-        ("a:\n\u{a0}\u{a0}b: 1", "line 2: the key starts with an invisible character"),
+        ("a:\n\u{a0}\u{a0}b: 1", "line 2: there is a no-break space (U+00A0)"),
+        ("a:\u{a0}hunter2\nb:\n  c: 1", "line 1: there is a no-break space"),
+        ("a:\n  b:\u{a0}hunter2", "line 2: there is a no-break space"),
+        ("a:\n  b: 1\n  c:\u{a0}\n    d: 1", "line 3: there is a no-break space"),
+        ("a\u{a0}: hunter2", "line 1: there is a no-break space"),
+        ("a:\n  -\u{a0}hunter2", "line 2: there is a no-break space"),
+        ("a: \u{200b}hunter2", "line 1: there is an invisible character (U+200B)"),
         ("a: 1\nb: \"{{ .Values.b }}\"", "line 2: this is a Helm template"),
         ("a: 1\nb: {{ name }}", "if this is a template"),
     ] {
@@ -59,6 +64,13 @@ fn mistakes_are_reported_with_their_line_and_without_values() {
         assert!(error.contains(expected) && !error.contains("hunter2"), "{text:?}: {error}");
     }
     assert_eq!(pairs(&parse("# {{ .Values.a }}\na: '{{topic}}'").unwrap()[0]), ["a={{topic}}"]);
+}
+
+#[test]
+fn no_break_space_is_kept_within_a_value_and_in_quotes() {
+    let documents = parse("#\u{a0}note\na: 5\u{a0}km\nb: '\u{a0}'\nc: |\n  x:\u{a0}y\n").unwrap();
+
+    assert_eq!(pairs(&documents[0]), ["a=5\u{a0}km", "b=\u{a0}", "c=x:\u{a0}y\n"]);
 }
 
 #[test]
