@@ -161,14 +161,12 @@ fn transform_lines(
     let mut batch = Vec::new();
     let mut codec = RecordCodec::default();
     let (mut records, mut failed) = (0u64, 0u64);
-    let mut is_first = true;
-    while let Some(mut line) = read_line(&mut input)? {
-        if std::mem::take(&mut is_first) {
-            let bom_len = text::byte_order_mark_len(&line).map_err(|error| anyhow!("standard input {error}"))?;
-            line.drain(..bom_len);
-        }
-        if !line.trim_ascii().is_empty() {
-            batch.push(parser.parse(&line));
+    while let Some(line) = read_line(&mut input)? {
+        match text::decode_line(&line) {
+            Ok(text) if text.trim_ascii().is_empty() => {}
+            Ok(text) => batch.push(parser.parse(text.as_bytes())),
+            Err(error @ text::DecodeError::InvalidUtf8 { .. }) => batch.push(Err(anyhow!("the record {error}"))),
+            Err(error) => return Err(anyhow!("standard input {error}")),
         }
 
         // Never wait for input while results are due, because the other end of a pipe may be waiting for them.

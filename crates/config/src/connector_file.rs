@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
-use super::text::{self, TextDecodeError};
+use super::text::{self, DecodeError};
 use super::{properties, settings_file, warnings};
 
 const NAME: &str = "name";
@@ -83,7 +83,7 @@ impl ConnectorFile {
     pub fn parse_with_optional_name(content: &[u8]) -> Result<(ConnectorFile, Vec<String>), String> {
         ConnectorFile::parse_with_warnings(content).or_else(|cause| {
             // Retry with an empty name added. If that fails too, report the original error.
-            let (settings, is_latin1) = text::decode_or_latin1(content).unwrap_or_default();
+            let (settings, is_latin1) = text::decode_properties(content).unwrap_or_default();
             let with_empty_name = match settings.trim_start() {
                 "" => return Err(cause),
                 json if json.starts_with('{') && !is_latin1 => format!("{{\"name\":\"\",\"config\":{json}}}"),
@@ -113,7 +113,7 @@ impl ConnectorFile {
                 Err(reason) => (text, reason),
             },
             // Properties may use ISO-8859-1, but JSON may not.
-            Err(error @ TextDecodeError::InvalidUtf8 { .. }) => {
+            Err(error @ DecodeError::InvalidUtf8 { .. }) => {
                 (String::from_utf8_lossy(content), format!("the file {error}"))
             }
             Err(error) => return Err(format!("the file {error}")),

@@ -105,7 +105,7 @@ fn has_wrong_case_prefix(variable: &str) -> bool {
 /// Removes line continuations and, except in secrets, the backslash before `:`, `=`, `#`, `!` or a space. Also trims
 /// trailing line breaks, such as the one in a secret created with `echo`.
 fn without_escapes(value: &str, is_secret: bool) -> String {
-    let value = value.trim_start_matches('\u{feff}').replace("\\\r\n", "\\\n");
+    let value = crate::text::decode_lossy(value.as_bytes()).replace("\\\r\n", "\\\n");
     let mut unescaped = String::with_capacity(value.len());
     let mut chars = value.chars().peekable();
     while let Some(c) = chars.next() {

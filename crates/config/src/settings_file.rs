@@ -25,10 +25,8 @@ pub struct RawSettings {
 
 /// Parses the contents of a file. Errors include the line number but not the path.
 pub fn parse(content: &[u8]) -> Result<RawSettings, String> {
-    let (text, is_latin1) = text::decode_or_latin1(content).map_err(|error| format!("the file {error}"))?;
-    // Normalize line endings. Also drop byte order marks at the start of lines, which appear when files are
-    // concatenated.
-    let text = text.replace("\r\n", "\n").replace('\r', "\n").replace("\n\u{feff}", "\n");
+    let (text, is_latin1) = text::decode_properties(content).map_err(|error| format!("the file {error}"))?;
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let mut raw = RawSettings::default();
     let text = with_joined_pem(&text)?;
     let lines: Vec<&str> = text.split('\n').collect();

@@ -1,5 +1,4 @@
-//! Decodes text in the encodings that editors, shells and other programs produce. All settings, secrets, request bodies
-//! and standard input are decoded here.
+//! Reads the text of settings, secrets and request bodies, and explains common mistakes in it.
 
 use std::borrow::Cow;
 use std::fs::{self, File};
@@ -8,45 +7,13 @@ use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
 
 use connect_files::FILE_BYTES_MAX;
+pub use connect_files::text::{DecodeError, decode, decode_line, decode_lossy};
 
 /// The `kind` of a Strimzi connector resource (without whitespace), and the hint for converting one.
 const STRIMZI_KIND: &str = "kind:KafkaConnector";
 const STRIMZI_HINT: &str = "is a Strimzi KafkaConnector resource; pass it to `connect-node apply`, or use only the \
                             settings in spec.config, with metadata.name as name, spec.class as connector.class, and \
                             spec.tasksMax as tasks.max";
-
-/// Many Windows editors start UTF-8 files with this character.
-const BYTE_ORDER_MARK: char = '\u{feff}';
-
-/// The start of an RTF file, which macOS TextEdit and WordPad write by default.
-const RTF_MAGIC: &[u8] = b"{\\rtf";
-
-/// The magic bytes of compression formats.
-const COMPRESSION_MAGICS: &[(&[u8], &str)] =
-    &[(b"\x1f\x8b", "gzip"), (b"PK\x03\x04", "zip"), (b"\x28\xb5\x2f\xfd", "zstd"), (b"\xfd7zXZ\0", "xz")];
-
-/// The reason why bytes cannot be decoded as text. Messages are worded to follow a subject such as "the file".
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum TextDecodeError {
-    /// The data is compressed with the named format.
-    #[error("is compressed with {0}; decompress it first")]
-    Compressed(&'static str),
-    /// The data is an RTF document.
-    #[error("is an RTF document; save it as plain text")]
-    Rtf,
-    /// The encoding is unsupported, or the data is malformed UTF-16.
-    #[error("is {0}; save it as UTF-8")]
-    UnsupportedEncoding(&'static str),
-    /// The data is not in any Unicode encoding.
-    #[error("is not valid UTF-8 at line {line} column {column}; save it as UTF-8")]
-    InvalidUtf8 {
-        /// The 1-based line of the first invalid byte.
-        line: usize,
-        /// The 1-based column of the first invalid byte, counted in bytes.
-        column: usize,
-    },
-}
 
 /// Reads a whole file or pipe, up to a size limit. This is for paths that the operator chooses, because a pipe blocks.
 pub fn read(path: &Path) -> Result<Vec<u8>, String> {
@@ -63,46 +30,11 @@ pub fn read(path: &Path) -> Result<Vec<u8>, String> {
     }
 }
 
-/// Decodes UTF-8 or UTF-16 and strips the byte order mark. Valid input never contains U+0000, so a zero in the first
-/// two bytes identifies UTF-16 even without a byte order mark.
-pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, TextDecodeError> {
-    reject_rtf_and_compressed(bytes)?;
-    match bytes {
-        [0xff, 0xfe, 0, 0, ..] | [_, 0, 0, 0, ..] | [0, 0, ..] => Err(TextDecodeError::UnsupportedEncoding("UTF-32")),
-        [0xfe, 0xff, ..] | [0, ..] => from_utf16(bytes, u16::from_be_bytes).map(Cow::Owned),
-        [0xff, 0xfe, ..] | [_, 0, ..] => from_utf16(bytes, u16::from_le_bytes).map(Cow::Owned),
-        _ => match std::str::from_utf8(bytes) {
-            Ok(text) => Ok(Cow::Borrowed(text.trim_start_matches(BYTE_ORDER_MARK))),
-            Err(error) => Err(invalid_utf8_error(&bytes[..error.valid_up_to()])),
-        },
-    }
-}
-
-/// Like [`decode`], but falls back to ISO-8859-1, which older `.properties` files use. The flag is true if the fallback
-/// was used.
-pub fn decode_or_latin1(bytes: &[u8]) -> Result<(Cow<'_, str>, bool), TextDecodeError> {
+/// Like [`decode`], for a `.properties` file, which may also be in ISO-8859-1 as in Java. The flag is true if it is.
+pub fn decode_properties(bytes: &[u8]) -> Result<(Cow<'_, str>, bool), DecodeError> {
     match decode(bytes) {
-        Err(TextDecodeError::InvalidUtf8 { .. }) => {
-            Ok((Cow::Owned(bytes.iter().copied().map(char::from).collect()), true))
-        }
+        Err(DecodeError::InvalidUtf8 { .. }) => Ok((bytes.iter().copied().map(char::from).collect(), true)),
         decoded => decoded.map(|text| (text, false)),
-    }
-}
-
-/// Checks the first bytes of input that will be read line by line, and returns the length of its byte order mark. The
-/// lines need not be valid UTF-8. Fails if the input cannot be split into lines, for example because it is compressed
-/// or UTF-16.
-pub fn byte_order_mark_len(head: &[u8]) -> Result<usize, TextDecodeError> {
-    reject_rtf_and_compressed(head)?;
-    match head {
-        [0xef, 0xbb, 0xbf, ..] => Ok(3),
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => Err(TextDecodeError::UnsupportedEncoding("UTF-16")),
-        // There is no byte order mark. If the first two characters are each paired with a zero byte, the input is
-        // UTF-16.
-        [a, 0, b, 0, ..] | [0, a, 0, b, ..] if a.is_ascii_graphic() && is_latin1_text_byte(*b) => {
-            Err(TextDecodeError::UnsupportedEncoding("UTF-16"))
-        }
-        _ => Ok(0),
     }
 }
 
@@ -133,6 +65,7 @@ pub fn json_hint(text: &str, error: &serde_json::Error) -> &'static str {
         _ if message.starts_with("control character") => {
             "; a string must end on the same line, with line breaks and tabs written as \\n and \\t"
         }
+        _ if text.starts_with("{\\rtf") => "; this is an RTF document, so save it as plain text",
         [.., b'\\', escaped] if !b"\"\\/bfnrtu".contains(escaped) => "; write a backslash as \\\\",
         [.., b'#'] => "; JSON has no comments",
         [.., b'/'] if after.starts_with(b"/") || after.starts_with(b"*") => "; JSON has no comments",
@@ -161,95 +94,17 @@ pub fn strimzi_hint(text: &str) -> Option<&'static str> {
     text.split(['\n', ',']).any(is_kind).then_some(STRIMZI_HINT)
 }
 
-/// Returns whether a byte is a printable or whitespace ISO-8859-1 character. UTF-16 encodes these as the byte plus a
-/// zero byte.
-fn is_latin1_text_byte(byte: u8) -> bool {
-    byte.is_ascii_graphic() || matches!(byte, b' ' | b'\t' | b'\n' | b'\r' | 0xa0..)
-}
-
-fn reject_rtf_and_compressed(bytes: &[u8]) -> Result<(), TextDecodeError> {
-    if bytes.starts_with(RTF_MAGIC) {
-        return Err(TextDecodeError::Rtf);
-    }
-    let compressed = COMPRESSION_MAGICS.iter().find(|(head, _)| bytes.starts_with(head));
-    compressed.map_or(Ok(()), |&(_, format)| Err(TextDecodeError::Compressed(format)))
-}
-
-fn from_utf16(bytes: &[u8], convert: fn([u8; 2]) -> u16) -> Result<String, TextDecodeError> {
-    let (pairs, rest) = bytes.as_chunks::<2>();
-    let text: Result<String, _> = char::decode_utf16(pairs.iter().map(|pair| convert(*pair))).collect();
-    match text {
-        Ok(text) if rest.is_empty() => Ok(text.trim_start_matches(BYTE_ORDER_MARK).to_owned()),
-        _ => Err(TextDecodeError::UnsupportedEncoding("malformed or truncated UTF-16")),
-    }
-}
-
-/// Builds the error for the position directly after the `valid` bytes.
-fn invalid_utf8_error(valid: &[u8]) -> TextDecodeError {
-    let line = valid.iter().filter(|&&byte| byte == b'\n').count() + 1;
-    let column = valid.iter().rev().take_while(|&&byte| byte != b'\n').count() + 1;
-    TextDecodeError::InvalidUtf8 { line, column }
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
 
-    fn utf16(text: &str, convert: fn(u16) -> [u8; 2]) -> Vec<u8> {
-        text.encode_utf16().flat_map(convert).collect()
-    }
-
     #[test]
-    fn each_encoding_gives_the_same_text() {
-        const TEXT: &str = "k\u{fc}che \u{1f980}\n";
-        let with_bom = format!("\u{feff}{TEXT}");
-        for bytes in [
-            TEXT.as_bytes().to_vec(),
-            with_bom.as_bytes().to_vec(),
-            utf16(TEXT, u16::to_le_bytes),
-            utf16(&with_bom, u16::to_le_bytes),
-            utf16(TEXT, u16::to_be_bytes),
-            utf16(&with_bom, u16::to_be_bytes),
-        ] {
-            assert_eq!(decode(&bytes).as_deref(), Ok(TEXT), "{bytes:x?}");
-            assert_eq!(decode_or_latin1(&bytes), Ok((TEXT.into(), false)), "{bytes:x?}");
-        }
-        assert_eq!(decode(b"").as_deref(), Ok(""));
-        assert_eq!(decode_or_latin1(b"k\xfcche"), Ok(("k\u{fc}che".into(), true)));
-    }
-
-    #[test]
-    fn non_text_input_is_identified() {
-        for (bytes, expected) in [
-            (&b"\x1f\x8b\x08\0\0"[..], "gzip"),
-            (b"PK\x03\x04\0", "zip"),
-            (b"{\\rtf1\\ansi name=a}", "plain text"),
-            (b"\xff\xfe\0\0a\0\0\0", "UTF-32"),
-            (b"a\0\0\0b\0\0\0", "UTF-32"),
-            (b"\0\0\0a", "UTF-32"),
-            (b"\xff\xfea\0b", "malformed or truncated UTF-16"),
-            (b"\xff\xfe\0\xd8", "malformed or truncated UTF-16"),
-            (b"a\nbc\xff", "line 2 column 3"),
-        ] {
-            let error = decode(bytes).unwrap_err();
-            assert!(error.to_string().contains(expected), "{bytes:x?}: {error}");
-            let or_latin1 = decode_or_latin1(bytes);
-            assert_eq!(or_latin1.is_ok(), matches!(error, TextDecodeError::InvalidUtf8 { .. }), "{bytes:x?}");
-        }
-    }
-
-    #[test]
-    fn any_bytes_may_follow_byte_order_mark() {
-        assert_eq!(byte_order_mark_len(b"\xef\xbb\xbfa"), Ok(3));
-        assert_eq!(byte_order_mark_len(b""), Ok(0));
-        assert_eq!(byte_order_mark_len(b"a\0\xfc"), Ok(0));
-        assert_eq!(byte_order_mark_len(b"a\0b\n"), Ok(0));
-        for utf16 in [&b"\xff\xfea\0"[..], b"a\0b\0\n", b"\0a\0b\0\n", b"K\0\xfc\0\n"] {
-            assert_eq!(byte_order_mark_len(utf16), Err(TextDecodeError::UnsupportedEncoding("UTF-16")), "{utf16:x?}");
-        }
-        assert_eq!(byte_order_mark_len(b"\x1f\x8b\x08"), Err(TextDecodeError::Compressed("gzip")));
+    fn properties_may_be_in_latin1_but_not_binary() {
+        assert_eq!(decode_properties("k\u{fc}che".as_bytes()), Ok(("k\u{fc}che".into(), false)));
+        assert_eq!(decode_properties(b"k\xfcche"), Ok(("k\u{fc}che".into(), true)));
+        assert_eq!(decode_properties(b"\x1f\x8b\x08\0"), Err(DecodeError::ZeroBytes));
     }
 
     #[test]
@@ -281,6 +136,7 @@ mod tests {
             ("{\"a\": 1,\n}", "trailing comma"),
             ("{\n  a: 1}", "double quotes"),
             ("```json\n{\"a\": 1}\n```", "around the JSON"),
+            ("{\\rtf1\\ansi name=a}", "plain text"),
             ("{\"a\": /1}", ""),
             ("{\"a\": ", ""),
         ] {

@@ -1,7 +1,9 @@
-//! Reads the files that settings name, such as keys, certificates and credentials.
+//! Reads the files that settings name, such as keys, certificates and credentials, and decodes text.
 //!
 //! Whoever may configure a connector chooses these paths, so a file has a size limit and must be a regular file. A
 //! device may never end, and opening a pipe blocks until it has a writer. Errors do not include the path.
+
+pub mod text;
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};

@@ -132,7 +132,7 @@ fn read_file(path: &str) -> Result<Vec<u8>, TokenError> {
 }
 
 pub(crate) fn read_text(path: &str) -> Result<String, TokenError> {
-    match String::from_utf8_lossy(&read_file(path)?).trim() {
+    match connect_files::text::decode_lossy(&read_file(path)?).trim() {
         // Another program may be rewriting the file.
         "" => Err(TokenError::retriable(format!("{path} is empty"))),
         text => Ok(text.to_owned()),
@@ -142,7 +142,7 @@ pub(crate) fn read_text(path: &str) -> Result<String, TokenError> {
 /// Reads a file that need not exist. A missing file counts as empty.
 pub(crate) fn read_optional(path: &str) -> Result<String, TokenError> {
     match fs::exists(path) {
-        Ok(true) => Ok(String::from_utf8_lossy(&read_file(path)?).into_owned()),
+        Ok(true) => Ok(connect_files::text::decode_lossy(&read_file(path)?).into_owned()),
         _ => Ok(String::new()),
     }
 }

@@ -75,9 +75,9 @@ impl Program {
     }
 
     fn parse(directory: &Path, text: &[u8], has_environment: bool) -> Result<Program, String> {
-        let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
+        let text = connect_files::text::decode(text).map_err(|error| format!("the file {error}"))?;
         let Manifest { version, python, interpreter, sdk, command, environment, .. } =
-            serde_json::from_slice(text).map_err(|error| error.to_string())?;
+            serde_json::from_str(&text).map_err(|error| error.to_string())?;
 
         let (executable, arguments) = match (&python, command.as_deref(), interpreter) {
             (Some(file), None, interpreter) => {

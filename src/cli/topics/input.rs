@@ -6,12 +6,10 @@ use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use memchr::memmem;
 
-use connect_config::text;
+use connect_config::text::{self, DecodeError};
 
 /// Maximum line length in bytes, far above the usual `message.max.bytes`.
 const MAX_LINE_BYTES: u64 = 64 << 20;
-/// The UTF-8 byte order mark.
-const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct InputRecord {
@@ -25,7 +23,14 @@ pub(super) fn next_record(
     line_number: u64,
     key_separator: Option<&str>,
 ) -> Result<Option<InputRecord>> {
-    let Some(line) = next_line(input, line_number)? else { return Ok(None) };
+    let Some(line) = read_line(input)? else { return Ok(None) };
+    let line = match text::decode_line(&line) {
+        Ok(text) => Bytes::from(text.into_owned()),
+        Err(DecodeError::InvalidUtf8 { column, .. }) => {
+            bail!("standard input {}", DecodeError::InvalidUtf8 { line: line_number as usize, column })
+        }
+        Err(error) => bail!("standard input {error}"),
+    };
 
     match key_separator {
         Some(separator) => split_key(&line, separator).map(Some),
@@ -42,24 +47,6 @@ fn split_key(line: &Bytes, separator: &str) -> Result<InputRecord> {
 
     let unless_empty = |part: Bytes| (!part.is_empty()).then_some(part);
     Ok(InputRecord { key: unless_empty(key), value: unless_empty(value) })
-}
-
-/// Reads the line with this number, without any byte order mark.
-fn next_line(input: &mut impl BufRead, line_number: u64) -> Result<Option<Bytes>> {
-    match read_line(input)? {
-        Some(line) if line_number == 1 => strip_bom(line).map(Some),
-        // Concatenated files have a byte order mark before each part.
-        Some(line) if line.starts_with(UTF8_BOM) => Ok(Some(line.slice(UTF8_BOM.len()..))),
-        line => Ok(line),
-    }
-}
-
-/// Strips a byte order mark from the first line. Fails if the input is not line-oriented text.
-fn strip_bom(line: Bytes) -> Result<Bytes> {
-    match text::byte_order_mark_len(&line) {
-        Ok(bom_len) => Ok(line.slice(bom_len..)),
-        Err(error) => bail!("standard input {error}"),
-    }
 }
 
 /// Reads the next line without its `\n` or `\r\n`, or returns `None` at the end of the input. Unlike in Kafka's console

@@ -126,7 +126,7 @@ fn utf8_and_utf16_bodies_are_accepted() {
     const TEXT: &str = "{\"name\":\"a\",\"config\":{\"x\":\"\u{fc}\"}}";
     let with_bom = format!("\u{feff}{TEXT}");
     let utf16_le: Vec<u8> = with_bom.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    let utf16_be: Vec<u8> = TEXT.encode_utf16().flat_map(u16::to_be_bytes).collect();
+    let utf16_be: Vec<u8> = with_bom.encode_utf16().flat_map(u16::to_be_bytes).collect();
     for body in [TEXT.as_bytes(), with_bom.as_bytes(), &utf16_le, &utf16_be] {
         assert_eq!(create_request(body).unwrap().config.0["x"].as_deref(), Some("\u{fc}"));
     }

@@ -137,8 +137,7 @@ impl Files {
         }
 
         let content = text::read(path)?;
-        let (text, _) = text::decode_or_latin1(&content).unwrap_or_default();
-        if format::is_yaml(&text, &file_name)? {
+        if format::is_yaml(&text::decode_lossy(&content), &file_name)? {
             return self.add_yaml(path, &yaml_files::parse(&content)?, true);
         }
 
@@ -237,7 +236,7 @@ fn default_name(path: &Path) -> Option<&str> {
 /// Returns the text of a regular file, if it has any in a known encoding.
 fn read_lossy(path: &Path) -> Option<String> {
     let content = path.is_file().then(|| text::read(path))?.ok()?;
-    Some(text::decode_or_latin1(&content).ok()?.0.replace('\r', "\n"))
+    Some(text::decode_properties(&content).ok()?.0.replace('\r', "\n"))
 }
 
 /// Parses the contents of one file, which may define several connectors if it is JSON.

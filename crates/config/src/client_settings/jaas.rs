@@ -35,7 +35,7 @@ enum Token {
 /// Connect container images often have such escapes, because those images copy environment variables into a properties
 /// file.
 pub fn parse(text: &str) -> Result<LoginModule, &'static str> {
-    let text = text.trim_start_matches('\u{feff}');
+    let text = &*crate::text::decode_lossy(text.as_bytes());
     parse_module(text).or_else(|reason| unescape(text).and_then(|text| parse_module(&text).ok()).ok_or(reason))
 }
 

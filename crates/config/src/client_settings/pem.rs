@@ -59,8 +59,7 @@ pub fn normalize(text: &str) -> Result<String, &'static str> {
 /// Returns the normalized PEM blocks in the contents of a file.
 pub fn normalize_bytes(content: &[u8]) -> Result<String, String> {
     // Comments around the blocks may use any encoding.
-    let (text, _) = text::decode_or_latin1(content).map_err(|error| format!("the file {error}"))?;
-    normalize(&text).map_err(str::to_owned)
+    normalize(&text::decode_lossy(content)).map_err(str::to_owned)
 }
 
 /// Returns the normalized PEM blocks of a file that OpenSSL cannot parse as is, or `None` if the file needs no changes.
@@ -71,7 +70,7 @@ pub fn normalize_bytes(content: &[u8]) -> Result<String, String> {
 pub fn normalize_file(path: &str, required_labels: &[&str]) -> Result<Option<String>, String> {
     let Ok(content) = connect_files::read(path, connect_files::FILE_BYTES_MAX) else { return Ok(None) };
     // Comments around the blocks may use any encoding.
-    let (text, _) = text::decode_or_latin1(&content).map_err(|error| format!("the file {error}"))?;
+    let text = text::decode_lossy(&content);
     // The length changes if decoding removed a byte order mark or converted the encoding.
     let is_well_formed = text.len() == content.len() && is_well_formed(&text);
     let normalized = (!is_well_formed).then(|| normalize(&text)).transpose()?;

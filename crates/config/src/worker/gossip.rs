@@ -262,7 +262,7 @@ mod tests {
             (Some(b"\n"), "", "empty"),
             (Some(b"fifteen bytes..\n"), "", "16 bytes"),
             (Some(b"fifteen bytes..\xff\xff"), "", "cannot be read"),
-            (Some(b"\x1f\x8bfifteen bytes.."), "", "gzip"),
+            (Some(b"\x1f\x8b\0fifteen bytes.."), "", "gzip"),
             (Some(b"fifteen bytes..and more"), INLINE, "both"),
         ] {
             if let Some(content) = content {

@@ -4,7 +4,7 @@ use std::env;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use connect_files::FILE_BYTES_MAX;
+use connect_files::{FILE_BYTES_MAX, text};
 use openssl::error::ErrorStack;
 use openssl::pkcs12::Pkcs12;
 use openssl::pkey::{PKey, Private};
@@ -20,7 +20,6 @@ use crate::url::{TlsConfig, TlsMode};
 const DEFAULT_ROOTS_FILE: &str = ".postgresql/root.crt";
 /// The value of `sslrootcert` that stands for the system's certificates.
 const SYSTEM_ROOTS: &str = "system";
-const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// Returns the TLS connector. The client ignores it if TLS is disabled.
 pub(super) fn connector(tls: &TlsConfig) -> Result<MakeTlsConnector> {
@@ -85,7 +84,7 @@ pub fn roots(tls: &TlsConfig, home: Option<PathBuf>) -> Option<PathBuf> {
 /// Trusts the certificates in `path` instead of the system's.
 fn set_trusted_certificates(builder: &mut SslConnectorBuilder, path: &Path) -> Result<()> {
     let file_name = path.display().to_string();
-    let certificates = X509::stack_from_pem(&read(path)?).map_err(openssl_error(&file_name))?;
+    let certificates = X509::stack_from_pem(read_pem(path)?.as_bytes()).map_err(openssl_error(&file_name))?;
     if certificates.is_empty() {
         return Err(SqlError::tls(format!("{file_name} does not contain a PEM certificate")));
     }
@@ -121,7 +120,7 @@ pub fn tls_identity(tls: &TlsConfig) -> Result<(Vec<X509>, Option<PKey<Private>>
 
     if let Some(path) = &tls.certificate {
         let file_name = path.display().to_string();
-        chain = X509::stack_from_pem(&read(path)?).map_err(openssl_error(&file_name))?;
+        chain = X509::stack_from_pem(read_pem(path)?.as_bytes()).map_err(openssl_error(&file_name))?;
         if chain.is_empty() {
             return Err(SqlError::tls(format!("{file_name} does not contain a PEM certificate")));
         }
@@ -149,24 +148,23 @@ pub fn tls_identity(tls: &TlsConfig) -> Result<(Vec<X509>, Option<PKey<Private>>
 
 /// Parses a PEM or DER key, which may be encrypted.
 fn parse_private_key(bytes: &[u8], password: Option<&str>) -> std::result::Result<PKey<Private>, ErrorStack> {
-    let is_pem = String::from_utf8_lossy(bytes).contains("-----BEGIN");
-    match (is_pem, password) {
+    let pem = text::decode_lossy(bytes);
+    match (pem.contains("-----BEGIN"), password) {
         // Always pass a password. Without one, OpenSSL prompts on the terminal if the key is encrypted.
-        (true, _) => PKey::private_key_from_pem_passphrase(bytes, password.unwrap_or_default().as_bytes()),
+        (true, _) => PKey::private_key_from_pem_passphrase(pem.as_bytes(), password.unwrap_or_default().as_bytes()),
         (false, Some(password)) => PKey::private_key_from_pkcs8_passphrase(bytes, password.as_bytes()),
         (false, None) => PKey::private_key_from_pkcs8(bytes),
     }
 }
 
-/// Reads a file and strips the byte order mark that some editors add, which would prevent OpenSSL from finding the
-/// certificate.
 fn read(path: &Path) -> Result<Vec<u8>> {
-    let mut content = connect_files::read(path, FILE_BYTES_MAX)
-        .map_err(|error| SqlError::tls(format!("cannot read {}: {error}", path.display())))?;
-    if content.starts_with(BYTE_ORDER_MARK) {
-        content.drain(..BYTE_ORDER_MARK.len());
-    }
-    Ok(content)
+    let content = connect_files::read(path, FILE_BYTES_MAX);
+    content.map_err(|error| SqlError::tls(format!("cannot read {}: {error}", path.display())))
+}
+
+/// OpenSSL would not find a certificate after a byte order mark.
+fn read_pem(path: &Path) -> Result<String> {
+    Ok(text::decode_lossy(&read(path)?).into_owned())
 }
 
 /// Returns a function that converts an OpenSSL error. These errors contain no secrets.
@@ -264,7 +262,7 @@ mod tests {
     fn byte_order_mark_is_stripped() {
         let file = tempfile::NamedTempFile::new().unwrap();
         fs::write(file.path(), "\u{feff}-----BEGIN CERTIFICATE-----\n").unwrap();
-        assert_eq!(read(file.path()).unwrap(), b"-----BEGIN CERTIFICATE-----\n");
+        assert_eq!(read_pem(file.path()).unwrap(), "-----BEGIN CERTIFICATE-----\n");
     }
 
     #[test]

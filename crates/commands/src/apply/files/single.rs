@@ -16,8 +16,7 @@ pub fn has_yaml_name(path: &Path) -> bool {
 /// empty. Errors do not include the path.
 pub fn read_yaml_connector(path: &Path) -> Result<(ConnectorFile, Vec<String>), String> {
     let content = text::read(path)?;
-    let (text, _) = text::decode_or_latin1(&content).unwrap_or_default();
-    if !format::is_yaml(&text, &file_name(path))? {
+    if !format::is_yaml(&text::decode_lossy(&content), &file_name(path))? {
         return ConnectorFile::parse_with_optional_name(&content);
     }
 
