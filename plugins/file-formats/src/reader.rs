@@ -57,4 +57,9 @@ pub trait FileReader: Send {
 
     /// Returns the position after the last row that was returned or reported as invalid.
     fn position(&self) -> Position;
+
+    /// Returns the bytes of that row, if the format is text and the row is not too long.
+    fn row_text(&self) -> Option<Bytes> {
+        None
+    }
 }

@@ -26,16 +26,16 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use connect_api::{
-    ConfigDef, ConfigValue, ConnectError, ConnectionTest, Connector, ConnectorContext, ExactlyOnceSupport, Plugin,
-    PluginMetrics, Props, Result, SourceConnector, SourceOffsetChange, SourceRecord, SourceTask, SourceTaskContext,
-    async_trait,
+    Condition, ConfigDef, ConfigValue, ConnectError, ConnectionTest, Connector, ConnectorContext, ExactlyOnceSupport,
+    Plugin, PluginMetrics, Props, Result, SourceConnector, SourceOffsetChange, SourceRecord, SourceTask,
+    SourceTaskContext, async_trait,
 };
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use self::offsets::Progress;
 use self::reader::{Reader, Status};
-use self::remote::Remote;
+use self::remote::{Batch, Remote};
 use self::settings::{SourceSettings, TASK_COUNT, TASK_INDEX};
 use crate::sink::client::StoreClient;
 use crate::skips::SkipWarning;
@@ -53,6 +53,8 @@ pub const PLUGIN: Plugin = Plugin::source(
 const POLL_TIMEOUT: Duration = Duration::from_millis(if cfg!(test) { 10 } else { 250 });
 /// The stack size of the reading thread, which decodes nested values recursively.
 const STACK_BYTES: usize = 8 << 20;
+
+const ABANDONED_CONDITION: &str = "abandoned";
 
 /// The source connector. It always creates `tasks.max` tasks.
 #[derive(Default)]
@@ -118,22 +120,31 @@ pub struct ObjectStoreSourceTask {
     running: Option<Running>,
     status: Arc<Status>,
     skips: SkipWarning,
+    /// The errors of the last batch's invalid rows, by index.
+    errors: Vec<(usize, ConnectError)>,
     /// Replaces the configured store in tests.
     store: Option<Arc<dyn Store>>,
 }
 
 struct Running {
     /// Dropping this stops the reading thread.
-    batches: mpsc::Receiver<Result<Vec<SourceRecord>>>,
+    batches: mpsc::Receiver<Result<Batch>>,
     client: Arc<StoreClient>,
 }
 
 impl ObjectStoreSourceTask {
-    fn report_skips(&mut self) {
+    fn report_skipped_files(&mut self) {
         let Some(context) = &self.context else { return };
-        let (rows, files) = (self.status.skipped_rows.load(Relaxed), self.status.skipped_files.load(Relaxed));
+        let missed = self.status.missed_files.load(Relaxed);
+        self.skips.update(context.health(), missed, || format!("has skipped {missed} changed or deleted files"));
 
-        self.skips.update(context.health(), rows + files, || format!("has skipped {rows} rows and {files} files"));
+        let abandoned = self.status.abandoned.lock();
+        let message = match (abandoned.values().next(), abandoned.len()) {
+            (None, _) => return context.health().clear(ABANDONED_CONDITION),
+            (Some(file), 1) => file.message.clone(),
+            (Some(file), count) => format!("{} (and {} more files)", file.message, count - 1),
+        };
+        context.health().set(ABANDONED_CONDITION, Condition::warning(message));
     }
 }
 
@@ -169,16 +180,24 @@ impl SourceTask for ObjectStoreSourceTask {
     }
 
     async fn poll(&mut self) -> Result<Vec<SourceRecord>> {
-        self.report_skips();
+        self.report_skipped_files();
         let Some(Running { batches, client }) = &mut self.running else {
             return Err(ConnectError::fatal("the task was polled before it was started"));
         };
         match timeout(POLL_TIMEOUT, batches.recv()).await {
-            Ok(Some(batch)) => batch,
+            Ok(Some(batch)) => {
+                let Batch { records, errors } = batch?;
+                self.errors = errors;
+                Ok(records)
+            }
             Ok(None) => Err(ConnectError::fatal("the thread that reads the files has ended; see the worker's log")),
             // The thread retries by itself. Returning the error shows it in the task's status.
             Err(_) => client.last_error().map_or(Ok(Vec::new()), |error| Err(ConnectError::retriable(error))),
         }
+    }
+
+    fn take_bad_records(&mut self) -> Vec<(usize, ConnectError)> {
+        std::mem::take(&mut self.errors)
     }
 
     fn poll_interval(&self) -> Duration {

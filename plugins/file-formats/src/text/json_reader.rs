@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 
 use super::JsonLayout;
 use super::charset::open_text;
-use super::split::{Boundary, Splitter, buffer_object, skip_whitespace};
+use super::split::{Boundary, Splitter, buffer_object, find_unnested, skip_whitespace};
 use crate::stream::Stream;
 use crate::{FileReader, Input, Position, ReadError};
 
@@ -38,7 +38,7 @@ pub fn json_reader(
     let (mut stream, _) = open_text(input, None, "JSON")?;
     let boundary = find_boundary(&mut stream, options.layout)?;
     let unit = match boundary {
-        Boundary::Separator(_) => Unit::Line,
+        Boundary::LineEnd | Boundary::Separator(_) => Unit::Line,
         Boundary::JsonArray => Unit::Element,
         Boundary::JsonObjects => Unit::Object,
     };
@@ -53,7 +53,7 @@ fn first_line(stream: &mut Stream) -> Result<(Vec<u8>, bool), ReadError> {
         if sample.first().is_some_and(|first| !matches!(first, b'[' | b'{')) {
             return Ok((Vec::new(), true));
         }
-        if let Some(end) = memchr::memchr(b'\n', sample) {
+        if let Some(end) = memchr::memchr2(b'\n', b'\r', sample) {
             return Ok((sample[..end].trim_ascii_end().to_vec(), true));
         }
         if stream.is_at_end() || stream.window().len() >= SAMPLE_BYTES {
@@ -79,7 +79,7 @@ fn find_boundary(stream: &mut Stream, layout: Option<JsonLayout>) -> Result<Boun
         _ => false,
     };
     if !is_array {
-        return Ok(Boundary::separator(b"\n"));
+        return Ok(Boundary::LineEnd);
     }
 
     if skip_whitespace(stream)? != Some(b'[') {
@@ -102,7 +102,7 @@ fn is_object_sequence(stream: &mut Stream, first_line: &[u8]) -> Result<bool, Re
     let next = rest.iter().take(SAMPLE_BYTES).find(|byte| !matches!(byte, b' ' | b'\t'));
     let is_valid = serde_json::from_slice::<&RawValue>(object).is_ok();
 
-    Ok(is_valid && (object.trim_ascii().contains(&b'\n') || next == Some(&b'{')))
+    Ok(is_valid && (memchr::memchr2(b'\n', b'\r', object.trim_ascii()).is_some() || next == Some(&b'{')))
 }
 
 /// What a row is.
@@ -131,6 +131,7 @@ impl FileReader for JsonReader {
                     Unit::Object => ("object", "correct the object"),
                     Unit::Line => ("line", "each line must hold one complete value, in UTF-8"),
                 };
+                let remedy = foreign_syntax_remedy(&text).unwrap_or(remedy);
                 let number = self.rows.position().row;
                 ReadError::InvalidRow(format!("{unit} {number} is not valid JSON: {cause}; {remedy}"))
             })?;
@@ -141,6 +142,26 @@ impl FileReader for JsonReader {
 
     fn position(&self) -> Position {
         self.rows.position()
+    }
+
+    fn row_text(&self) -> Option<Bytes> {
+        self.rows.last_row()
+    }
+}
+
+/// Explains what Python or a word processor has written outside the strings of a row, where JSON does not allow it.
+fn foreign_syntax_remedy(text: &[u8]) -> Option<&'static str> {
+    let start = find_unnested(text, |byte, _| matches!(byte, b'N' | b'I' | b'\'') || !byte.is_ascii())?;
+
+    match &text[start..] {
+        rest if rest.starts_with(b"NaN") || rest.starts_with(b"Infinity") => {
+            Some("JSON has no NaN or Infinity, so write null or a string instead")
+        }
+        [b'\'', ..] => Some("keys and strings must be in double quotes"),
+        [0x80..=0xff, ..] => {
+            Some("remove any no-break space, typographic quote or byte order mark outside its strings")
+        }
+        _ => None,
     }
 }
 

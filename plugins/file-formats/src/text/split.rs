@@ -6,10 +6,15 @@ use memchr::memmem::Finder;
 use crate::stream::{MAX_ROW_BYTES, Stream, position_not_found};
 use crate::{Position, ReadError};
 
+/// The ends of a line, longest first. Windows makes the first of the second if it converts a file once too often.
+const LINE_ENDS: [&[u8]; 4] = [b"\r\r\n", b"\r\n", b"\r", b"\n"];
+
 /// Where a row ends.
 pub(super) enum Boundary {
     /// At these bytes. If they are empty, the whole file is one row.
     Separator(Box<Finder<'static>>),
+    /// At a line feed, a carriage return, or both.
+    LineEnd,
     /// At the comma or bracket after an element. The opening bracket has been consumed.
     JsonArray,
     /// At the end of an object, whatever lines it is on.
@@ -27,13 +32,14 @@ pub(super) struct Splitter {
     stream: Stream,
     boundary: Boundary,
     rows: u64,
+    last_row: Option<Bytes>,
 }
 
 impl Splitter {
     /// Moves a stream that is at its first row to `position`.
     pub(super) fn resume(mut stream: Stream, boundary: Boundary, position: Position) -> Result<Splitter, ReadError> {
         let rows = if position.row > 0 && stream.seek(position.byte)? { position.row } else { 0 };
-        let mut splitter = Splitter { stream, boundary, rows };
+        let mut splitter = Splitter { stream, boundary, rows, last_row: None };
         while splitter.rows < position.row {
             match splitter.next() {
                 Ok(Some(_)) | Err(ReadError::InvalidRow(_)) => {}
@@ -48,26 +54,53 @@ impl Splitter {
         Position { row: self.rows, byte: self.stream.resume_offset(), rows_after_byte: 0 }
     }
 
+    pub(super) fn last_row(&self) -> Option<Bytes> {
+        self.last_row.clone()
+    }
+
     pub(super) fn next(&mut self) -> Result<Option<Bytes>, ReadError> {
         let row = match &self.boundary {
-            Boundary::Separator(finder) => next_separated(&mut self.stream, finder, self.rows + 1),
+            Boundary::Separator(finder) => {
+                let len = finder.needle().len();
+                let find = |window: &[u8], _| Some((finder.find(window).filter(|_| len > 0)?, len));
+                next_separated(&mut self.stream, len, find, self.rows + 1)
+            }
+            Boundary::LineEnd => next_separated(&mut self.stream, LINE_ENDS[0].len(), find_line_end, self.rows + 1),
             Boundary::JsonArray => next_element(&mut self.stream, self.rows + 1),
             Boundary::JsonObjects => next_object(&mut self.stream, self.rows + 1),
         };
         if matches!(row, Ok(Some(_)) | Err(ReadError::InvalidRow(_))) {
             self.rows += 1;
         }
+        self.last_row = row.as_ref().ok().cloned().flatten();
         row
     }
 }
 
-fn next_separated(stream: &mut Stream, finder: &Finder<'_>, number: u64) -> Result<Option<Bytes>, ReadError> {
-    let separator_len = finder.needle().len();
+/// Returns the position and the length of the first line end, unless more bytes could change its length.
+fn find_line_end(window: &[u8], is_at_end: bool) -> Option<(usize, usize)> {
+    let start = memchr::memchr2(b'\n', b'\r', window)?;
+    let rest = &window[start..];
+    if !is_at_end && matches!(rest, b"\r" | b"\r\r") {
+        return None;
+    }
+
+    LINE_ENDS.iter().find(|end| rest.starts_with(end)).map(|end| (start, end.len()))
+}
+
+/// `find` gets the window and whether the file ends there. It returns the position and the length of a separator, which
+/// has at most `separator_len` bytes.
+fn next_separated(
+    stream: &mut Stream,
+    separator_len: usize,
+    find: impl Fn(&[u8], bool) -> Option<(usize, usize)>,
+    number: u64,
+) -> Result<Option<Bytes>, ReadError> {
     let mut is_too_long = false;
     let (len, skipped) = loop {
         let window = stream.window();
-        match finder.find(window).filter(|_| separator_len > 0) {
-            Some(len) => break (len, separator_len),
+        match find(window, stream.is_at_end()) {
+            Some(found) => break found,
             None if stream.is_at_end() && window.is_empty() && !is_too_long => return Ok(None),
             None if stream.is_at_end() => break (window.len(), 0),
             None if window.len() > MAX_ROW_BYTES + separator_len => {
@@ -170,7 +203,7 @@ fn element_len(text: &[u8]) -> Option<usize> {
 }
 
 /// Finds the first byte outside strings that `is_end` accepts, given the number of brackets that are open before it.
-fn find_unnested(text: &[u8], is_end: impl Fn(u8, usize) -> bool) -> Option<usize> {
+pub(super) fn find_unnested(text: &[u8], is_end: impl Fn(u8, usize) -> bool) -> Option<usize> {
     let (mut depth, mut in_string, mut is_escaped) = (0usize, false, false);
     for (index, byte) in text.iter().enumerate() {
         match byte {

@@ -88,6 +88,32 @@ fn json_lines_report_invalid_lines_by_number() {
 }
 
 #[test]
+fn json_may_have_any_line_end() {
+    for end in ["\r", "\r\n", "\r\r\n"] {
+        for file in ["{\"a\":1}\n\n{\"a\":2}\n", "[\n{\"a\":1},\n{\"a\":2}\n]", "{\"a\":\n1}\n{\"a\":\n2}"] {
+            assert_eq!(texts(read_json(file.replace('\n', end).as_bytes())), ["{a=1}", "{a=2}"], "{end:?} {file:?}");
+        }
+
+        let rows = texts(read_json("[1]\n\nx\n[2]".replace('\n', end).as_bytes()));
+        assert_prefixes(&rows, &["[1]", "row: line 3 is not valid JSON", "[2]"]);
+    }
+}
+
+#[test]
+fn json_error_names_the_syntax_of_other_languages() {
+    for (row, cause) in [
+        (r#"{"Name": "I", "a": NaN}"#, "no NaN"),
+        (r#"{"a": [-Infinity]}"#, "or Infinity"),
+        ("{'a': 1}", "double quotes"),
+        ("{\"a\":\u{a0}1}", "no-break space"),
+        (r#"{"a": "NaN",}"#, "one complete value"),
+    ] {
+        let rows = texts(read_json(format!("1\n{row}\n").as_bytes()));
+        assert!(rows[1].contains(cause), "{rows:?}");
+    }
+}
+
+#[test]
 fn json_numbers_keep_their_precision() {
     let decimal = |text| Value::from(connect_json::number::parse_decimal(text).unwrap());
     let doubles = ["0.1", "-0.0", "0.10000000000000001", "1.50000000000000000000", "5e-324", "1.7976931348623157E308"];

@@ -1,6 +1,6 @@
 //! The loop of the reading thread: lists the store, decides what is left to read, and reads it.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Instant;
@@ -27,7 +27,17 @@ pub struct Status {
     pub pending_files: AtomicU64,
     pub skipped_rows: AtomicU64,
     pub skipped_files: AtomicU64,
+    /// The skipped files that had changed, or were deleted before they were opened.
+    pub missed_files: AtomicU64,
     pub reordered_files: AtomicU64,
+    /// The files that were skipped before their end, by path.
+    pub abandoned: Mutex<BTreeMap<String, AbandonedFile>>,
+}
+
+pub struct AbandonedFile {
+    pub message: String,
+    /// Whether its deletion is the cause. For any other file, deleting it ends the problem.
+    pub is_deleted: bool,
 }
 
 impl PluginMetrics for Status {
@@ -109,6 +119,7 @@ impl Reader {
             )
         });
         let sequences = listing.into_sequences();
+        self.forget_removed_files(&sequences);
         self.load_offsets(&sequences, &mut history.files)?;
         let (mut work, mut is_waiting) = (Vec::new(), false);
         for sequence in &sequences {
@@ -188,6 +199,15 @@ impl Reader {
         Ok(())
     }
 
+    fn forget_removed_files(&self, sequences: &[Vec<FileSet>]) {
+        let mut abandoned = self.status.abandoned.lock();
+
+        if !abandoned.is_empty() {
+            let listed: HashSet<&str> = sequences.iter().flatten().map(FileSet::path).collect();
+            abandoned.retain(|path, file| file.is_deleted || listed.contains(path.as_str()));
+        }
+    }
+
     /// Looks up the committed offsets of the files that this run has not seen.
     fn load_offsets(
         &self,
@@ -237,6 +257,7 @@ impl Reader {
                 OnChange::Skip => {
                     tracing::warn!("{change}; skipping it");
                     self.status.skipped_files.fetch_add(1, Relaxed);
+                    self.status.missed_files.fetch_add(1, Relaxed);
                     *progress = Progress { version: Some(current), is_done: true, ..*progress };
                     return Ok(None);
                 }

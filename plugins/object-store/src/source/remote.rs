@@ -43,16 +43,23 @@ impl From<ReadError> for Interruption {
     }
 }
 
+#[derive(Default)]
+pub struct Batch {
+    pub records: Vec<SourceRecord>,
+    /// The errors of the records that stand for invalid rows, by index.
+    pub errors: Vec<(usize, ConnectError)>,
+}
+
 #[derive(Clone)]
 pub struct Remote {
     pub client: Arc<StoreClient>,
-    batches: mpsc::Sender<connect_api::Result<Vec<SourceRecord>>>,
+    batches: mpsc::Sender<connect_api::Result<Batch>>,
     runtime: Handle,
 }
 
 impl Remote {
     /// Must be called in the async runtime. The other methods must be called outside it.
-    pub fn new(client: Arc<StoreClient>, batches: mpsc::Sender<connect_api::Result<Vec<SourceRecord>>>) -> Remote {
+    pub fn new(client: Arc<StoreClient>, batches: mpsc::Sender<connect_api::Result<Batch>>) -> Remote {
         Remote { client, batches, runtime: Handle::current() }
     }
 
@@ -71,7 +78,7 @@ impl Remote {
     }
 
     /// Passes a result to `poll`, and waits while the previous one has not been taken.
-    pub fn send(&self, batch: connect_api::Result<Vec<SourceRecord>>) -> Result<(), Interruption> {
+    pub fn send(&self, batch: connect_api::Result<Batch>) -> Result<(), Interruption> {
         self.batches.blocking_send(batch).map_err(|_| Interruption::Stopped)
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use connect_api::{ByteString, ConnectError, Header, Record, SchemaAndValue, Value};
+use connect_api::{ByteString, ConnectError, Header, Record, SchemaAndValue, Value, schema};
 use connect_file_formats::{FileReader, Input, Position, ReadError};
 
 use super::aiven;
@@ -54,6 +54,19 @@ impl<'a> RecordReader<'a> {
 
     pub fn position(&self) -> Position {
         self.readers[0].position()
+    }
+
+    /// Returns what the dead letter queue gets for the last row: the file's path as the key, and the row's text.
+    pub fn invalid_record(&self) -> Record {
+        let value =
+            self.readers[0].row_text().map_or(SchemaAndValue::NULL, |row| match ByteString::try_from(row.clone()) {
+                Ok(text) => SchemaAndValue::new(schema::STRING.clone(), Value::String(text)),
+                Err(_) => SchemaAndValue::new(schema::BYTES.clone(), row),
+            });
+        let original = self.set.origin.as_ref().map_or("", |origin| &origin.topic);
+        let key = SchemaAndValue::new(schema::STRING.clone(), Value::text(self.set.path()));
+
+        Record { key, ..Record::new(self.settings.topic.replace(ORIGINAL_TOPIC, original), value) }
     }
 
     /// Returns the next record. Its `kafka_offset` is the original offset, if the row has it.

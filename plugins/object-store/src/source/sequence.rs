@@ -13,8 +13,8 @@ use connect_file_formats::{Position, ReadError};
 use super::backlog::UnreadFiles;
 use super::listing::FileSet;
 use super::offsets::{self, Progress};
-use super::reader::Status;
-use super::remote::{Interruption, Remote};
+use super::reader::{AbandonedFile, Status};
+use super::remote::{Batch, Interruption, Remote};
 use super::rows::{RecordReader, weight};
 use super::settings::SourceSettings;
 
@@ -32,12 +32,19 @@ struct OpenFile<'a> {
     partition: SourcePartition,
     reader: RecordReader<'a>,
     /// The next record. Reading one ahead shows which record is the last, whose offset marks the file as done.
-    next: Record,
+    next: Row,
+}
+
+#[derive(Default)]
+struct Row {
+    record: Record,
+    /// Why the row is invalid. The worker then skips the record, or writes it to the dead letter queue.
+    error: Option<ConnectError>,
 }
 
 impl OpenFile<'_> {
     fn next_offset(&self) -> i64 {
-        self.next.kafka_offset.unwrap_or(first_offset(self.set))
+        self.next.record.kafka_offset.unwrap_or(first_offset(self.set))
     }
 
     fn memory(&self) -> u64 {
@@ -56,7 +63,7 @@ pub struct SequenceReader<'a> {
     progress: &'a mut HashMap<String, Progress>,
     backlog: &'a mut UnreadFiles,
     open: Vec<OpenFile<'a>>,
-    batch: Vec<SourceRecord>,
+    batch: Batch,
     batch_bytes: usize,
     /// A lower bound of the highest original offset that has been delivered.
     highest_offset: Option<i64>,
@@ -77,7 +84,7 @@ impl<'a> SequenceReader<'a> {
             progress,
             backlog,
             open: Vec::new(),
-            batch: Vec::new(),
+            batch: Batch::default(),
             batch_bytes: 0,
             highest_offset: None,
         }
@@ -127,10 +134,12 @@ impl<'a> SequenceReader<'a> {
     }
 
     fn open_file(&mut self, set: &'a FileSet, position: Position) -> Result<(), Interruption> {
+        self.status.abandoned.lock().remove(set.path());
+
         // An empty file has no rows in any format. It is read again if it grows.
         if set.version().size > 0 {
             let mut reader = RecordReader::open(self.settings, set, position, |file| self.remote.input(file))?;
-            if let Some(next) = next_valid(&mut reader, set, self.settings, self.remote, self.status)? {
+            if let Some(next) = next_row(&mut reader, set, self.settings, self.remote, self.status)? {
                 self.open.push(OpenFile { set, partition: offsets::partition(set.path()), reader, next });
                 return Ok(());
             }
@@ -141,18 +150,19 @@ impl<'a> SequenceReader<'a> {
     fn deliver_next(&mut self, index: usize) -> Result<(), Interruption> {
         let file = &mut self.open[index];
         let (set, position) = (file.set, file.reader.position());
-        let mut record = std::mem::take(&mut file.next);
+        let Row { mut record, error } = std::mem::take(&mut file.next);
         // Each row has a higher offset than the one before it.
         let lowest_possible = first_offset(set).saturating_add_unsigned(position.row.saturating_sub(1));
         self.highest_offset = self.highest_offset.max(record.kafka_offset.take().or(Some(lowest_possible)));
-        let following = next_valid(&mut file.reader, set, self.settings, self.remote, self.status);
+        let following = next_row(&mut file.reader, set, self.settings, self.remote, self.status);
         let progress = Progress { version: Some(set.version()), position, is_done: matches!(following, Ok(None)) };
         if let Some(known) = self.progress.get_mut(set.path()) {
             *known = progress;
         }
         self.batch_bytes += weight(&record);
         let (source_partition, source_offset) = (file.partition.clone(), progress.to_offset());
-        self.batch.push(SourceRecord { source_partition, source_offset, record });
+        self.batch.errors.extend(error.map(|error| (self.batch.records.len(), error)));
+        self.batch.records.push(SourceRecord { source_partition, source_offset, record });
         match following {
             Ok(Some(next)) => file.next = next,
             Ok(None) => {
@@ -164,7 +174,7 @@ impl<'a> SequenceReader<'a> {
                 self.abandon(set, error)?;
             }
         }
-        if self.batch.len() >= self.settings.batch_size || self.batch_bytes >= BATCH_BYTES {
+        if self.batch.records.len() >= self.settings.batch_size || self.batch_bytes >= BATCH_BYTES {
             self.flush()?;
         }
         Ok(())
@@ -197,6 +207,7 @@ impl<'a> SequenceReader<'a> {
             Interruption::Deleted => {
                 tracing::warn!("{url} was deleted or renamed before it could be read");
                 self.status.skipped_files.fetch_add(1, Relaxed);
+                self.status.missed_files.fetch_add(1, Relaxed);
                 self.count_as_read(set);
                 return Ok(());
             }
@@ -210,34 +221,38 @@ impl<'a> SequenceReader<'a> {
             return Err(ConnectError::data(format!("cannot read {url}: {cause}")).into());
         }
         tracing::error!("skipping the rest of {url}: {cause}");
+        let message = format!("the rest of {url} is not read: {cause}");
+        let is_deleted = matches!(error, Interruption::Deleted);
+        self.status.abandoned.lock().insert(set.path().to_owned(), AbandonedFile { message, is_deleted });
         self.status.skipped_files.fetch_add(1, Relaxed);
         self.finish(set)
     }
 
     fn flush(&mut self) -> Result<(), Interruption> {
         self.batch_bytes = 0;
-        if self.batch.is_empty() { Ok(()) } else { self.remote.send(Ok(std::mem::take(&mut self.batch))) }
+        if self.batch.records.is_empty() { Ok(()) } else { self.remote.send(Ok(std::mem::take(&mut self.batch))) }
     }
 }
 
-/// Returns the next record, and applies `errors.tolerance` to invalid rows.
-fn next_valid(
+/// Returns the next row. Without `errors.tolerance=all`, an invalid one ends the file.
+fn next_row(
     reader: &mut RecordReader,
     set: &FileSet,
     settings: &SourceSettings,
     remote: &Remote,
     status: &Status,
-) -> Result<Option<Record>, Interruption> {
-    loop {
-        match reader.next_record() {
-            Err(ReadError::InvalidRow(cause)) if settings.tolerates_errors => {
-                tracing::warn!("skipping a row of {}: {cause}", remote.url(set.path()));
-                status.skipped_rows.fetch_add(1, Relaxed);
-            }
-            Err(ReadError::InvalidRow(cause)) => {
-                return Err(Interruption::InvalidFile(format!("{cause}. To skip such rows, set errors.tolerance=all")));
-            }
-            result => return Ok(result?),
+) -> Result<Option<Row>, Interruption> {
+    match reader.next_record() {
+        Err(ReadError::InvalidRow(cause)) if settings.tolerates_errors => {
+            let message = format!("cannot read a row of {}: {cause}", remote.url(set.path()));
+            tracing::warn!("{message}");
+            status.skipped_rows.fetch_add(1, Relaxed);
+
+            Ok(Some(Row { record: reader.invalid_record(), error: Some(ConnectError::data(message)) }))
         }
+        Err(ReadError::InvalidRow(cause)) => {
+            Err(Interruption::InvalidFile(format!("{cause}. To skip such rows, set errors.tolerance=all")))
+        }
+        result => Ok(result?.map(|record| Row { record, error: None })),
     }
 }

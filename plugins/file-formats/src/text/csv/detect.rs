@@ -126,6 +126,77 @@ pub(super) fn header_row(rows: &[(u64, Record)]) -> Result<u64, String> {
     }
 }
 
+/// Fails if the header may be data, because one of its cells has the type of the cells below it. Text proves nothing,
+/// since every name is text.
+pub(super) fn check_header_types(rows: &[(u64, Record)], header_row: u64) -> Result<(), String> {
+    let mut table = rows.iter().skip_while(|(number, _)| *number < header_row).map(|(_, record)| record);
+    let Some(header) = table.next() else { return Ok(()) };
+    let data: Vec<Vec<&[u8]>> = table.map(trimmed_cells).collect();
+    let names = trimmed_cells(header);
+
+    let column = |index: usize| data.iter().filter_map(move |row| row.get(index).copied().filter(|it| !it.is_empty()));
+    let is_like_data = |index: &usize| {
+        let Some(own) = CellType::of(names[*index]) else { return false };
+        let same = column(*index).filter(|cell| CellType::of(cell) == Some(own)).count();
+
+        data.is_empty() || same > 0 && 2 * same >= column(*index).count()
+    };
+    let matching: Vec<usize> = (0..names.len()).filter(is_like_data).collect();
+
+    // A table with one column for each year is common, and its header counts up or down where its rows do not.
+    let years: Option<Vec<u16>> = matching.iter().map(|index| year(names[*index])).collect();
+    let is_series = years.is_some_and(|it| it.len() > 1 && (it.is_sorted_by(u16::lt) || it.is_sorted_by(u16::gt)));
+    let has_other_data = |index: &usize| data.is_empty() || column(*index).any(|cell| year(cell).is_none());
+
+    match matching.first() {
+        Some(index) if !(is_series && matching.iter().all(has_other_data)) => Err(format!(
+            "row {header_row} may be data instead of a header, because its cell {} is a number, a date or a boolean \
+             like the rest of its column; set csv.header.row to 0 if the file has no header, or else to the number of \
+             the header row",
+            index + 1
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn trimmed_cells(record: &Record) -> Vec<&[u8]> {
+    record.cells().map(|cell| cell.unwrap_or_default().trim_ascii()).collect()
+}
+
+fn year(text: &[u8]) -> Option<u16> {
+    str::from_utf8(text).ok()?.parse().ok().filter(|year| (1900..2100).contains(year))
+}
+
+/// What a cell holds, if it is not text.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CellType {
+    Number,
+    DateOrTime,
+    Boolean,
+}
+
+impl CellType {
+    fn of(cell: &[u8]) -> Option<CellType> {
+        let text = String::from_utf8_lossy(cell);
+        if ["true", "false", "yes", "no"].iter().any(|word| text.eq_ignore_ascii_case(word)) {
+            return Some(CellType::Boolean);
+        }
+
+        // Signs, currencies and percent signs may surround the digits.
+        let core = text.trim_matches(|it: char| !it.is_alphanumeric());
+        if !core.starts_with(|it: char| it.is_ascii_digit()) {
+            return None;
+        }
+
+        let has_only = |others: &str| core.chars().all(|it| it.is_ascii_digit() || others.contains(it));
+        let is_number = has_only(".,' \u{a0}\u{202f}") || core.parse::<f64>().is_ok();
+        match is_number {
+            true => Some(CellType::Number),
+            false => has_only("-/:.,+ TZAPM").then_some(CellType::DateOrTime),
+        }
+    }
+}
+
 /// Returns whether a row has several cells, and a space after every delimiter.
 pub(super) fn has_spaces_after_delimiters(record: &Record) -> bool {
     record.len() > 1 && record.cells().skip(1).all(|cell| cell.is_some_and(|text| text.starts_with(b" ")))

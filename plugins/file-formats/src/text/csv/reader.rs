@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use connect_api::{SchemaAndValue, SchemaBuilder, SchemaRef, Struct, Value, schema};
 use encoding_rs::Encoding;
 
@@ -43,7 +44,14 @@ pub fn csv_reader(
     let sample = detect::sample(text, is_whole_file, delimiter);
     let header_row = match options.header {
         CsvHeader::Detect if sample.is_empty() && is_whole_file => 0,
-        CsvHeader::Detect => detect::header_row(&sample).map_err(ReadError::InvalidFile)?,
+        CsvHeader::Detect => {
+            let number = detect::header_row(&sample).map_err(ReadError::InvalidFile)?;
+            // Once rows have been delivered, their header stands.
+            if position.row == 0 {
+                detect::check_header_types(&sample, number).map_err(ReadError::InvalidFile)?;
+            }
+            number
+        }
         CsvHeader::Row(number) => number,
         CsvHeader::None => 0,
     };
@@ -51,6 +59,7 @@ pub fn csv_reader(
         stream,
         parser: Parser::new(delimiter),
         record: Record::default(),
+        text: Bytes::new(),
         options: *options,
         encoding,
         schema: SchemaBuilder::new_struct().build(),
@@ -69,6 +78,8 @@ struct CsvReader {
     stream: Stream,
     parser: Parser,
     record: Record,
+    /// The bytes of `record`, with its line end.
+    text: Bytes,
     options: CsvReadOptions,
     encoding: &'static Encoding,
     schema: SchemaRef,
@@ -155,7 +166,7 @@ impl CsvReader {
             {
                 return Err(unclosed_quote(number, cell));
             }
-            self.stream.advance(len);
+            self.text = self.stream.take(len);
             self.row_number = number;
             return Ok(true);
         }
@@ -239,5 +250,11 @@ impl FileReader for CsvReader {
 
     fn position(&self) -> Position {
         Position { row: self.row_number - self.header_row, byte: self.stream.resume_offset(), rows_after_byte: 0 }
+    }
+
+    fn row_text(&self) -> Option<Bytes> {
+        let line_end = self.text.iter().rev().take_while(|byte| matches!(byte, b'\r' | b'\n')).count();
+
+        Some(self.text.slice(..self.text.len() - line_end))
     }
 }

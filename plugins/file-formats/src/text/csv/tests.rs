@@ -173,6 +173,46 @@ fn first_row_that_starts_with_a_number_is_not_taken_for_a_header() {
 }
 
 #[test]
+fn first_row_with_the_types_of_the_others_is_not_taken_for_a_header() {
+    for (file, row) in [
+        ("ann,30,1.68\nbob,40,1.82\n", 1),
+        ("name,,\nann,30,1.68\nbob,40,1.82\n", 2),
+        ("ann,NA,-1.5e3\nbob,40,2\ncarol,50,\n", 1),
+        ("ann;1,5 €\nbob;2 €\ncarol;unknown\n", 1),
+        ("ann,2026-01-31T10:00:00Z\nbob,2026-02-01T11:00:00Z\n", 1),
+        ("ann,TRUE\nbob,false\n", 1),
+        ("ann,1990,2020\nbob,1985,2021\n", 1),
+        ("true\nfalse\n", 1),
+        ("ann,30\n", 1),
+    ] {
+        let rows = read(file);
+        assert_prefixes(&rows, &[&format!("file: row {row} may be data")]);
+        assert!(rows[0].contains("csv.header.row"));
+    }
+}
+
+#[test]
+fn header_is_questioned_only_if_a_column_that_is_not_text_matches() {
+    for file in [
+        "name,city\nann,Oslo\n",
+        "name,age,2nd\nann,30,5\n",
+        "name,2026\nann,gold\n",
+        "name,2026-01,2026-02\nann,1,2\n",
+        "name,2025,2020\nann,1,2\n",
+    ] {
+        assert_prefixes(&read(file), &["name=ann"]);
+    }
+}
+
+#[test]
+fn partly_delivered_file_keeps_its_header() {
+    let position = Position { row: 1, ..Position::default() };
+    let reader = csv_reader(input(b"name,1\nann,2\nbob,3\n"), &CsvReadOptions::default(), position);
+
+    assert_eq!(texts(drain(reader).0), ["Struct{name=bob,1=3}"]);
+}
+
+#[test]
 fn empty_and_repeated_names_are_made_unique() {
     assert_eq!(read("a,,a,a_2,\n1,2,3,4,5\n"), ["a=1|column_2=2|a_3=3|a_2=4|column_5=5"]);
     assert_eq!(read(",value\nx,y\n"), ["column_1=x|value=y"]);

@@ -93,8 +93,50 @@ async fn invalid_rows_and_files_follow_the_tolerance() {
     assert_eq!(numbers(&failed.records), [1]);
 
     let tolerant = fixture.run(&[("errors.tolerance", "all")]).await;
-    assert_eq!((numbers(&tolerant.records), tolerant.skipped, tolerant.error), (vec![2, 3], (1, 1), None));
+    assert_eq!(tolerant.records[0].value.value, Value::from("{oops"));
+    assert_eq!((numbers(&tolerant.records[1..]), tolerant.skipped, tolerant.error), (vec![2, 3], (1, 1), None));
     fixture.run(&[]).await.assert_failed(&["b.parquet"]);
+}
+
+#[tokio::test]
+async fn invalid_row_is_a_bad_record_with_its_text() {
+    let fixture = Fixture::new();
+    fixture.write("a.csv", b"id,name\r\n1\r\n2,bob\r\n3,caf\xe9\r\n");
+
+    let mut task = ObjectStoreSourceTask::default();
+    task.initialize(SourceTaskContext::new(Arc::new(fixture.offsets.clone()))).await.unwrap();
+    task.start(fixture.props(&[("errors.tolerance", "all")])).await.unwrap();
+    let mut records = Vec::new();
+    while records.is_empty() {
+        records = task.poll().await.unwrap();
+    }
+
+    let errors = task.take_bad_records();
+    assert_eq!(errors.iter().map(|(index, _)| *index).collect::<Vec<_>>(), [0, 2]);
+    assert!(errors[0].1.message().contains("a.csv: row 2 has 1 cells"), "{}", errors[0].1);
+
+    assert_eq!((&records[0].key.value, &records[0].value.value), (&Value::from("a.csv"), &Value::from("1")));
+    assert_eq!(records[2].value.value, Value::Bytes(b"3,caf\xe9"[..].into()));
+    assert_eq!(records[2].source_offset.get("done"), Some(&Value::Boolean(true)));
+}
+
+#[tokio::test]
+async fn unread_rest_of_a_file_is_a_warning_until_the_file_is_removed() {
+    let fixture = Fixture::new();
+    fixture.write("a.csv", "id,name\n1,ann\n2,\"bob\n3,carol\n");
+    let mut runner = fixture.start(&[("errors.tolerance", "all")]).await;
+    let health = runner.context().health().clone();
+    let is_shown = || health.report().conditions.iter().any(|(it, _)| it.message.contains("a.csv is not read: row 3"));
+    runner.poll_until(|_| is_shown()).await.unwrap();
+
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(24 * 60 * 60)).await;
+    tokio::time::resume();
+    runner.poll().await.unwrap();
+    assert!(is_shown());
+
+    fs::remove_file(fixture.directory.path().join("a.csv")).unwrap();
+    runner.poll_until(|_| health.report().conditions.is_empty()).await.unwrap();
 }
 
 #[tokio::test]

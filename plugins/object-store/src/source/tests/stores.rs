@@ -170,7 +170,7 @@ async fn archived_object_is_skipped_with_a_warning() {
     assert_eq!(numbers(&runner.poll_until(|records| !records.is_empty()).await.unwrap()), [2]);
 
     runner.poll().await.unwrap();
-    assert!(runner.context().health().report().conditions[0].0.message.contains("0 rows and 1 files"));
+    assert!(runner.context().health().report().conditions[0].0.message.contains("a.jsonl is not read"));
 }
 
 #[tokio::test]
