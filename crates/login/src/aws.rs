@@ -56,7 +56,8 @@ pub(crate) fn method(inputs: &Inputs<'_>, access: &mut Access) -> Result<Option<
         }
     }
     let region = non_empty(inputs.settings, "bootstrap.servers").and_then(broker_region);
-    Ok(Some(Method::Amazon(Box::new(Msk { region, chain: Chain::new(inputs), profile, role, role_keys }))))
+    let chain = Chain::new(inputs.variables, inputs.properties);
+    Ok(Some(Method::Amazon(Box::new(Msk { region, chain, profile, role, role_keys }))))
 }
 
 /// Regions become part of host names, so nothing else may pass for one.
@@ -79,7 +80,11 @@ impl Msk {
             TokenError::permanent("the names in bootstrap.servers contain no AWS region; set AWS_REGION")
         })?;
         // Keys are looked up for every token, so that a token is never signed with keys that are about to expire.
-        let mut keys = self.role_keys.clone().map_or_else(|| self.chain.keys(profile, &region), Ok)?;
+        let mut keys = match (&self.role_keys, profile) {
+            (Some(keys), _) => keys.clone(),
+            (None, Some(name)) => self.chain.named_profile_keys(name, &region)?,
+            (None, None) => self.chain.keys_from(KeySource::VariablesFirst, &region)?,
+        };
         if let Some(role) = &self.role {
             keys = self
                 .chain

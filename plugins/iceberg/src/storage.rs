@@ -75,6 +75,14 @@ impl TableStorage {
         self.scope.list(url).await
     }
 
+    /// Like [`TableStorage::list`], but finds nothing if the store forbids listing. Such a catalog, as S3 Tables is,
+    /// manages its locations and removes unused files itself.
+    pub async fn list_if_allowed(&self, url: &str) -> Result<Vec<FileInfo>> {
+        self.list(url)
+            .await
+            .or_else(|error| if error.kind == ErrorKind::Unreachable { Err(error) } else { Ok(Vec::new()) })
+    }
+
     /// Skips missing files, and files outside the table's location, which may belong to another table.
     pub async fn delete(&self, urls: &[String]) -> Result<()> {
         self.scope.delete(urls).await
@@ -137,7 +145,7 @@ impl Scope {
 impl From<StoreError> for Error {
     fn from(error: StoreError) -> Error {
         let kind = match (error.kind, error.fault) {
-            (StoreErrorKind::Transient, _) => ErrorKind::Unreachable,
+            (StoreErrorKind::Transient | StoreErrorKind::UploadLost, _) => ErrorKind::Unreachable,
             (_, Fault::Credentials | Fault::Permission) => ErrorKind::Denied,
             _ => ErrorKind::Other,
         };

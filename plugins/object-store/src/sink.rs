@@ -338,7 +338,7 @@ impl RunningSink {
         true
     }
 
-    /// Returns the error of the timer or of a committer, and restarts the partitions that another task has claimed.
+    /// Returns the error of the timer or of a committer, and restarts the partitions that must be read again.
     fn check_background_work(&self) -> Result<()> {
         let mut files = self.files.lock();
         if let Some(failure) = &files.failure {
@@ -350,7 +350,7 @@ impl RunningSink {
         if !self.any_stopped.swap(false, Ordering::Acquire) {
             return Ok(());
         }
-        let mut fenced = Vec::new();
+        let mut restarts = Vec::new();
         for (partition, writer) in &files.partitions {
             match &writer.status().borrow().stopped {
                 Some(StopReason::Failed(reason)) => {
@@ -363,14 +363,21 @@ impl RunningSink {
                     let message = format!("cannot write {partition}: {error}");
                     return Err(error.add_remedy_to(ConnectError::config(message)));
                 }
-                Some(StopReason::Fenced) => fenced.push(partition.clone()),
+                // The worker calls `put` only while it may run the task, so the other task is the one that must stop.
+                Some(StopReason::Fenced) => {
+                    let message = format!("another task has claimed the commit log of {partition}; claiming it again");
+                    restarts.push((partition.clone(), message));
+                }
+                Some(StopReason::Undone) => {
+                    let message =
+                        format!("the store has discarded an upload of {partition}; reading its records again");
+                    restarts.push((partition.clone(), message));
+                }
                 None => {}
             }
         }
-        let Some(example) = fenced.first() else { return Ok(()) };
-        // The worker calls `put` only while it may run the task, so the other task is the one that must stop.
-        let message = format!("another task has claimed the commit log of {example}; claiming it again");
-        for partition in fenced {
+        let Some(error) = restarts.first().map(|(_, message)| ConnectError::retriable(message)) else { return Ok(()) };
+        for (partition, _) in restarts {
             let mut writer = self.start_writer(&partition, &files, self.topic_files(&partition.topic, &files));
             if let Some(offset) = writer.take_over(&files.partitions[&partition]) {
                 self.context.offset([(partition.clone(), offset)].into());
@@ -378,7 +385,7 @@ impl RunningSink {
             files.partitions.insert(partition, writer);
         }
         files.recount();
-        Err(ConnectError::retriable(message))
+        Err(error)
     }
 
     /// Returns the offsets below which all records are in published files.

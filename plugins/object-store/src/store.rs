@@ -144,6 +144,12 @@ pub trait Store: Send + Sync {
     /// In Azure, publishing a file aborts all other uploads to the same path.
     async fn start_upload(&self, path: &str, staging: &str) -> StoreResult<Box<dyn Upload>>;
 
+    /// Like [`Store::start_upload`], for a bucket that may reject custom metadata, as those of S3 Tables may. Repeating
+    /// [`Store::publish`] can then fail although the file is published.
+    async fn start_upload_without_metadata(&self, path: &str, staging: &str) -> StoreResult<Box<dyn Upload>> {
+        self.start_upload(path, staging).await
+    }
+
     /// Makes a staged file visible atomically and durably. It is safe to repeat, even concurrently, and takes effect at
     /// most once. It returns `NotFound` only if the upload no longer exists and the file may never have been published.
     /// The staging path may remain until it is deleted.

@@ -1,5 +1,5 @@
-//! Finds AWS keys in the order of the SDK's default chain: variables, system properties, a web identity, a profile, the
-//! container endpoint and the instance metadata service.
+//! Finds AWS keys in the order of the Java SDK's default chain: system properties, variables, a web identity, a profile,
+//! the container endpoint and the instance metadata service. It also finds the region and the endpoints.
 
 use connect_http::Request;
 
@@ -7,13 +7,32 @@ use super::signature::presign;
 use crate::connection::{self, Connection, FORM, form};
 use crate::settings::{non_empty, read_optional, read_text};
 use crate::token::now_ms;
-use crate::{Inputs, Props, TokenError};
+use crate::{Props, TokenError};
 
 /// MSK rejects the reauthentication of a connection under another session name, so the name must not vary.
 const DEFAULT_SESSION: &str = "connect-node";
 const STS_VERSION: (&str, &str) = ("Version", "2011-06-15");
 /// The maximum length of a chain of `source_profile` entries, which may be a cycle.
 const MAX_PROFILE_DEPTH: usize = 5;
+
+const KEY_VARIABLES: [&str; 3] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"];
+
+/// The system properties that override a variable.
+const OVERRIDES: [(&str, &str); 13] = [
+    ("AWS_CONFIG_FILE", "aws.configFile"),
+    ("AWS_CONTAINER_AUTHORIZATION_TOKEN", "aws.containerAuthorizationToken"),
+    ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", "aws.containerAuthorizationTokenFile"),
+    ("AWS_CONTAINER_CREDENTIALS_FULL_URI", "aws.containerCredentialsFullUri"),
+    ("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "aws.containerCredentialsPath"),
+    ("AWS_EC2_METADATA_DISABLED", "aws.disableEc2Metadata"),
+    ("AWS_EC2_METADATA_SERVICE_ENDPOINT", "aws.ec2MetadataServiceEndpoint"),
+    ("AWS_PROFILE", "aws.profile"),
+    ("AWS_REGION", "aws.region"),
+    ("AWS_ROLE_ARN", "aws.roleArn"),
+    ("AWS_ROLE_SESSION_NAME", "aws.roleSessionName"),
+    ("AWS_SHARED_CREDENTIALS_FILE", "aws.sharedCredentialsFile"),
+    ("AWS_WEB_IDENTITY_TOKEN_FILE", "aws.webIdentityTokenFile"),
+];
 
 /// An AWS access key. It has no `Debug` output, because it is secret.
 #[derive(Clone, PartialEq, Eq)]
@@ -40,6 +59,10 @@ pub struct Role {
 /// One of the places in which the chain looks for keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeySource {
+    /// The whole chain, but with the variables before the system properties, as in version 1 of the SDK and in MSK's
+    /// library.
+    VariablesFirst,
+    Properties,
     Variables,
     WebIdentity,
     Profile,
@@ -51,7 +74,7 @@ pub enum KeySource {
 /// The default credential chain. Its methods block, and cache nothing.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Chain {
-    /// `HOME`, the `AWS_*` variables and the `aws.*` system properties.
+    /// `HOME`, the `AWS_*` variables and the `aws.*` system properties. The variables have [`OVERRIDES`] applied.
     environment: Props,
     connection: Connection,
 }
@@ -73,33 +96,48 @@ fn temporary_keys(url: &str, field: impl Fn(&str) -> Option<String>) -> Result<K
     })
 }
 
-/// Returns the entries of one profile in a config or credentials file.
-fn profile_entries(text: &str, profile: &str) -> Props {
-    let (mut entries, mut is_selected) = (Props::new(), false);
-    for line in text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';'])) {
-        if let Some((section, _)) = line.strip_prefix('[').and_then(|line| line.split_once(']')) {
-            is_selected = section.trim().trim_start_matches("profile ").trim() == profile;
-        } else if let Some((name, value)) = line.split_once('=').filter(|_| is_selected) {
-            entries.insert(name.trim().to_ascii_lowercase(), value.trim().to_owned());
+/// Returns the entries of one section in a config or credentials file, such as `dev` for a profile or `services dev`.
+/// An entry that is indented below `s3 =` gets the prefix `s3.`.
+fn section_entries(text: &str, name: &str) -> Props {
+    let mut entries = Props::new();
+    let mut is_selected = false;
+    // The indentation and the name of the last entry that has no value.
+    let mut parent: Option<(usize, String)> = None;
+
+    for line in text.lines().filter(|line| !line.trim_start().starts_with(['#', ';'])) {
+        let indentation = line.len() - line.trim_start().len();
+
+        if let Some((section, _)) = line.trim_start().strip_prefix('[').and_then(|line| line.split_once(']')) {
+            is_selected = section.trim().trim_start_matches("profile ").trim() == name;
+            parent = None;
+        } else if let Some((key, value)) = line.split_once('=').filter(|_| is_selected) {
+            let key = key.trim().to_ascii_lowercase();
+            parent.take_if(|(outer, _)| *outer >= indentation);
+
+            match (&parent, value.trim()) {
+                (Some((_, parent)), value) => _ = entries.insert(format!("{parent}.{key}"), value.to_owned()),
+                (None, "") => parent = Some((indentation, key)),
+                (None, value) => _ = entries.insert(key, value.to_owned()),
+            }
         }
     }
     entries
 }
 
 impl Chain {
-    pub fn new(inputs: &Inputs<'_>) -> Chain {
-        let variables = inputs.variables.iter().filter(|(name, _)| name.starts_with("AWS_") || *name == "HOME");
-        let properties = inputs.properties.iter().filter(|(name, _)| name.starts_with("aws."));
-        let environment = variables.chain(properties).map(|(name, value)| (name.clone(), value.clone())).collect();
-        let mut connection = Connection::new(inputs.properties);
+    /// `properties` are the JVM system properties.
+    pub fn new(variables: &Props, properties: &Props) -> Chain {
+        let own_variables = variables.iter().filter(|(name, _)| name.starts_with("AWS_") || *name == "HOME");
+        let own_properties = properties.iter().filter(|(name, _)| name.starts_with("aws."));
+        let mut environment: Props = own_variables.chain(own_properties).map(|(a, b)| (a.clone(), b.clone())).collect();
+
+        for (variable, property) in OVERRIDES {
+            environment.extend(non_empty(properties, property).map(|value| (variable.to_owned(), value.to_owned())));
+        }
+
+        let mut connection = Connection::new(properties);
         connection.proxy_from_variables = true;
         Chain { environment, connection }
-    }
-
-    /// Returns a chain that sees only environment variables.
-    pub fn from_variables(variables: &Props) -> Chain {
-        let none = &Props::new();
-        Chain::new(&Inputs { handler: None, settings: none, jaas: none, properties: none, variables })
     }
 
     fn get(&self, name: &str) -> Option<&str> {
@@ -107,7 +145,7 @@ impl Chain {
     }
 
     fn default_profile(&self) -> &str {
-        self.get("aws.profile").or(self.get("AWS_PROFILE")).unwrap_or("default")
+        self.get("AWS_PROFILE").unwrap_or("default")
     }
 
     fn read_profile(&self, name: &str) -> Result<Props, TokenError> {
@@ -115,7 +153,7 @@ impl Chain {
         for (variable, file) in [("AWS_CONFIG_FILE", "config"), ("AWS_SHARED_CREDENTIALS_FILE", "credentials")] {
             let default = || self.get("HOME").map(|home| format!("{home}/.aws/{file}"));
             if let Some(path) = self.get(variable).map(str::to_owned).or_else(default) {
-                entries.extend(profile_entries(&read_optional(&path)?, name));
+                entries.extend(section_entries(&read_optional(&path)?, name));
             }
         }
         Ok(entries)
@@ -123,22 +161,52 @@ impl Chain {
 
     /// Returns the region that the environment or the profile configures.
     pub fn region(&self, profile: Option<&str>) -> Result<Option<String>, TokenError> {
-        match ["aws.region", "AWS_REGION", "AWS_DEFAULT_REGION"].iter().find_map(|name| self.get(name)) {
+        match ["AWS_REGION", "AWS_DEFAULT_REGION"].iter().find_map(|name| self.get(name)) {
             Some(region) => Ok(Some(region.to_owned())),
             None => Ok(self.read_profile(profile.unwrap_or(self.default_profile()))?.remove("region")),
         }
     }
 
-    /// Returns the keys of `profile`, or else the first ones in the chain.
-    pub fn keys(&self, profile: Option<&str>, region: &str) -> Result<Keys, TokenError> {
-        if let Some(name) = profile {
-            let missing = || TokenError::permanent(format!("the AWS profile {name} has no keys"));
-            let keys = self.profile_keys(name, region, 0).and_then(|keys| keys.ok_or_else(missing));
-            return keys.map_err(|error| error.check("awsProfileName in sasl.jaas.config"));
+    /// Returns the URL that the environment or the profile configures for a service, which is named as in `S3` or `Sts`.
+    pub fn endpoint(&self, service: &str) -> Result<Option<String>, TokenError> {
+        let property = format!("aws.endpointUrl{service}");
+        let variable = format!("AWS_ENDPOINT_URL_{}", service.to_ascii_uppercase());
+        let names = [&*property, "aws.endpointUrl", &variable, "AWS_ENDPOINT_URL"];
+        if let Some(url) = names.iter().find_map(|name| self.get(name)) {
+            return Ok(Some(url.to_owned()));
         }
-        let keys = static_keys(&self.environment, ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"])
-            .or_else(|| static_keys(&self.environment, ["aws.accessKeyId", "aws.secretAccessKey", "aws.sessionToken"]));
-        if let Some(keys) = keys {
+
+        let entry = format!("{}.endpoint_url", service.to_ascii_lowercase());
+        let mut profile = self.read_profile(self.default_profile())?;
+        let services =
+            profile.get("services").map(|name| self.read_profile(&format!("services {name}"))).transpose()?;
+
+        let of_service = services.and_then(|mut services| services.remove(&entry));
+        Ok(of_service.or_else(|| profile.remove(&entry)).or_else(|| profile.remove("endpoint_url")))
+    }
+
+    /// Returns the keys of the profile that a JAAS option names.
+    pub(super) fn named_profile_keys(&self, name: &str, region: &str) -> Result<Keys, TokenError> {
+        let missing = || TokenError::permanent(format!("the AWS profile {name} has no keys"));
+        let keys = self.profile_keys(name, region, 0).and_then(|keys| keys.ok_or_else(missing));
+
+        keys.map_err(|error| error.check("awsProfileName in sasl.jaas.config"))
+    }
+
+    /// Version 1 of the SDK has another name for the secret.
+    fn property_keys(&self) -> Option<Keys> {
+        let keys = |secret| static_keys(&self.environment, ["aws.accessKeyId", secret, "aws.sessionToken"]);
+
+        keys("aws.secretAccessKey").or_else(|| keys("aws.secretKey"))
+    }
+
+    fn variable_keys(&self) -> Option<Keys> {
+        static_keys(&self.environment, KEY_VARIABLES)
+    }
+
+    /// Returns the first keys in the chain.
+    pub fn keys(&self, region: &str) -> Result<Keys, TokenError> {
+        if let Some(keys) = self.property_keys().or_else(|| self.variable_keys()) {
             return Ok(keys);
         }
         if let (Some(file), Some(arn)) = (self.get("AWS_WEB_IDENTITY_TOKEN_FILE"), self.get("AWS_ROLE_ARN")) {
@@ -152,9 +220,12 @@ impl Chain {
     pub fn keys_from(&self, source: KeySource, region: &str) -> Result<Keys, TokenError> {
         let missing = |what: &str| TokenError::permanent("found no AWS credentials").check(what);
         match source {
+            KeySource::VariablesFirst => self.variable_keys().map_or_else(|| self.keys(region), Ok),
+            KeySource::Properties => {
+                self.property_keys().ok_or_else(|| missing("-Daws.accessKeyId and -Daws.secretAccessKey in KAFKA_OPTS"))
+            }
             KeySource::Variables => {
-                static_keys(&self.environment, ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"])
-                    .ok_or_else(|| missing("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"))
+                self.variable_keys().ok_or_else(|| missing("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"))
             }
             KeySource::WebIdentity => match (self.get("AWS_WEB_IDENTITY_TOKEN_FILE"), self.get("AWS_ROLE_ARN")) {
                 (Some(file), Some(arn)) => self.web_identity(file, arn, self.get("AWS_ROLE_SESSION_NAME"), region),
@@ -192,9 +263,7 @@ impl Chain {
             (Some(source), _) if source == name => own_keys,
             (Some(source), _) if depth < MAX_PROFILE_DEPTH => self.profile_keys(source, region, depth + 1)?,
             (None, Some("Ec2InstanceMetadata" | "EcsContainer")) => Some(self.metadata_keys()?),
-            (None, Some("Environment")) => {
-                static_keys(&self.environment, ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"])
-            }
+            (None, Some("Environment")) => self.property_keys().or_else(|| self.variable_keys()),
             _ => None,
         };
         let source = source.ok_or_else(|| unusable("has no usable source_profile or credential_source"))?;
@@ -203,10 +272,10 @@ impl Chain {
         self.assume(&Role { arn: arn.to_owned(), session, external_id, ..Role::default() }, &source, region).map(Some)
     }
 
-    fn sts_endpoint(&self, region: &str) -> String {
+    fn sts_endpoint(&self, region: &str) -> Result<String, TokenError> {
         let suffix = if region.starts_with("cn-") { ".cn" } else { "" };
-        let configured = self.get("AWS_ENDPOINT_URL_STS").or(self.get("AWS_ENDPOINT_URL"));
-        configured.map_or_else(|| format!("https://sts.{region}.amazonaws.com{suffix}/"), str::to_owned)
+
+        Ok(self.endpoint("Sts")?.unwrap_or_else(|| format!("https://sts.{region}.amazonaws.com{suffix}/")))
     }
 
     /// Exchanges `keys` for a role's temporary keys.
@@ -218,7 +287,7 @@ impl Chain {
             vec![("Action", "AssumeRole"), STS_VERSION, ("RoleArn", &role.arn), ("RoleSessionName", session)];
         parameters.extend(role.external_id.as_deref().map(|id| ("ExternalId", id)));
         parameters.extend(duration.as_deref().map(|seconds| ("DurationSeconds", seconds)));
-        let endpoint = role.endpoint.clone().unwrap_or_else(|| self.sts_endpoint(region));
+        let endpoint = role.endpoint.clone().map_or_else(|| self.sts_endpoint(region), Ok)?;
         let url = presign(&endpoint, &parameters, [region, "sts"], keys, now_ms())?;
         self.call_sts(&url, Request::get, &[&keys.secret, keys.session.as_deref().unwrap_or_default()])
     }
@@ -232,7 +301,7 @@ impl Chain {
             ("RoleSessionName", session.unwrap_or(DEFAULT_SESSION)),
             ("WebIdentityToken", &token),
         ]);
-        self.call_sts(&self.sts_endpoint(region), |url| Request::post(url, FORM, body), &[&token])
+        self.call_sts(&self.sts_endpoint(region)?, |url| Request::post(url, FORM, body), &[&token])
     }
 
     fn call_sts(&self, url: &str, request: impl FnOnce(&str) -> Request, secrets: &[&str]) -> Result<Keys, TokenError> {
@@ -298,4 +367,52 @@ fn json_keys(url: &str, header: Option<(&str, &str)>) -> Result<Keys, TokenError
     let response = Connection::for_metadata().send(url, |url| get(url, header))?;
     let body = connection::json_body(url, &response, &[header.map_or("", |(_, value)| value)])?;
     temporary_keys(url, |name| body[name].as_str().map(str::to_owned))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn chain(settings: &[(&str, &str)]) -> Chain {
+        let props: Props = settings.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
+
+        Chain::new(&props, &props)
+    }
+
+    #[test]
+    fn endpoints_have_the_order_of_the_java_sdk() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let profiles = "[default]\nendpoint_url = general\n\
+                        [profile nested]\ns3 =\n  endpoint_url = nested\nendpoint_url = general\n\
+                        [profile dev]\nservices = local\nendpoint_url = general\n\
+                        [services local]\ns3 =\n  endpoint_url = section\nsts =\n  endpoint_url = other\n";
+        std::fs::write(&file, profiles).unwrap();
+        assert_eq!(chain(&[]).endpoint("S3").unwrap(), None);
+
+        // Each takes precedence over those before it.
+        let mut settings = Vec::new();
+        for (name, value, expected) in [
+            ("AWS_CONFIG_FILE", file.path().to_str().unwrap(), "general"),
+            ("AWS_PROFILE", "nested", "nested"),
+            ("aws.profile", "dev", "section"),
+            ("AWS_ENDPOINT_URL", "a", "a"),
+            ("AWS_ENDPOINT_URL_S3", "b", "b"),
+            ("aws.endpointUrl", "c", "c"),
+            ("aws.endpointUrlS3", "d", "d"),
+        ] {
+            settings.push((name, value));
+            assert_eq!(chain(&settings).endpoint("S3").unwrap().as_deref(), Some(expected), "{name}");
+        }
+    }
+
+    #[test]
+    fn only_the_older_chains_prefer_variables_to_properties() {
+        for secret in ["aws.secretAccessKey", "aws.secretKey"] {
+            let variables = [("AWS_ACCESS_KEY_ID", "variable"), ("AWS_SECRET_ACCESS_KEY", "s")];
+            let chain = chain(&[variables, [("aws.accessKeyId", "property"), (secret, "s")]].concat());
+
+            assert_eq!(chain.keys("r").unwrap().id, "property");
+            assert_eq!(chain.keys_from(KeySource::VariablesFirst, "r").unwrap().id, "variable");
+        }
+    }
 }

@@ -324,23 +324,13 @@ impl Catalog for RestCatalog {
 async fn files_in_shared_location(table: &Table) -> Result<Option<Vec<String>>> {
     let layout = Layout::new(&table.metadata)?;
 
-    let mut files = list_if_allowed(table, &layout.metadata_directory).await?;
-    if !files.iter().any(|path| is_sink_file(path) && !layout.is_own(path)) {
+    let mut files = table.storage.list_if_allowed(&layout.metadata_directory).await?;
+    if !files.iter().any(|file| is_sink_file(&file.path) && !layout.is_own(&file.path)) {
         return Ok(None);
     }
 
-    files.extend(list_if_allowed(table, &layout.data_directory).await?);
-    files.retain(|path| layout.is_own(path));
-    Ok(Some(files))
-}
-
-/// A catalog that forbids listing manages its locations itself.
-async fn list_if_allowed(table: &Table, directory: &str) -> Result<Vec<String>> {
-    match table.storage.list(directory).await {
-        Ok(files) => Ok(files.into_iter().map(|file| file.path).collect()),
-        Err(error) if error.kind == ErrorKind::Unreachable => Err(error),
-        Err(_) => Ok(Vec::new()),
-    }
+    files.extend(table.storage.list_if_allowed(&layout.data_directory).await?);
+    Ok(Some(files.into_iter().map(|file| file.path).filter(|path| layout.is_own(path)).collect()))
 }
 
 fn identifier(name: &TargetName) -> Value {

@@ -108,7 +108,7 @@ impl OpenFile {
     async fn write_part(&mut self) -> StoreResult<Box<dyn Upload>> {
         let upload = match self.upload.take() {
             Some(upload) => upload,
-            None => self.store.start_upload(&self.file.path, &self.file.staging).await?,
+            None => self.store.start_upload_without_metadata(&self.file.path, &self.file.staging).await?,
         };
 
         self.needs_cleanup = true;

@@ -52,7 +52,7 @@ pub(super) async fn delete_orphans(catalog: &dyn Catalog, table: &Table, now_ms:
     let layout = Layout::new(&table.metadata)?;
     let mut candidates = Candidates::new();
     for directory in [&layout.data_directory, &layout.metadata_directory] {
-        for file in table.storage.list(directory).await? {
+        for file in table.storage.list_if_allowed(directory).await? {
             if layout.is_own(&file.path) && now_ms - file.modified > ORPHAN_AGE_MS {
                 candidates.insert(file_name(&file.path).to_owned(), file.path);
             }

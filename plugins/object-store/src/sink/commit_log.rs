@@ -43,8 +43,8 @@ pub(super) enum LogError {
     /// An upload was committed, and then removed by someone else.
     #[error(
         "the file {url} was committed, but neither it nor its upload exists. If the file was moved on purpose, stop \
-         the connector and set the partition's offset to {next_offset}. If a lifecycle rule aborted the upload, set \
-         it to {first_offset} to write the records again"
+         the connector and set the partition's offset to {next_offset}. If the store discarded the upload, as a lifecycle \
+         rule does, set it to {first_offset} to write the records again"
     )]
     MissingFile { url: String, first_offset: i64, next_offset: i64 },
     #[error(
@@ -54,6 +54,9 @@ pub(super) enum LogError {
          its offsets"
     )]
     Occupied { url: String },
+    /// The store has lost the uploads with these staging paths, and has published the other files of the entry.
+    #[error("the store has discarded {} uploads instead of completing them", .0.len())]
+    UploadsLost(Vec<String>),
     #[error(transparent)]
     Store(#[from] StoreError),
 }
@@ -199,7 +202,10 @@ impl CommitLog {
         entry.last_file = entry.published_file().map(str::to_owned);
         entry.files.retain(|file| !(self.was_cleaned_up && missing_uploads.contains(&file.staging)));
 
-        let committed = self.commit_and_publish(&entry, &missing_uploads).await;
+        let committed = self.commit_and_publish(&entry, &missing_uploads).await.map_err(|error| match error {
+            LogError::UploadsLost(lost) => self.missing_file(&entry, &lost[0]),
+            error => error,
+        });
         if matches!(committed, Ok(()) | Err(LogError::MissingFile { .. })) {
             self.discard(uploads.iter()).await;
         }
@@ -221,7 +227,17 @@ impl CommitLog {
 
         // A file that is missing or blocked must not keep the others from being published.
         let publish = |file| self.publish(file, entry, missing_uploads);
-        try_join_all(entry.files.iter().map(publish)).await?.into_iter().flatten().next().map_or(Ok(()), Err)?;
+        let mut lost = Vec::new();
+        for error in try_join_all(entry.files.iter().map(publish)).await?.into_iter().flatten() {
+            match error {
+                LogError::UploadsLost(uploads) => lost.extend(uploads),
+                error => return Err(error),
+            }
+        }
+        if !lost.is_empty() {
+            self.obsolete.extend(self.unpublished.iter().filter(|staging| !lost.contains(staging)).cloned());
+            return Err(LogError::UploadsLost(lost));
+        }
 
         self.obsolete.extend(std::mem::take(&mut self.unpublished));
         Failpoint::FileCleanup.hit();
@@ -282,20 +298,30 @@ impl CommitLog {
         missing_uploads: &BTreeSet<String>,
     ) -> StoreResult<Option<LogError>> {
         let url = || self.client.store.url(&file.path);
-        let Entry { first_offset, next_offset, .. } = *entry;
-        let missing = || LogError::MissingFile { url: url(), first_offset, next_offset };
+        let missing = || self.missing_file(entry, &file.staging);
 
         Failpoint::FilePublish.hit();
         match self.client.retry(|| self.client.store.publish(file)).await {
             Ok(()) => Failpoint::FilePublished.hit(),
             Err(error) if error.kind == StoreErrorKind::NotFound => return Ok(Some(missing())),
             Err(error) if error.kind == StoreErrorKind::Conflict => return Ok(Some(LogError::Occupied { url: url() })),
+            Err(error) if error.kind == StoreErrorKind::UploadLost => {
+                return Ok(Some(LogError::UploadsLost(vec![file.staging.clone()])));
+            }
             Err(error) => return Err(error),
         }
 
         // A file system takes a missing staging file for a published one.
         let is_lost = missing_uploads.contains(&file.staging) && self.client.is_missing(&file.path).await?;
         Ok(is_lost.then(missing))
+    }
+
+    /// Returns the error for the file of `entry` that has this staging path.
+    pub(super) fn missing_file(&self, entry: &Entry, staging: &str) -> LogError {
+        let path = entry.files.iter().find(|file| file.staging == staging).map_or("", |file| &file.path);
+        let Entry { first_offset, next_offset, .. } = *entry;
+
+        LogError::MissingFile { url: self.client.store.url(path), first_offset, next_offset }
     }
 
     fn check_owner(&self, listed: &[String]) -> Result<(), LogError> {
@@ -342,7 +368,7 @@ impl CommitLog {
         }
     }
 
-    async fn discard(&mut self, uploads: impl Iterator<Item = &String>) {
+    pub(super) async fn discard(&mut self, uploads: impl Iterator<Item = &String>) {
         let client = &self.client;
         if let Err(error) = try_join_all(uploads.map(|path| client.retry(|| client.store.discard(path)))).await {
             warn_about_cleanup(&error);

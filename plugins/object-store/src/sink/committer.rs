@@ -1,6 +1,7 @@
 //! Runs the background work of one Kafka partition: it recovers the commit log, and then uploads, commits and publishes
 //! the finished batches in order.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -12,14 +13,14 @@ use futures_util::FutureExt;
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 use tokio::sync::{OnceCell, mpsc, watch};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::batch::FILE_SETS_MAX;
 use super::client::StoreClient;
 use super::commit_log::{ColumnDecision, CommitLog, Entry, LogError, LogPaths};
 use super::java_files::{JavaFiles, Search};
 use super::resume::{Gone, Recovered};
-use super::upload::Staging;
+use super::upload::{Contents, Staging};
 use crate::layout::Layout;
 use crate::store::{Fault, FileInfo, StagedFile, StoreResult};
 
@@ -32,6 +33,13 @@ pub(super) const RESET_REMEDY: &str = "New files would replace the old ones, whi
 const SWEEP_INTERVAL_MIN: Duration = Duration::from_secs(2);
 
 const SWEEP_INTERVAL_MAX: Duration = Duration::from_secs(6 * 60 * 60);
+
+/// How often an idle partition writes its last entry again. A lifecycle rule expires no object that is younger than a
+/// day, so it cannot remove the log of a running task.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(6 * 60 * 60);
+
+/// How often a file that the store has lost is uploaded again from memory.
+const REUPLOADS_MAX: usize = 5;
 
 /// Inferred schemas, by the name of their topic after transformations.
 pub(super) type Schemas = BTreeMap<String, serde_json::Value>;
@@ -61,6 +69,8 @@ pub(super) struct CommitterStatus {
 pub(super) enum StopReason {
     /// Another task has claimed the commit log.
     Fenced,
+    /// The store has lost all uploads of the last entry, which has been undone. Its records must be read again.
+    Undone,
     /// The store has rejected a request.
     Rejected(crate::store::StoreError),
     Failed(String),
@@ -207,7 +217,13 @@ impl Committer {
         // A replay may repeat the records of an earlier one.
         let replace_until = if self.is_replay && entry.next_offset > 0 { Some(i64::MAX) } else { entry.replace_until };
         let mut sweeps = SweepSchedule::after(SWEEP_INTERVAL_MIN);
-        while let Some(mut batch) = sweeps.next_batch(log, &mut batches).await {
+        loop {
+            let Ok(batch) = timeout(REFRESH_INTERVAL, sweeps.next_batch(log, &mut batches)).await else {
+                log.commit(&entry).await?;
+                continue;
+            };
+            let Some(mut batch) = batch else { return Ok(()) };
+
             // Batches that queued up share an entry and are uploaded in parallel, unless they may replace each other.
             while !self.layout.keeps_only_latest()
                 && batch.files.len() < FILE_SETS_MAX
@@ -224,8 +240,9 @@ impl Committer {
             }
             let FinishedBatch { first_offset, next_offset, max_timestamp, reported, files, group_offset, schemas } =
                 batch;
-            let files = match try_join_all(files.into_iter().map(|file| self.stage(file, replace_until))).await {
-                Ok(files) => files,
+            let staged = try_join_all(files.into_iter().map(|file| self.stage(file, replace_until))).await;
+            let (files, contents): (Vec<_>, Vec<_>) = match staged {
+                Ok(files) => files.into_iter().unzip(),
                 Err(error) => {
                     // A later owner discards the uploads, which makes them fail, and writes files of the same names.
                     log.confirm().await?;
@@ -234,25 +251,29 @@ impl Committer {
             };
             self.wait_for_dead_letters(reported).await?;
 
+            let previous = entry.clone();
             let (topic_id, group_offset) = (self.topic_id.clone(), group_offset.unwrap_or(entry.group_offset));
             let last_file = entry.last_file.take().filter(|_| files.is_empty());
             entry =
                 Entry { topic_id, first_offset, next_offset, max_timestamp, files, last_file, group_offset, ..entry };
             entry.may_trail = false;
             entry.update_schemas(schemas);
-            log.commit(&entry).await?;
+            commit_files(log, &entry, contents, &previous).await?;
             entry = entry.successor();
             self.status.send_modify(|status| status.published = Some(next_offset));
         }
-        Ok(())
     }
 
     /// Waits for an upload, and checks that publishing it would replace no file that was changed after `replace_until`.
     /// Not every store can check that while it publishes.
-    async fn stage(&self, upload: Staging, replace_until: Option<i64>) -> Result<StagedFile, LogError> {
-        let file = upload.await?;
+    async fn stage(
+        &self,
+        upload: Staging,
+        replace_until: Option<i64>,
+    ) -> Result<(StagedFile, Option<Contents>), LogError> {
+        let (file, contents) = upload.await?;
         if self.layout.keeps_only_latest() {
-            return Ok(file);
+            return Ok((file, contents));
         }
 
         let exclusive = match self.client.retry(|| self.client.store.find(&file.path)).await {
@@ -263,7 +284,7 @@ impl Committer {
             Err(error) => return Err(error.into()),
         };
 
-        Ok(StagedFile { exclusive, ..file })
+        Ok((StagedFile { exclusive, ..file }, contents))
     }
 
     /// A committed offset is never written again, so the records that were rejected below it must be durable first.
@@ -274,6 +295,49 @@ impl Committer {
             None => Err(StopReason::Failed("a rejected record could not be written to the dead letter queue".into())),
         }
     }
+}
+
+/// Commits an entry, whose files have these `contents`. If the store loses an upload, the file is uploaded again from
+/// memory. If that is impossible and nothing is published, the log returns to the `previous` entry.
+async fn commit_files(
+    log: &mut CommitLog,
+    entry: &Entry,
+    mut contents: Vec<Option<Contents>>,
+    previous: &Entry,
+) -> Result<(), StopReason> {
+    let mut attempt = Cow::Borrowed(entry);
+    let mut lost_uploads = Vec::new();
+
+    for reuploads in 0.. {
+        let lost = match log.commit(&attempt).await {
+            Ok(()) => break,
+            Err(LogError::UploadsLost(lost)) => lost,
+            Err(error) => return Err(error.into()),
+        };
+        tracing::warn!(files = lost.len(), "the store has discarded uploads after a conflict; writing the files again");
+
+        let files = attempt.files.iter().cloned().zip(contents).filter(|(file, _)| lost.contains(&file.staging));
+        let (mut files, lost_contents): (Vec<_>, Vec<_>) = files.unzip();
+        contents = lost_contents;
+
+        if reuploads == REUPLOADS_MAX || contents.iter().any(Option::is_none) {
+            if lost.len() < entry.files.len() {
+                return Err(log.missing_file(&attempt, &lost[0]).into());
+            }
+            log.commit(previous).await?;
+            return Err(StopReason::Undone);
+        }
+
+        for (file, contents) in files.iter_mut().zip(contents.iter().flatten()) {
+            let staged = contents.stage(file.path.clone()).await.map_err(LogError::from)?;
+            *file = StagedFile { exclusive: file.exclusive, ..staged };
+        }
+        attempt.to_mut().files = files;
+        lost_uploads.extend(lost);
+    }
+
+    log.discard(lost_uploads.iter()).await;
+    Ok(())
 }
 
 struct SweepSchedule {

@@ -18,7 +18,7 @@ use crate::store::{StagedFile, StoreResult};
 const FILE_OVERHEAD: usize = 2048;
 
 /// Completes when a file is durable. It must be polled, unless the upload started while the file was open.
-pub(super) type Staging = BoxFuture<'static, StoreResult<StagedFile>>;
+pub(super) type Staging = BoxFuture<'static, StoreResult<(StagedFile, Option<Contents>)>>;
 
 /// What the uploads of one partition share.
 #[derive(Clone)]
@@ -31,6 +31,26 @@ pub(super) struct Uploader {
 struct Part {
     contents: Bytes,
     _memory: Reservation,
+}
+
+/// All of a file whose upload started only at its end. It is kept until the file is published, in case the store loses
+/// the upload.
+pub(super) struct Contents {
+    uploader: Uploader,
+    parts: Vec<Part>,
+}
+
+impl Contents {
+    pub(super) async fn stage(&self, path: String) -> StoreResult<StagedFile> {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        for part in &self.parts {
+            _ = sender.send(Part { contents: part.contents.clone(), _memory: self.uploader.memory.reserve(0) });
+        }
+        drop(sender);
+
+        let _permit = self.uploader.client.file_permits.acquire().await;
+        Box::pin(stage(self.uploader.clone(), path, receiver)).await
+    }
 }
 
 /// The upload of a file that is being written. Dropping it leaves the upload to the cleanup of the commit log.
@@ -110,21 +130,21 @@ impl FileUpload {
     pub(super) fn finish(mut self, output: Vec<u8>, part_size: usize, uploader: &Uploader, path: String) -> Staging {
         let (data, overhead) = (self.append_to_pending(output), uploader.memory.reserve(FILE_OVERHEAD));
         let Some(started) = self.started else {
-            let (parts, receiver) = mpsc::unbounded_channel();
+            let (parts, mut receiver) = mpsc::unbounded_channel();
             if send_parts(data, part_size, &parts, &uploader.memory) == 0 {
                 // A multipart upload needs a part, even for an empty file.
                 _ = parts.send(Part { contents: Bytes::new(), _memory: uploader.memory.reserve(0) });
             }
-            let uploader = uploader.clone();
+            let parts = std::iter::from_fn(|| receiver.try_recv().ok()).collect();
+            let contents = Contents { uploader: uploader.clone(), parts };
             return async move {
-                let (client, _overhead) = (uploader.client.clone(), overhead);
-                let _permit = client.file_permits.acquire().await;
-                Box::pin(stage(uploader, path, receiver)).await
+                let _overhead = overhead;
+                Ok((contents.stage(path).await?, Some(contents)))
             }
             .boxed();
         };
         send_parts(data, started.part_size, &started.parts, &uploader.memory);
-        started.task.map(|staged| Ok(StagedFile { path, ..staged? })).boxed()
+        started.task.map(|staged| Ok((StagedFile { path, ..staged? }, None))).boxed()
     }
 
     fn append_to_pending(&mut self, output: Vec<u8>) -> Vec<u8> {

@@ -124,8 +124,8 @@ impl Provider for Azure {
         &SERVICE
     }
 
-    fn endpoint(&self) -> Option<Url> {
-        Some(self.endpoint.clone())
+    fn endpoint(&self, _variables: &Props) -> StoreResult<Option<Url>> {
+        Ok(Some(self.endpoint.clone()))
     }
 
     fn secrets(&self) -> Vec<String> {

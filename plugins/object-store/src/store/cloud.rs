@@ -22,6 +22,8 @@ use object_store::{GetOptions, ObjectMeta, ObjectStoreExt};
 use reqwest::header::{ACCEPT_ENCODING, IF_NONE_MATCH};
 
 pub(super) use self::crypto::OpenSsl;
+#[cfg(feature = "s3")]
+pub(super) use self::errors::asks_for_digest;
 pub(super) use self::errors::{Action, Service};
 #[cfg(any(feature = "s3", feature = "gcs"))]
 pub(super) use self::session::Bucket;
@@ -30,6 +32,8 @@ use self::session::Session;
 pub(super) use self::session::{BlockBlobs, SingleObject};
 pub(super) use self::session::{Clients, Provider, retry_config};
 pub(super) use self::transport::Transport;
+#[cfg(feature = "s3")]
+pub(super) use self::transport::{chunks_of, http_error};
 use super::settings::{Location, Opener, Parsed, Settings};
 use super::{
     Fault, FileInfo, Rehearsal, StagedFile, Store, StoreError, StoreErrorKind, StoreResult, Upload, check_path,
@@ -281,7 +285,11 @@ impl Store for CloudStore {
     }
 
     async fn start_upload(&self, path: &str, staging: &str) -> StoreResult<Box<dyn Upload>> {
-        self.start_multipart(path, staging).await
+        self.start_multipart(path, staging, Some(staging)).await
+    }
+
+    async fn start_upload_without_metadata(&self, path: &str, staging: &str) -> StoreResult<Box<dyn Upload>> {
+        self.start_multipart(path, staging, None).await
     }
 
     async fn publish(&self, file: &StagedFile) -> StoreResult<()> {

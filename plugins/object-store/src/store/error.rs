@@ -9,6 +9,9 @@ pub enum StoreErrorKind {
     NotFound,
     /// A condition of the request was not met, so it had no effect.
     Conflict,
+    /// The store has given up an upload instead of publishing it, so the file must be uploaded again. S3 does that if
+    /// another request has changed the same name at that moment.
+    UploadLost,
     /// The request may succeed later, as after throttling, a network error or expired credentials. It may also have
     /// taken effect.
     Transient,

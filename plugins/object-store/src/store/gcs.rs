@@ -73,8 +73,8 @@ impl Provider for Gcs {
         &SERVICE
     }
 
-    fn endpoint(&self) -> Option<Url> {
-        Some(self.endpoint.clone())
+    fn endpoint(&self, _variables: &Props) -> StoreResult<Option<Url>> {
+        Ok(Some(self.endpoint.clone()))
     }
 
     fn connect(&self, transport: Transport, variables: &Props) -> StoreResult<Clients> {

@@ -1,18 +1,19 @@
 //! Connects to Amazon S3 and compatible services.
 
 mod credentials;
+mod digests;
 mod signer;
 mod vended;
 
 use std::sync::Arc;
 
 use connect_api::Props;
-use connect_login::aws::Chain;
 use object_store::aws::{AmazonS3Builder, AwsCredentialProvider, Checksum};
 use object_store::{Attribute, ClientOptions, HeaderMap, HeaderValue};
 use url::Url;
 
-use self::credentials::{Identity, KeyCache};
+use self::credentials::{Identity, KeyCache, login_error, worker_chain};
+use self::digests::DigestTransport;
 pub use self::signer::Signer;
 use self::vended::VendedCredentials;
 pub use self::vended::{VendedKeys, open_with_vended_keys};
@@ -58,8 +59,10 @@ struct S3 {
     bucket: String,
     /// `None` stands for the worker's region.
     region: Option<String>,
+    /// `None` stands for the worker's endpoint, or else Amazon's.
     endpoint: Option<Url>,
-    is_path_style: bool,
+    /// `None` stands for the path with a custom endpoint, and for the host with Amazon's.
+    prefers_path: Option<bool>,
     identity: Identity,
     /// They take the place of `identity`.
     vended_keys: Option<Arc<dyn VendedKeys>>,
@@ -87,19 +90,16 @@ pub(super) fn parse(
     let endpoint = endpoint.map(|endpoint| endpoint.endpoint()).transpose()?;
     let region = settings.first(&["s3.region", "aws.s3.region", "aws_s3_region"]);
     let region = region.map(|region| region.identifier("region")).transpose()?;
-    // Neither an IP address nor a wildcard certificate allows every bucket name as a subdomain.
-    let fits_host = bucket.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-')
-        && endpoint.as_ref().is_none_or(|endpoint| endpoint.domain().is_some());
-    let prefers_path = endpoint.is_some() || settings.family == StoreFamily::ConfluentS3;
+    let is_confluent = settings.family == StoreFamily::ConfluentS3;
     let acl = settings.get("s3.acl.canned").map(|acl| acl.one_of(&ACLS)).transpose()?;
     let s3 = S3 {
         region: region.or(default_region.map(str::to_owned)),
-        is_path_style: settings.flag("s3.path.style.access.enabled")?.unwrap_or(prefers_path) || !fits_host,
+        prefers_path: settings.flag("s3.path.style.access.enabled")?.or(is_confluent.then_some(true)),
         identity: Identity::parse(settings)?,
         encryption: parse_encryption(settings)?,
         acl: acl.and_then(|acl| acl.parse().ok()),
         storage_class: settings.get("s3.storage.class").map(|class| class.identifier("storage class")).transpose()?,
-        sends_digests: settings.flag("s3.send.digest")?.unwrap_or(false) && endpoint.is_some(),
+        sends_digests: settings.flag("s3.send.digest")?.unwrap_or(false),
         bucket,
         endpoint,
         vended_keys,
@@ -148,12 +148,20 @@ fn customer_key_headers(key: &str) -> Option<HeaderMap> {
 }
 
 impl S3 {
+    fn is_path_style(&self, endpoint: Option<&Url>) -> bool {
+        // Neither an IP address nor a wildcard certificate allows every bucket name as a subdomain.
+        let fits_host = self.bucket.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
+            && endpoint.is_none_or(|endpoint| endpoint.domain().is_some());
+
+        self.prefers_path.unwrap_or(endpoint.is_some()) || !fits_host
+    }
+
     /// Returns the endpoint in the form that `object_store` expects: with the bucket if that is part of the host.
-    fn base_url(&self, region: &str) -> String {
+    fn base_url(&self, endpoint: Option<&Url>, region: &str) -> String {
         let suffix = if region.starts_with("cn-") { ".cn" } else { "" };
         let amazon = || format!("https://s3.{region}.amazonaws.com{suffix}");
-        let url = self.endpoint.as_ref().map_or_else(amazon, |url| url.as_str().trim_end_matches('/').to_owned());
-        if self.is_path_style { url } else { url.replacen("://", &format!("://{}.", self.bucket), 1) }
+        let url = endpoint.map_or_else(amazon, |url| url.as_str().trim_end_matches('/').to_owned());
+        if self.is_path_style(endpoint) { url } else { url.replacen("://", &format!("://{}.", self.bucket), 1) }
     }
 }
 
@@ -162,8 +170,15 @@ impl Provider for S3 {
         if self.vended_keys.is_some() { &VENDED_SERVICE } else { &SERVICE }
     }
 
-    fn endpoint(&self) -> Option<Url> {
-        self.endpoint.clone()
+    fn endpoint(&self, variables: &Props) -> StoreResult<Option<Url>> {
+        if self.endpoint.is_some() {
+            return Ok(self.endpoint.clone());
+        }
+
+        let url = worker_chain(variables).endpoint("S3").map_err(login_error)?;
+        let name = "the worker's S3 endpoint, as in AWS_ENDPOINT_URL_S3 or -Daws.endpointUrlS3";
+        let parsed = url.map(|text| Value { name, text: &text }.endpoint()).transpose();
+        parsed.map_err(|error| StoreError::new(StoreErrorKind::Permanent, error.to_string()))
     }
 
     fn on_denial(&self) {
@@ -173,19 +188,23 @@ impl Provider for S3 {
     }
 
     fn connect(&self, transport: Transport, variables: &Props) -> StoreResult<Clients> {
-        let chain = Chain::from_variables(variables);
+        let endpoint = self.endpoint(variables)?;
+        let chain = worker_chain(variables);
         let region = credentials::find_region(self.region.clone(), &chain)?;
         let credentials: AwsCredentialProvider = match &self.vended_keys {
             Some(keys) => Arc::new(VendedCredentials(keys.clone())),
             None => Arc::new(KeyCache::new(self.identity.clone(), chain, region.clone())),
         };
-        if self.sends_digests {
-            transport.send_digests();
-        }
+        let transport = DigestTransport {
+            transport,
+            credentials: credentials.clone(),
+            region: region.clone(),
+            is_enabled: Arc::new((self.sends_digests && endpoint.is_some()).into()),
+        };
         let mut builder = AmazonS3Builder::new()
             .with_bucket_name(&self.bucket)
-            .with_endpoint(self.base_url(&region))
-            .with_virtual_hosted_style_request(!self.is_path_style)
+            .with_endpoint(self.base_url(endpoint.as_ref(), &region))
+            .with_virtual_hosted_style_request(!self.is_path_style(endpoint.as_ref()))
             .with_region(&region)
             .with_credentials(credentials)
             .with_crypto_provider(Arc::new(OpenSsl))
@@ -193,7 +212,7 @@ impl Provider for S3 {
             .with_retry(retry_config());
         // Each byte is hashed once. Amazon verifies a cheap CRC, which buckets with Object Lock also require. Other
         // services may not know it or may lack TLS, so their requests have a signed SHA-256 hash instead.
-        if self.endpoint.is_none() {
+        if endpoint.is_none() {
             builder = builder.with_unsigned_payload(true).with_checksum_algorithm(Checksum::CRC64NVME);
         }
         let invalid = |error: object_store::Error| StoreError::new(StoreErrorKind::Permanent, error.to_string());

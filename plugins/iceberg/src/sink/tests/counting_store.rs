@@ -1,4 +1,5 @@
-//! A local store that counts the requests which read a file, including manifests.
+//! A local store that counts the requests which read a file, including manifests. Like a bucket of S3
+//! Tables, it rejects listings and custom metadata.
 
 use std::ops::Range;
 use std::path::Path;
@@ -7,7 +8,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use async_trait::async_trait;
 use bytes::Bytes;
 use connect_object_store::store::local::LocalStore;
-use connect_object_store::store::{FileInfo, Rehearsal, StagedFile, Store, StoreResult, Upload};
+use connect_object_store::store::{
+    FileInfo, Rehearsal, StagedFile, Store, StoreError, StoreErrorKind, StoreResult, Upload,
+};
 
 pub struct CountingStore {
     inner: LocalStore,
@@ -41,8 +44,12 @@ impl Store for CountingStore {
         self.inner.get(path, range).await
     }
 
-    async fn list(&self, directory: &str, after: Option<&str>) -> StoreResult<Vec<FileInfo>> {
-        self.inner.list(directory, after).await
+    async fn list(&self, _directory: &str, _after: Option<&str>) -> StoreResult<Vec<FileInfo>> {
+        Err(StoreError::new(StoreErrorKind::Permanent, "MethodNotAllowed"))
+    }
+
+    async fn stat(&self, path: &str) -> StoreResult<FileInfo> {
+        self.inner.stat(path).await
     }
 
     async fn delete(&self, paths: &[String]) -> StoreResult<()> {
@@ -53,7 +60,11 @@ impl Store for CountingStore {
         self.inner.min_part_size()
     }
 
-    async fn start_upload(&self, path: &str, staging: &str) -> StoreResult<Box<dyn Upload>> {
+    async fn start_upload(&self, _path: &str, _staging: &str) -> StoreResult<Box<dyn Upload>> {
+        Err(StoreError::new(StoreErrorKind::Permanent, "custom metadata is not supported"))
+    }
+
+    async fn start_upload_without_metadata(&self, path: &str, staging: &str) -> StoreResult<Box<dyn Upload>> {
         self.inner.start_upload(path, staging).await
     }
 

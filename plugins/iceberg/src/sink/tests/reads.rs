@@ -26,6 +26,7 @@ use crate::sink::keys::hash_rows;
 use crate::sink::omitted;
 use crate::snapshot::{Edit, LiveFile};
 use crate::storage::{Location, TableStorage};
+use crate::upkeep::Upkeep;
 
 const FILE_ROWS: i32 = 10;
 /// Makes some keys negative.
@@ -221,4 +222,16 @@ async fn change_removes_a_row_that_the_draft_has_spilled() {
     orders.publish(draft).await;
 
     assert_eq!([orders.count_notes("first").await, orders.count_notes("second").await], [1, 2]);
+}
+
+#[tokio::test]
+async fn upkeep_succeeds_in_a_bucket_that_cannot_be_listed() {
+    let orders = Orders::new(PrimitiveType::Int, 1).await;
+    let mut upkeep = Upkeep::default();
+    let now_ms = jiff::Timestamp::now().as_millisecond();
+    assert!(orders.table.storage.list(&format!("{}/data", orders.table.metadata.location())).await.is_err());
+
+    upkeep.run_at(&*orders.catalog, &orders.table, now_ms).await.unwrap();
+
+    assert!(!upkeep.is_due_at(&orders.table.metadata, now_ms));
 }

@@ -28,6 +28,8 @@ pub struct StoreState {
     /// Whether a missing upload counts as published, as in a file system.
     pub is_file_system: bool,
     pub replaced_files: usize,
+    /// The paths whose next publication discards the upload, as S3 does after a conflict.
+    pub conflicts: Vec<String>,
     pub min_part_size: usize,
     /// Operations that fail, with the kind of their error.
     pub failing: BTreeMap<&'static str, StoreErrorKind>,
@@ -137,6 +139,11 @@ impl Store for MemoryStore {
 
     async fn publish(&self, file: &StagedFile) -> StoreResult<()> {
         let publish = |state: &mut StoreState| {
+            if let Some(index) = state.conflicts.iter().position(|path| *path == file.path) {
+                state.conflicts.remove(index);
+                state.uploads.remove(&file.staging);
+                return Err(StoreError::new(StoreErrorKind::UploadLost, "conflict"));
+            }
             let is_blocked = file.exclusive && !state.lacks_preconditions && state.files.contains_key(&file.path);
             if is_blocked && state.uploads.contains_key(&file.staging) {
                 return Err(StoreError::occupied(&file.path));

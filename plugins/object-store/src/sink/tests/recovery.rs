@@ -6,7 +6,7 @@ use std::time::Duration;
 use connect_api::{Severity, Value};
 use tokio::time::sleep;
 
-use super::fixture::{Fixture, LOG_DIRECTORY, NEW_SCHEMA, UNSUPPORTED, partition, pre_commit, records};
+use super::fixture::{Fixture, LINE_LENGTH, LOG_DIRECTORY, NEW_SCHEMA, UNSUPPORTED, partition, pre_commit, records};
 use super::{failure, reset};
 use crate::settings::Rotation;
 use crate::sink::RunningSink;
@@ -267,4 +267,48 @@ async fn dropped_records_are_a_warning_for_a_while() {
 
     sleep(Duration::from_secs(601)).await;
     assert_eq!(sink.context.health().report().conditions, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn lost_upload_is_repeated_without_the_other_files_of_its_entry() {
+    let fixture = Fixture { groups: 2, ..Fixture::with_flush_size(4) };
+    fixture.store.0.lock().conflicts = vec!["data/0/1/1".into(); 2];
+
+    drop(archive(&fixture, 0..8).await);
+
+    assert_eq!(fixture.offsets(0), Vec::from_iter(0..8));
+    assert!(fixture.store.0.lock().conflicts.is_empty());
+    assert!(!fixture.store.0.lock().files.keys().any(|path| path.ends_with(".upload")));
+
+    archive(&fixture, 0..12).await;
+    assert_eq!(fixture.offsets(0), Vec::from_iter(0..12));
+}
+
+#[tokio::test(start_paused = true)]
+async fn lost_upload_of_a_large_file_makes_the_task_read_its_records_again() {
+    let fixture = Fixture { part_size: LINE_LENGTH, ..Fixture::with_flush_size(4) };
+    fixture.store.0.lock().conflicts = vec!["data/0/0/4".into()];
+    let mut sink = archive(&fixture, 0..4).await;
+
+    sink.put(&records(0, 4..8)).await.unwrap();
+    assert_eq!(pre_commit(&mut sink, 8).await, 4);
+    assert!(sink.put(&[]).await.unwrap_err().is_retriable());
+    assert_eq!(seek(&sink), Some(4));
+
+    sink.put(&records(0, 4..8)).await.unwrap();
+    assert_eq!((pre_commit(&mut sink, 8).await, fixture.offsets(0)), (8, Vec::from_iter(0..8)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn log_of_an_idle_partition_outlives_a_lifecycle_rule() {
+    let fixture = Fixture::with_flush_size(2);
+    let sink = archive(&fixture, 0..4).await;
+
+    let old: Vec<String> = fixture.store.0.lock().files.keys().cloned().collect();
+    sleep(Duration::from_secs(23 * 60 * 60)).await;
+    remove(&fixture, |path| path.starts_with(LOG_DIRECTORY) && old.iter().any(|it| it == path));
+    drop(sink);
+
+    archive(&fixture, 0..6).await;
+    assert_eq!(fixture.offsets(0), Vec::from_iter(0..6));
 }

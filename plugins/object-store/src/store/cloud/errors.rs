@@ -4,7 +4,7 @@ use std::error::Error;
 
 use object_store::client::{HttpError, HttpErrorKind};
 
-use crate::store::StoreErrorKind::{Conflict, NotFound, Permanent, Transient};
+use crate::store::StoreErrorKind::{Conflict, NotFound, Permanent, Transient, UploadLost};
 use crate::store::{Fault, StoreError, StoreErrorKind};
 
 const MAX_EXPLANATION_CHARS: usize = 400;
@@ -109,12 +109,6 @@ impl Rejection {
         }
     }
 
-    /// Returns whether an upload lacks the checksum that a bucket with Object Lock requires.
-    pub fn asks_for_digest(&self) -> bool {
-        self.status == 400
-            && (self.code == "MissingContentMD5" || self.explanation.to_lowercase().contains("content-md5"))
-    }
-
     fn fault(&self) -> Fault {
         match (self.status, self.code.as_str()) {
             _ if self.is_login => Fault::Credentials,
@@ -137,6 +131,7 @@ impl Rejection {
         let plain = |kind, remedy: &str| (kind, Login::Fine, remedy.to_owned());
         match (self.status, self.code.as_str()) {
             (501, _) => plain(Permanent, "use a service that supports this request"),
+            (_, "ConditionalRequestConflict") if action == Action::Publish => plain(UploadLost, ""),
             (408 | 429 | 500.., _) => plain(Transient, ""),
             (_, code) if TRANSIENT_CODES.split(' ').any(|other| other == code) => plain(Transient, ""),
             _ if self.is_login => (Permanent, Login::Rejected, check_credentials),
@@ -214,6 +209,15 @@ pub(super) fn status(error: &object_store::Error) -> Option<u16> {
 pub(super) fn is_block_mismatch(error: &object_store::Error) -> bool {
     find::<Rejection>(error)
         .is_some_and(|rejection| matches!(&*rejection.code, "InvalidBlobOrBlock" | "InvalidBlockId"))
+}
+
+/// Returns whether an upload lacks the checksum that a bucket with Object Lock requires.
+pub(in crate::store) fn asks_for_digest(error: &HttpError) -> bool {
+    error.source().and_then(|cause| cause.downcast_ref()).is_some_and(
+        |Rejection { status, code, explanation, .. }| {
+            *status == 400 && (code == "MissingContentMD5" || explanation.to_lowercase().contains("content-md5"))
+        },
+    )
 }
 
 /// Returns whether a request as a whole has failed.

@@ -36,7 +36,7 @@ impl CloudStore {
             return Rehearsal { write: refusal.map_or(Ok(()), Err), undo: Err(error), has_leftover: false };
         }
 
-        let marker = match self.create_multipart(path, "").await {
+        let marker = match self.create_multipart(path, Some("")).await {
             Ok(marker) => marker,
             Err(error) => return Rehearsal::failed(error),
         };

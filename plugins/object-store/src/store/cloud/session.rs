@@ -25,8 +25,8 @@ const UPLOAD_METADATA: &str = "connect-upload";
 pub(in crate::store) trait Provider: Send + Sync + 'static {
     fn service(&self) -> &'static Service;
 
-    /// Returns the URL of the service, unless it depends on the environment.
-    fn endpoint(&self) -> Option<Url>;
+    /// Returns the URL of the service, unless it depends on the region. It may block to read files.
+    fn endpoint(&self, variables: &Props) -> StoreResult<Option<Url>>;
 
     /// Returns the secrets that are part of a setting's value.
     fn secrets(&self) -> Vec<String> {
@@ -149,7 +149,8 @@ impl Session {
         }
         let (settings, variables) = (self.settings.clone(), self.variables.clone());
         let clients = tokio::task::spawn_blocking(move || {
-            let transport = Transport::new(settings.proxy.clone(), settings.provider.endpoint()).map_err(|error| {
+            let endpoint = settings.provider.endpoint(&variables)?;
+            let transport = Transport::new(settings.proxy.clone(), endpoint).map_err(|error| {
                 StoreError::new(
                     StoreErrorKind::Permanent,
                     format!("cannot create an HTTP client: {}", error.without_url()),

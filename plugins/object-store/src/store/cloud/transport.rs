@@ -4,7 +4,6 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -16,7 +15,6 @@ use object_store::client::{
     HttpService,
 };
 use object_store::{ClientOptions, HeaderValue, PutPayload};
-use openssl::hash::{Hasher, MessageDigest};
 use parking_lot::Mutex;
 use reqwest::header::HeaderName;
 use reqwest::{Client, Method};
@@ -123,9 +121,6 @@ pub(in crate::store) struct Transport {
     local: Arc<tokio::sync::OnceCell<Arc<Client>>>,
     /// The endpoint of the store, if it is a known one. Requests to other servers fetch tokens.
     endpoint: Option<Url>,
-    /// Whether uploads have `Content-MD5`. It costs CPU time, so it is normally sent only once the bucket has asked for
-    /// it.
-    sends_digests: Arc<AtomicBool>,
 }
 
 impl std::fmt::Debug for Transport {
@@ -140,31 +135,26 @@ impl Transport {
         let is_nearby = endpoint.as_ref().and_then(Url::host_str).is_some_and(is_local);
         let default = if is_nearby { Route::Direct } else { Route::Environment };
         let remote = shared_client(proxy.map_or(default, Route::Proxy))?;
-        Ok(Transport { remote, local: Arc::default(), endpoint, sends_digests: Arc::default() })
-    }
-
-    /// Adds `Content-MD5` to all later uploads. Like [`with_header`], this is only for S3.
-    pub fn send_digests(&self) {
-        self.sends_digests.store(true, Relaxed);
+        Ok(Transport { remote, local: Arc::default(), endpoint })
     }
 
     async fn local_client(&self) -> Result<&Arc<Client>, HttpError> {
         let create = async || {
             let client = tokio::task::spawn_blocking(|| shared_client(Route::Direct)).await;
-            client.map_err(other)?.map_err(other)
+            client.map_err(http_error)?.map_err(http_error)
         };
         self.local.get_or_try_init(create).await
     }
 }
 
-fn other(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> HttpError {
+pub(in crate::store) fn http_error(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> HttpError {
     // `object_store` does not retry this kind.
     HttpError::new_boxed(HttpErrorKind::Unknown, error.into())
 }
 
 async fn within<T>(limit: Duration, work: impl Future<Output = T>) -> Result<T, HttpError> {
     let result = tokio::time::timeout(limit, work).await;
-    result.map_err(|_| other(format!("there was no response within {} seconds", limit.as_secs())))
+    result.map_err(|_| http_error(format!("there was no response within {} seconds", limit.as_secs())))
 }
 
 /// A piece of a request's body. The connection drops it when it has been sent.
@@ -185,19 +175,8 @@ impl Drop for Piece {
     }
 }
 
-async fn chunks_of(body: HttpRequestBody) -> Result<Vec<Bytes>, HttpError> {
+pub(in crate::store) async fn chunks_of(body: HttpRequestBody) -> Result<Vec<Bytes>, HttpError> {
     HttpResponseBody::new(body).bytes_stream().try_collect().await
-}
-
-async fn add_digest(request: &mut HttpRequest) -> Result<(), HttpError> {
-    let mut hasher = Hasher::new(MessageDigest::md5()).map_err(other)?;
-    for chunk in chunks_of(request.body().clone()).await? {
-        hasher.update(&chunk).map_err(other)?;
-    }
-
-    let digest = openssl::base64::encode_block(&hasher.finish().map_err(other)?);
-    request.headers_mut().insert("content-md5", digest.parse().map_err(other)?);
-    Ok(())
 }
 
 fn is_listing(request: &HttpRequest) -> bool {
@@ -241,29 +220,6 @@ async fn read_body(body: HttpResponseBody, expected: usize, limit: usize) -> Res
 #[async_trait]
 impl HttpService for Transport {
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let is_s3_upload = request.method() == Method::PUT && request.headers().contains_key("x-amz-content-sha256");
-        if !is_s3_upload {
-            return self.send(request).await;
-        }
-
-        if !self.sends_digests.load(Relaxed) {
-            match self.send(request.clone()).await {
-                Err(error) if rejection_in(&error).is_some_and(Rejection::asks_for_digest) => self.send_digests(),
-                result => return result,
-            }
-        }
-
-        add_digest(&mut request).await?;
-        self.send(request).await
-    }
-}
-
-fn rejection_in(error: &HttpError) -> Option<&Rejection> {
-    std::error::Error::source(error)?.downcast_ref()
-}
-
-impl Transport {
-    async fn send(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let is_listing = is_listing(&request);
         let (method, host) = (request.method().clone(), request.uri().host().unwrap_or_default());
         let is_login = self.endpoint.as_ref().is_some_and(|endpoint| {
@@ -283,10 +239,16 @@ impl Transport {
         let body = read_body(body, expected.unwrap_or(0), limit).await?;
         // S3 sends its status before it has completed an upload, and reports a later failure in the body.
         if !head.status.is_success() || (method == Method::POST && is_error_document(&body)) {
-            return Err(other(Rejection::new(head.status.as_u16(), method == Method::HEAD, is_login, header, &body)));
+            return Err(http_error(Rejection::new(
+                head.status.as_u16(),
+                method == Method::HEAD,
+                is_login,
+                header,
+                &body,
+            )));
         }
         if body.len() > limit {
-            return Err(other(format!("the response is larger than {limit} bytes")));
+            return Err(http_error(format!("the response is larger than {limit} bytes")));
         }
         let body = if is_listing { keys::encode_invalid_keys(body) } else { body };
         Ok(HttpResponse::from_parts(head, body.into()))

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -18,6 +19,9 @@ use crate::store::{StagedFile, Store, StoreError, StoreErrorKind, StoreResult, U
 
 const CONCURRENT_PARTS: usize = 8;
 
+/// How long the request that a completion has conflicted with may take to end. It may be completing the same upload.
+const CONFLICT_DELAY: Duration = Duration::from_millis(if cfg!(test) { 1 } else { 1000 });
+
 /// The contents of a staging path, from which any worker can abort the upload.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Marker {
@@ -30,11 +34,12 @@ fn permanent(message: String) -> StoreError {
 }
 
 impl CloudStore {
-    pub(super) async fn create_multipart(&self, path: &str, staging: &str) -> StoreResult<Marker> {
+    /// With `staging`, the file gets metadata that tells which upload has created it.
+    pub(super) async fn create_multipart(&self, path: &str, staging: Option<&str>) -> StoreResult<Marker> {
         let has_upload_ids = self.session.service().has_upload_ids;
         let create = |clients: Arc<Clients>, key| async move {
             let mut attributes = clients.attributes.clone();
-            if has_upload_ids {
+            if has_upload_ids && let Some(staging) = staging {
                 let (name, value) = upload_metadata(staging);
                 attributes.insert(name, value.into());
             }
@@ -47,8 +52,13 @@ impl CloudStore {
         Box::new(CloudUpload { session: self.session.clone(), marker, parts: Mutex::default() })
     }
 
-    pub(super) async fn start_multipart(&self, path: &str, staging: &str) -> StoreResult<Box<dyn Upload>> {
-        let marker = self.create_multipart(path, staging).await?;
+    pub(super) async fn start_multipart(
+        &self,
+        path: &str,
+        staging: &str,
+        metadata: Option<&str>,
+    ) -> StoreResult<Box<dyn Upload>> {
+        let marker = self.create_multipart(path, metadata).await?;
         // The marker precedes all parts, so that a crash can only leave an unrecorded upload that is empty.
         let contents = serde_json::to_vec(&marker).map_err(|error| permanent(error.to_string()))?;
         if let Err(error) = self.create(staging, contents.into()).await {
@@ -59,19 +69,28 @@ impl CloudStore {
     }
 
     pub(super) async fn complete_multipart(&self, file: &StagedFile) -> StoreResult<()> {
-        let error = match self.complete(file).await {
-            Err(error) if matches!(error.kind, StoreErrorKind::NotFound | StoreErrorKind::Conflict) => error,
+        use StoreErrorKind::{Conflict, NotFound, UploadLost};
+
+        let mut result = self.complete(file).await;
+        // S3 may or may not have discarded the upload.
+        if let Some(conflict) = result.clone().err().filter(|error| error.kind == UploadLost) {
+            tokio::time::sleep(CONFLICT_DELAY).await;
+            result = self.complete(file).await.map_err(|error| if error.kind == NotFound { conflict } else { error });
+        }
+
+        let error = match result {
+            Err(error) if matches!(error.kind, NotFound | Conflict | UploadLost) => error,
             result => return result,
         };
         let check = |clients: Arc<Clients>, key| async move { clients.single.is_published(&key, file).await };
         if if_exists(self.session.call(Action::Read, &file.path, check).await)? == Some(true) {
             return Ok(());
         }
-        if error.kind == StoreErrorKind::Conflict {
+        if error.kind != NotFound {
             return Err(error);
         }
         let message = format!("{error}; the upload has expired or was aborted, or its file was deleted or replaced");
-        Err(StoreError::new(StoreErrorKind::NotFound, message))
+        Err(StoreError::new(NotFound, message))
     }
 
     async fn complete(&self, file: &StagedFile) -> StoreResult<()> {

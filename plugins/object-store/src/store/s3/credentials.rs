@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use connect_api::Props;
+use connect_config::jvm_options::system_properties;
 use connect_login::TokenError;
 use connect_login::aws::{Chain, KeySource, Keys, Role};
 use object_store::CredentialProvider;
@@ -35,7 +37,11 @@ fn parse_provider(class: Value<'_>) -> Parsed<Option<KeySource>> {
     let packages = ["com.amazonaws.auth.profile.", "com.amazonaws.auth.", "software.amazon.awssdk.auth.credentials."];
     Ok(match packages.iter().find_map(|package| class.text.strip_prefix(package)) {
         _ if class.text == CONFLUENT_ROLE_PROVIDER => None,
-        Some("DefaultAWSCredentialsProviderChain" | "DefaultCredentialsProvider") => None,
+        Some("DefaultCredentialsProvider") => None,
+        Some("DefaultAWSCredentialsProviderChain") => Some(KeySource::VariablesFirst),
+        Some("SystemPropertiesCredentialsProvider" | "SystemPropertyCredentialsProvider") => {
+            Some(KeySource::Properties)
+        }
         Some("EnvironmentVariableCredentialsProvider") => Some(KeySource::Variables),
         Some("WebIdentityTokenCredentialsProvider" | "WebIdentityTokenFileCredentialsProvider") => {
             Some(KeySource::WebIdentity)
@@ -106,7 +112,7 @@ impl Identity {
         let keys = match (&self.keys, self.source) {
             (Some(keys), _) => keys.clone(),
             (None, Some(source)) => chain.keys_from(source, region)?,
-            (None, None) => chain.keys(None, region)?,
+            (None, None) => chain.keys(region)?,
         };
         let Some(role) = &self.role else { return Ok(keys) };
         chain.assume(role, &keys, region).map_err(|error| {
@@ -114,6 +120,14 @@ impl Identity {
             TokenError { message: format!("cannot assume the role {}: {error}; {remedy}", role.arn), ..error }
         })
     }
+}
+
+/// Returns the chain of a Java worker with these variables, whose JVM options may have `aws.*` system properties.
+pub(super) fn worker_chain(variables: &Props) -> Chain {
+    let mut properties = system_properties(variables);
+    properties.retain(|name, _| name.starts_with("aws."));
+
+    Chain::new(variables, &properties)
 }
 
 pub(super) fn login_error(error: TokenError) -> StoreError {

@@ -1,12 +1,11 @@
 //! Signs requests to other AWS services than S3, with the same kinds of login.
 
 use connect_api::Props;
-use connect_login::aws::Chain;
 use object_store::aws::AwsAuthorizer;
 use object_store::client::HttpRequest;
 use tokio::sync::OnceCell;
 
-use super::credentials::{Identity, KeyCache, find_region};
+use super::credentials::{Identity, KeyCache, find_region, worker_chain};
 use crate::store::cloud::OpenSsl;
 use crate::store::settings::{Settings, Value, environment};
 use crate::store::{SettingError, StoreError, StoreErrorKind, StoreFamily, StoreResult};
@@ -58,7 +57,7 @@ impl Signer {
     async fn find_login(&self) -> StoreResult<(KeyCache, String)> {
         let (identity, region) = (self.identity.clone(), self.region.clone());
         let find = move || {
-            let chain = Chain::from_variables(&environment());
+            let chain = worker_chain(&environment());
             let region = find_region(region, &chain)?;
 
             Ok((KeyCache::new(identity, chain, region.clone()), region))

@@ -63,12 +63,13 @@ async fn s3_uses_the_default_chain() {
     std::fs::write(&token, "web-token").unwrap();
     let issuer = issuer();
     let container = format!("{}/container", issuer.url);
-    let sources: [(&[(&str, &str)], _, _); 5] = [
+    let sources: [(&[(&str, &str)], _, _); 6] = [
         (&[], "issued1", "/security-credentials/name"),
         (&[("AWS_CONTAINER_CREDENTIALS_FULL_URI", &container)], "issued2", "/container"),
         (&[("AWS_SHARED_CREDENTIALS_FILE", profiles.to_str().unwrap())], "profile", "/container"),
         (&[("AWS_WEB_IDENTITY_TOKEN_FILE", token.to_str().unwrap()), ("AWS_ROLE_ARN", "r")], "issued3", "web-token"),
         (&[("AWS_ACCESS_KEY_ID", "variable"), ("AWS_SECRET_ACCESS_KEY", "s")], "variable", "web-token"),
+        (&[("KAFKA_OPTS", "-Daws.accessKeyId=property -Daws.secretAccessKey=s")], "property", "web-token"),
     ];
     // Each source takes precedence over those before it.
     let (mut variables, mut stores) = (vec![("AWS_REGION", "eu-north-1")], Vec::new());
@@ -83,6 +84,23 @@ async fn s3_uses_the_default_chain() {
     }
     let header = authorization(&mock, &*open(&mock, &issuer, "s3", &[], &variables)).await;
     assert!(header.contains(&format!("Credential={ACCOUNT}/")), "{header}");
+}
+
+#[tokio::test]
+async fn s3_uses_the_endpoint_of_the_worker_unless_it_has_its_own() {
+    let (own, workers) = (Mock::replying([Response::ok()]), Mock::replying([Response::ok()]));
+    let option = format!("-Daws.endpointUrlS3={}", workers.url);
+    // A request to any other server would end here.
+    let proxy = ("store.proxy.url", &*workers.url);
+
+    for variable in [("AWS_ENDPOINT_URL_S3", &*workers.url), ("JAVA_TOOL_OPTIONS", &option)] {
+        for changes in [&[("store.endpoint", ""), proxy][..], &[]] {
+            open(&own, &issuer(), "s3", changes, &[variable]).put("file", "x".into()).await.unwrap();
+        }
+    }
+
+    assert_eq!((own.requests().len(), workers.requests().len()), (2, 2));
+    assert!(workers.requests().iter().all(|request| request.url.as_str().starts_with(&workers.url)));
 }
 
 #[tokio::test]

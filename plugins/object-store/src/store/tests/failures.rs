@@ -4,7 +4,7 @@ use std::net::TcpListener;
 
 use super::mock::{CLOUDS, Mock, Response};
 use super::servers::SECRET;
-use crate::store::StoreErrorKind::{NotFound, Permanent, Transient};
+use crate::store::StoreErrorKind::{NotFound, Permanent, Transient, UploadLost};
 use crate::store::{Fault, Progress, StagedFile, Store, StoreError};
 
 async fn write_error(store: &dyn Store) -> StoreError {
@@ -162,7 +162,7 @@ async fn a_service_that_rejects_preconditions_gets_none() {
 }
 
 #[tokio::test]
-async fn a_bucket_with_object_lock_gets_digests() {
+async fn a_bucket_with_object_lock_gets_signed_digests() {
     let mock = Mock::start(|request| match request.header("content-md5") {
         "" => Response::error(400, "InvalidRequest", "Content-MD5 OR x-amz-checksum- HTTP header is required"),
         _ => Response::ok(),
@@ -174,6 +174,39 @@ async fn a_bucket_with_object_lock_gets_digests() {
     }
 
     assert_eq!((mock.requests().len(), mock.last_request().header("content-md5")), (3, "ndTkYSaMgDT1yFZOFVxnpg=="));
+
+    let requests = mock.requests();
+    assert!(requests[1..].iter().all(|request| request.header("authorization").contains("content-md5;")));
+    assert_eq!(requests[2].header("x-amz-content-sha256"), requests[0].header("x-amz-content-sha256"));
+}
+
+#[tokio::test]
+async fn an_upload_is_lost_only_if_it_does_not_survive_a_conflict() {
+    let conflict = Response::error(409, "ConditionalRequestConflict", "");
+    let gone = Response::error(404, "NoSuchUpload", "");
+    let completed = Response::new(200, "<CompleteMultipartUploadResult><ETag>1</ETag></CompleteMultipartUploadResult>");
+
+    for (second, expected) in
+        [(completed, None), (gone.clone(), Some(UploadLost)), (conflict.clone(), Some(UploadLost))]
+    {
+        let mock = Mock::replying([conflict.clone(), second, gone.clone()]);
+        let result = mock.store("s3", &[]).publish(&staged()).await;
+
+        assert_eq!(result.err().map(|error| error.kind), expected);
+    }
+}
+
+#[tokio::test]
+async fn an_upload_can_have_no_metadata() {
+    let (mock, _) = super::bucket::start();
+    let store = mock.store("s3", &[]);
+
+    store.start_upload("a", "marker-a").await.unwrap();
+    store.start_upload_without_metadata("b", "marker-b").await.unwrap();
+
+    let starts = mock.requests().into_iter().filter(|request| request.method == "POST");
+    let has_metadata: Vec<_> = starts.map(|it| it.headers.contains_key("x-amz-meta-connect-upload")).collect();
+    assert_eq!(has_metadata, [true, false]);
 }
 
 #[tokio::test]
