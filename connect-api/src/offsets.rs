@@ -193,4 +193,10 @@ pub trait OffsetStorageReader: Send + Sync {
         let mut found = self.offsets(std::slice::from_ref(partition)).await?;
         Ok(found.pop().flatten())
     }
+
+    /// Returns all committed offsets of the connector, including those of other tasks. Java has no equivalent. A reader
+    /// that cannot list them, such as that of a plugin program, returns none.
+    async fn all_offsets(&self) -> Result<Vec<(SourcePartition, SourceOffset)>> {
+        Ok(Vec::new())
+    }
 }

@@ -30,6 +30,7 @@ pub(crate) mod mark_log;
 pub(crate) mod mirror;
 pub(crate) mod null_defaults;
 pub mod panics;
+mod path_keys;
 pub(crate) mod plan;
 pub mod plugin_runtime;
 pub(crate) mod preload;

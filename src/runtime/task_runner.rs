@@ -134,6 +134,7 @@ pub fn prepare(
     construct(|| mirror::check_stored_logins(&deps.config, plugin, &inputs.props))?;
     construct(|| super::strict::check_task_count(&deps.config, &inputs.connector_props, inputs.task_count))?;
     super::line_limit::apply_default(&deps.config, plugin, &inputs.connector_props, &mut inputs.props);
+    super::path_keys::apply_default(&deps.config, plugin, &inputs.connector_props, &mut inputs.props);
     mirror::apply_default_converters(plugin, &mut inputs.connector_props);
     limits::pass_allowed_paths(&deps.config, &inputs.id.connector, plugin, &mut inputs.props);
     super::python_types::pass_hint(&deps.config, &inputs.connector_props, &mut inputs.props);

@@ -162,7 +162,7 @@ async fn damaged_rotated_file_shows_in_health() {
 }
 
 #[tokio::test]
-async fn rotated_file_that_matches_pattern_shows_in_health() {
+async fn renamed_file_that_matches_pattern_is_not_sent_again() {
     let mut logs = Logs::new().await;
     logs.append("app.log");
     let node = logs.start("DirectorySource", &[]).await;
@@ -174,8 +174,15 @@ async fn rotated_file_that_matches_pattern_shows_in_health() {
 
     fs::rename(logs.path("app.log"), logs.path("app-2026-12-01.log")).unwrap();
     logs.append("app.log");
-    node.until("the rotated file is read", async || logs.setup.values(NAME).await.len() == 400).await;
-    wait_for_health(&node, "at_risk", "sent twice").await;
+    logs.assert_delivered_once(&node).await;
+    node.stop().await;
+
+    fs::rename(logs.path("app-1.log"), logs.path("other.log")).unwrap();
+    logs.append("other.log");
+
+    let node = logs.setup.start().await;
+    logs.assert_delivered_once(&node).await;
+    wait_for_health(&node, "healthy", "").await;
     node.stop().await;
 }
 
@@ -184,7 +191,7 @@ async fn deleted_file_is_still_read_after_files_are_added() {
     let mut logs = Logs::new().await;
     let writer = logs.open("app.log");
     logs.write(&writer);
-    let node = logs.start("DirectorySource", &[("path.as.key", "true"), ("tasks.max", "2")]).await;
+    let node = logs.start("DirectorySource", &[("tasks.max", "2")]).await;
     logs.assert_delivered_once(&node).await;
     fs::remove_file(logs.path("app.log")).unwrap();
 

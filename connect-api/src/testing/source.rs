@@ -45,6 +45,10 @@ impl OffsetStorageReader for MemoryOffsets {
     async fn offsets(&self, partitions: &[SourcePartition]) -> Result<Vec<Option<SourceOffset>>> {
         Ok(partitions.iter().map(|partition| self.get(partition)).collect())
     }
+
+    async fn all_offsets(&self) -> Result<Vec<(SourcePartition, SourceOffset)>> {
+        Ok(self.lock().clone())
+    }
 }
 
 /// Drives a source task in a test.

@@ -55,9 +55,9 @@ impl WaitingOffsetReader {
         self.directives.has_changed().is_err() || matches!(*self.directives.borrow(), Directive::Stop { .. })
     }
 
-    async fn read_with_retries(&self, partitions: &[SourcePartition]) -> Result<Vec<Option<SourceOffset>>> {
+    async fn read_with_retries<T, F: Future<Output = Result<T>>>(&self, read: impl Fn() -> F) -> Result<T> {
         loop {
-            match self.offsets.offsets(partitions).await {
+            match read().await {
                 Err(error) if error.is_retriable() => {
                     let reason = with_causes(&error).replace('\n', ". ");
                     tracing::debug!(reason, "retrying to read the source offsets");
@@ -69,12 +69,9 @@ impl WaitingOffsetReader {
             sleep(RETRY_DELAY).await;
         }
     }
-}
 
-#[async_trait]
-impl OffsetStorageReader for WaitingOffsetReader {
-    async fn offsets(&self, partitions: &[SourcePartition]) -> Result<Vec<Option<SourceOffset>>> {
-        let mut read = pin!(self.read_with_retries(partitions));
+    async fn wait_for<T, F: Future<Output = Result<T>>>(&self, read: impl Fn() -> F) -> Result<T> {
+        let mut read = pin!(self.read_with_retries(read));
         let mut stall = None;
 
         loop {
@@ -89,6 +86,17 @@ impl OffsetStorageReader for WaitingOffsetReader {
 
             self.phase.restart_timer();
         }
+    }
+}
+
+#[async_trait]
+impl OffsetStorageReader for WaitingOffsetReader {
+    async fn offsets(&self, partitions: &[SourcePartition]) -> Result<Vec<Option<SourceOffset>>> {
+        self.wait_for(|| self.offsets.offsets(partitions)).await
+    }
+
+    async fn all_offsets(&self) -> Result<Vec<(SourcePartition, SourceOffset)>> {
+        self.wait_for(|| self.offsets.all_offsets()).await
     }
 }
 

@@ -4,7 +4,8 @@
 //! Each regular file in `directory` whose name matches `file.pattern` is a source partition `{"filename": path}` with
 //! the offset `{"position": n}`, and each complete line is a record, as in the file source. Files are divided evenly
 //! among at most `tasks.max` tasks. The connector scans the directory every `scan.interval.ms` and requests a task
-//! reconfiguration only when files were added or removed. The lines of each file stay in order.
+//! reconfiguration only when files were added or removed. The lines of each file stay in order, and a renamed
+//! file is not sent again.
 //!
 //! Each file is followed in the same way as by the file source. `docs/plugins/directory-source.md` describes how tasks
 //! handle file changes and directory entries that are not text files. An unreadable file does not affect the others.
@@ -17,16 +18,16 @@
 mod connection_test;
 mod follow;
 mod handover;
+mod renames;
 mod scan;
 #[cfg(test)]
 mod tests;
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use connect_api::connector_utils::group_partitions;
 use connect_api::{
     ByteString, Condition, ConfigDef, ConfigKey, ConnectError, ConnectionTest, Connector, ConnectorContext,
     ExactlyOnceSupport, FieldMap, HealthReporter, Importance, ParsedConfig, Plugin, Props, Record, Result,
@@ -36,7 +37,8 @@ use connect_api::{
 use parking_lot::{Mutex, MutexGuard};
 use tokio::task::JoinSet;
 
-use super::file_source::follow::{FileFollower, FollowOptions, is_unreadable};
+use super::file_source::checkpoint::Checkpoint;
+use super::file_source::follow::{FileFollower, FollowOptions, Neighbours, is_unreadable};
 use super::file_source::incidents::ShownIncidents;
 use super::file_source::line_batch::LineBatch;
 use super::file_source::reached::ReachedOffsets;
@@ -44,7 +46,8 @@ use super::file_source::{FILENAME, check_changed_offsets, follow_options, with_t
 use super::file_system_of;
 use follow::FollowedFiles;
 use handover::{Handover, Owner, RemovedNames};
-use scan::{Glob, Listing, scan};
+use renames::KnownFiles;
+use scan::{Glob, Listing, assign, scan};
 
 pub use follow::MAX_OPEN_FILES;
 
@@ -66,8 +69,10 @@ const FILE_PATTERN: &str = "file.pattern";
 const TOPIC: &str = "topic";
 const BATCH_SIZE: &str = "batch.size";
 const SCAN_INTERVAL_MS: &str = "scan.interval.ms";
-const PATH_AS_KEY: &str = "path.as.key";
-const HEALTH_WARNINGS: &str = "health.warnings.enable";
+/// The setting for keys. The worker turns it off by default if the key converter would reject a path.
+pub const PATH_AS_KEY: &str = "path.as.key";
+/// Task setting that makes each key bytes instead of a string. Set by the worker.
+pub const TASK_KEY_AS_BYTES: &str = "task.key.as.bytes";
 /// The setting for the longest line. The worker derives its default from the producer's settings.
 pub const MAX_LINE_BYTES_SETTING: &str = "max.line.bytes";
 /// Task setting that holds the task's file names as a JSON array. Set by the connector.
@@ -90,6 +95,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 const LISTING_CONDITION: &str = "listing";
 const UNREADABLE_CONDITION: &str = "unreadable";
 const LONG_LINE_CONDITION: &str = "long-line";
+const COMPRESSED_CONDITION: &str = "compressed";
 
 fn definition() -> ConfigDef {
     let key = ConfigKey::new;
@@ -142,10 +148,11 @@ fn definition() -> ConfigDef {
                 PATH_AS_KEY,
                 Type::Boolean,
                 Importance::Low,
-                "Whether each record has the path of its file as a string key, which keeps each file in one \
-                 partition. Rotated lines have the original path. Otherwise records have no key.",
+                "Whether each record has the path of its file as its key, which keeps the lines of a file in order in \
+                 one partition. Otherwise records have no key, which is the default if the key converter cannot write \
+                 a path.",
             )
-            .default_value(false),
+            .default_value(true),
         )
         .define(
             key(
@@ -157,17 +164,6 @@ fn definition() -> ConfigDef {
                  Lines up to 256 KiB are always read, and lines over 64 MiB never.",
             )
             .optional(),
-        )
-        .define(
-            key(
-                HEALTH_WARNINGS,
-                Type::Boolean,
-                Importance::Low,
-                "Whether the connector is at_risk after a file was rotated to a name that file.pattern also matches, \
-                 which sends its lines twice. With false, this is only shown. Lost lines and unreadable files are \
-                 always warnings.",
-            )
-            .default_value(true),
         );
     super::in_group("Files", &with_text_settings(definition))
 }
@@ -202,8 +198,7 @@ impl Connector for DirectorySourceConnector {
         let directory = Directory::from_config(&config);
         let listing = directory.scan(&context.health()).await.map_err(|error| directory.list_error(error))?;
         let mut warnings = LoggedWarnings::default();
-        let names_changed = true;
-        warnings.log_new(&listing, &directory, names_changed);
+        warnings.log_new(&listing, &directory);
         context.health().set_input_setting(Some(FILE_PATTERN));
         context.set_missing_input(directory.missing_input_message(&listing).as_deref());
         let options = follow_options(&config, &props);
@@ -217,7 +212,7 @@ impl Connector for DirectorySourceConnector {
 
     async fn task_configs(&mut self, tasks_max: usize) -> Result<Vec<Props>> {
         let names = lock_names(&self.names).clone();
-        let assignment = group_partitions(&names, tasks_max.max(1));
+        let assignment = assign(&names, tasks_max.max(1));
         self.removed.update(&assignment);
 
         let mut configs = Vec::new();
@@ -285,6 +280,34 @@ fn task_paths(directory: &Path, setting: &str, json: &str) -> Result<Vec<PathBuf
     Ok(names.iter().map(|name| directory.join(name)).collect())
 }
 
+/// Returns what the offsets of other tasks and of former names say about files, and the fingerprint of the file that
+/// each name in the directory has begun to send.
+fn index_offsets(
+    offsets: &[(SourcePartition, SourceOffset)],
+    own_paths: &[PathBuf],
+    directory: &Path,
+) -> (KnownFiles, HashMap<String, i64>) {
+    let own_paths: HashSet<&Path> = own_paths.iter().map(PathBuf::as_path).collect();
+    let mut known = KnownFiles::default();
+    let mut fingerprints = HashMap::new();
+
+    for (partition, offset) in offsets {
+        let Some(path) = partition.get(FILENAME).and_then(Value::as_str).map(Path::new) else { continue };
+        if !own_paths.contains(path) {
+            known.add_offset(offset);
+        }
+
+        if let Ok((Checkpoint { position: 1.., fingerprint: Some(fingerprint), .. }, _)) =
+            Checkpoint::from_offset(offset)
+            && let Ok(name) = path.strip_prefix(directory)
+        {
+            fingerprints.insert(name.to_string_lossy().into_owned(), fingerprint);
+        }
+    }
+
+    (known, fingerprints)
+}
+
 /// Locks the list of file names.
 fn lock_names(names: &Mutex<Vec<String>>) -> MutexGuard<'_, Vec<String>> {
     names.lock()
@@ -312,6 +335,17 @@ impl Directory {
     /// Reports the connector as blocked while files match and none of them is readable.
     async fn report_readability(&self, listing: &Listing, options: &FollowOptions, health: &HealthReporter) {
         let _waiting = health.waiting_for(file_system_of(&self.path));
+
+        match listing.compressed_versions {
+            0 => health.clear(COMPRESSED_CONDITION),
+            count => {
+                let message = format!(
+                    "{count} compressed versions of logs are read only if they were rotated after the connector had \
+                     opened their log; decompress older ones to have them sent"
+                );
+                health.set(COMPRESSED_CONDITION, Condition::info(message));
+            }
+        }
 
         let (path, names, options) = (self.path.clone(), listing.names.clone(), options.clone());
         let check = move || !names.is_empty() && names.iter().all(|name| is_unreadable(&path.join(name), &options));
@@ -347,11 +381,10 @@ impl Directory {
 struct LoggedWarnings {
     non_utf8_names: usize,
     no_file: bool,
-    warned_about_rotation: bool,
 }
 
 impl LoggedWarnings {
-    fn log_new(&mut self, listing: &Listing, directory: &Directory, names_changed: bool) {
+    fn log_new(&mut self, listing: &Listing, directory: &Directory) {
         let (path, pattern) = (directory.path.display(), directory.pattern.text());
         if listing.non_utf8_names > self.non_utf8_names {
             tracing::warn!(directory = %path, names = listing.non_utf8_names,
@@ -365,16 +398,6 @@ impl LoggedWarnings {
                  pattern, not a list");
         }
         self.no_file = no_file;
-        // Searching for rotated copies is slow with 100,000 files, so do it only when the file names have changed.
-        if names_changed
-            && !self.warned_about_rotation
-            && let Some((rotated_name, file)) = listing.find_rotated()
-        {
-            self.warned_about_rotation = true;
-            tracing::warn!(directory = %path, pattern, file, version = rotated_name,
-                "file.pattern matches both a file and what appears to be a rotated copy, so rotated lines will be \
-                 sent twice; use a pattern that excludes rotated files");
-        }
     }
 }
 
@@ -409,7 +432,7 @@ async fn watch(
             tracing::info!(directory = %directory.path.display(), "the directory can be listed again");
             health.clear(LISTING_CONDITION);
         }
-        warnings.log_new(&listing, &directory, *lock_names(&names) != listing.names);
+        warnings.log_new(&listing, &directory);
         context.set_missing_input(directory.missing_input_message(&listing).as_deref());
         directory.report_readability(&listing, &options, &health).await;
         if replace_if_changed(&names, listing.names) {
@@ -456,7 +479,8 @@ struct TaskState {
     owner: Owner,
     reached: ReachedOffsets,
     incidents: ShownIncidents,
-    has_path_as_key: bool,
+    /// The key of each file's records, by index.
+    keys: Vec<SchemaAndValue>,
     /// What a read waits for, as the health shows it.
     file_system: String,
     health: HealthReporter,
@@ -464,6 +488,8 @@ struct TaskState {
     partitions: Vec<SourcePartition>,
     /// Complete lines that have been read but not yet returned, with the index of their file.
     lines: VecDeque<(usize, LineBatch)>,
+    /// The errors of the last batch, by index.
+    bad_records: Vec<(usize, ConnectError)>,
     batch_size: usize,
     topic: ByteString,
     schema: SchemaRef,
@@ -499,15 +525,23 @@ impl SourceTask for DirectorySourceTask {
             return Err(ConnectError::fatal("the task was started before it was initialized"));
         };
         let offsets = context.offset_storage_reader().offsets(&partitions).await?;
+        let all_offsets = context.offset_storage_reader().all_offsets().await?;
+        let (known, fingerprints) = index_offsets(&all_offsets, &paths, directory);
+
         let pattern = Glob::new(config.string(FILE_PATTERN));
-        let is_followed_elsewhere = Arc::new(move |name: &str| pattern.matches(name));
+        let neighbours = Neighbours { is_followed: Box::new(move |name| pattern.matches(name)), fingerprints };
         let max_line_bytes = config.opt_long(MAX_LINE_BYTES_SETTING).and_then(|bytes| usize::try_from(bytes).ok());
-        let options = FollowOptions {
-            is_followed_elsewhere,
-            may_be_missing: true,
-            max_line_bytes,
-            ..follow_options(&config, &props)
+        let options =
+            FollowOptions { neighbours: Some(Arc::new(neighbours)), max_line_bytes, ..follow_options(&config, &props) };
+
+        let key = |path: &PathBuf| match (config.bool(PATH_AS_KEY), path.to_string_lossy().into_owned()) {
+            (false, _) => SchemaAndValue::NULL,
+            (true, path) if props.contains_key(TASK_KEY_AS_BYTES) => {
+                SchemaAndValue::new(schema::BYTES.clone(), Value::Bytes(path.into()))
+            }
+            (true, path) => SchemaAndValue::new(schema::STRING.clone(), path),
         };
+        let keys = paths.iter().map(key).collect();
 
         let now = Instant::now();
         let follower = |(path, offset): (PathBuf, Option<SourceOffset>)| {
@@ -516,21 +550,22 @@ impl SourceTask for DirectorySourceTask {
         };
         let followers = paths.into_iter().zip(offsets).map(follower).collect::<Result<Vec<_>>>()?;
 
-        let mut incidents = ShownIncidents::new(FILE_PATTERN, config.bool(HEALTH_WARNINGS));
+        let mut incidents = ShownIncidents::new(FILE_PATTERN);
         incidents.update(std::mem::take(&mut handover.incidents), context.health(), now);
 
         self.running = Some(TaskState {
-            files: Arc::new(Mutex::new(FollowedFiles::new(followers))),
+            files: Arc::new(Mutex::new(FollowedFiles::new(followers, known))),
             is_reading: false,
             has_more: false,
             owner: handover.owner.clone(),
             reached: ReachedOffsets::default(),
             incidents,
-            has_path_as_key: config.bool(PATH_AS_KEY),
+            keys,
             file_system: file_system_of(directory),
             health: context.health().clone(),
             partitions,
             lines: VecDeque::new(),
+            bad_records: Vec::new(),
             batch_size: usize::try_from(config.int(BATCH_SIZE)).unwrap_or(1).max(1),
             topic: config.string(TOPIC).into(),
             schema: schema::STRING.clone(),
@@ -547,6 +582,10 @@ impl SourceTask for DirectorySourceTask {
         }
 
         Ok(if running.reached.offer_next() { Vec::new() } else { running.next_batch() })
+    }
+
+    fn take_bad_records(&mut self) -> Vec<(usize, ConnectError)> {
+        self.running.as_mut().map(|running| std::mem::take(&mut running.bad_records)).unwrap_or_default()
     }
 
     fn poll_interval(&self) -> Duration {
@@ -608,7 +647,8 @@ impl TaskState {
         // The read of a cancelled poll may still be running, or may be stuck on an unresponsive file system.
         if let Some(mut files) = self.files.try_lock_for(STOP_TIMEOUT) {
             handover.incidents.append(&mut files.incidents);
-            handover.files = std::mem::replace(&mut *files, FollowedFiles::new([])).into_deleted_files();
+            handover.files =
+                std::mem::replace(&mut *files, FollowedFiles::new([], KnownFiles::default())).into_deleted_files();
         }
 
         handover
@@ -648,25 +688,25 @@ impl TaskState {
             && let Some((index, lines)) = self.lines.front_mut()
         {
             let index = *index;
-            match lines.next() {
-                Some((line, offset)) => records.push(self.record(index, line, offset, timestamp)),
-                None => drop(self.lines.pop_front()),
+            let Some((line, offset)) = lines.next() else {
+                self.lines.pop_front();
+                continue;
+            };
+
+            let path = || self.partitions[index].get(FILENAME).map(Value::to_string).unwrap_or_default();
+            if let Some(error) = lines.take_error(path) {
+                self.bad_records.push((records.len(), error));
             }
+            records.push(self.record(index, line, offset, timestamp));
         }
         records
     }
 
     fn record(&self, index: usize, line: ByteString, source_offset: SourceOffset, timestamp: i64) -> SourceRecord {
         let value = SchemaAndValue { schema: Some(self.schema.clone()), value: Value::String(line) };
-        let mut record = Record { timestamp: Some(timestamp), ..Record::new(self.topic.clone(), value) };
+        let key = self.keys[index].clone();
+        let record = Record { key, timestamp: Some(timestamp), ..Record::new(self.topic.clone(), value) };
 
-        let source_partition = self.partitions[index].clone();
-        if self.has_path_as_key
-            && let Some(path) = source_partition.get(FILENAME)
-        {
-            record.key = SchemaAndValue { schema: Some(self.schema.clone()), value: path.clone() };
-        }
-
-        SourceRecord { source_partition, source_offset, record }
+        SourceRecord { source_partition: self.partitions[index].clone(), source_offset, record }
     }
 }

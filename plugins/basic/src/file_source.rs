@@ -12,7 +12,8 @@
 //! * It follows a file that is rotated, truncated or saved by an editor.
 //! * It fails the task if the file is unreadable, compressed or not a regular file.
 //! * It uses a byte order mark to detect the encoding and strips it from the first line.
-//! * It sends an unterminated last line when standard input ends.
+//! * It sends an unterminated last line once the file has rested, or when standard input ends.
+//! * A line with bytes that are invalid in the encoding is a bad record.
 //! * It fails the task if a line is longer than [`MAX_LINE_BYTES`].
 //!
 //! Java counts characters whereas this connector counts bytes. Positions stored by a Java worker for a file with
@@ -25,6 +26,7 @@ mod compressed;
 pub(super) mod connection_test;
 pub(super) mod follow;
 pub(super) mod incidents;
+mod invalid_bytes;
 pub(super) mod line_batch;
 pub(super) mod lines;
 pub(crate) mod links;
@@ -54,6 +56,7 @@ use charset::Charset;
 use checkpoint::{POSITION, parse_position};
 use follow::{FileFollower, FollowOptions};
 use incidents::ShownIncidents;
+use invalid_bytes::InvalidBytes;
 use line_batch::LineBatch;
 use reached::ReachedOffsets;
 use stdin::Stdin;
@@ -78,12 +81,14 @@ const FILE: &str = "file";
 const TOPIC: &str = "topic";
 const BATCH_SIZE: &str = "batch.size";
 const FILE_CHARSET: &str = "file.charset";
+const INVALID_BYTES: &str = "behavior.on.invalid.bytes";
 const INCOMPLETE_LINE_TIMEOUT_MS: &str = "incomplete.line.timeout.ms";
 /// The settings that the Java connector also has.
 const JAVA_SETTINGS: &[&str] = &[FILE, TOPIC, BATCH_SIZE];
 
 pub(super) const FILENAME: &str = "filename";
 const DEFAULT_BATCH_SIZE: i32 = 2000;
+const DEFAULT_INCOMPLETE_LINE_TIMEOUT_MS: i64 = 60_000;
 
 /// Upper limit on the capacity reserved for a batch, because `batch.size` may be very large.
 const MAX_RESERVED_RECORDS: usize = 1 << 16;
@@ -135,13 +140,26 @@ pub(super) fn with_text_settings(definition: ConfigDef) -> ConfigDef {
         )
         .define(
             ConfigKey::new(
+                INVALID_BYTES,
+                Type::String,
+                Importance::Low,
+                "What to do with a line that has bytes which are invalid in its encoding. With fail, it is a bad \
+                 record, to which errors.tolerance applies. With escape, each such byte is written as \\x and two \
+                 hexadecimal digits. With replace, they become U+FFFD, as in Java.",
+            )
+            .default_value("fail")
+            .validator(Validator::one_of(&InvalidBytes::NAMES)),
+        )
+        .define(
+            ConfigKey::new(
                 INCOMPLETE_LINE_TIMEOUT_MS,
                 Type::Long,
                 Importance::Low,
                 "How long, in milliseconds, the file must stay unchanged before a last line without a terminator is \
-                 sent. A terminator that arrives later produces no further record. Use -1 to wait indefinitely.",
+                 sent. If the line grows later, it is sent again as a whole. Use -1 to wait indefinitely, as Java \
+                 does.",
             )
-            .default_value(-1)
+            .default_value(DEFAULT_INCOMPLETE_LINE_TIMEOUT_MS)
             .validator(Validator::at_least(-1)),
         )
 }
@@ -150,6 +168,7 @@ pub(super) fn with_text_settings(definition: ConfigDef) -> ConfigDef {
 pub(super) fn follow_options(config: &ParsedConfig, props: &Props) -> FollowOptions {
     FollowOptions {
         charset: Charset::by_name(config.string(FILE_CHARSET)).unwrap_or_default(),
+        invalid_bytes: InvalidBytes::by_name(config.string(INVALID_BYTES)),
         // A negative value disables the timeout.
         incomplete_line_timeout: u64::try_from(config.long(INCOMPLETE_LINE_TIMEOUT_MS)).ok().map(Duration::from_millis),
         allowed_paths: links::allowed_paths(props).into(),
@@ -252,7 +271,7 @@ fn poll_interval(empty_polls: u32) -> Duration {
 
 enum Input {
     File(Box<FileFollower>),
-    Stdin(Stdin),
+    Stdin(Stdin, InvalidBytes),
 }
 
 /// The task that reads the lines.
@@ -277,6 +296,8 @@ struct TaskState {
     schema: SchemaRef,
     /// Complete lines that have been read but not yet returned.
     lines: LineBatch,
+    /// The errors of the last batch, by index.
+    bad_records: Vec<(usize, ConnectError)>,
     reached: ReachedOffsets,
     incidents: ShownIncidents,
 }
@@ -302,7 +323,7 @@ impl SourceTask for FileStreamSourceTask {
         let partition: SourcePartition = Arc::new(FieldMap::new().with(FILENAME, filename.clone()));
         let options = follow_options(&config, &props);
         let (input, file_system) = match &filename {
-            None => (Input::Stdin(Stdin::new(options.charset)), String::new()),
+            None => (Input::Stdin(Stdin::new(options.charset), options.invalid_bytes), String::new()),
             Some(name) => {
                 let offset = context.offset_storage_reader().offset(&partition).await?;
                 let follower = FileFollower::new(absolute_path(name), offset.as_deref(), options, Instant::now())?;
@@ -310,7 +331,6 @@ impl SourceTask for FileStreamSourceTask {
                 (Input::File(Box::new(follower)), file_system)
             }
         };
-        let warns_about_repeats = true;
         let mut running = TaskState {
             input,
             file_system,
@@ -321,8 +341,9 @@ impl SourceTask for FileStreamSourceTask {
             topic: config.string(TOPIC).into(),
             schema: schema::STRING.clone(),
             lines: LineBatch::default(),
+            bad_records: Vec::new(),
             reached: ReachedOffsets::default(),
-            incidents: ShownIncidents::new(FILE, warns_about_repeats),
+            incidents: ShownIncidents::new(FILE),
         };
 
         // Read once now so that problems with the file fail the start.
@@ -338,7 +359,9 @@ impl SourceTask for FileStreamSourceTask {
         if running.lines.is_empty() && running.reached.is_empty() {
             match &mut running.input {
                 Input::File(_) => running.read_file()?,
-                Input::Stdin(stdin) => running.lines = LineBatch::from_stdin(stdin.read().await?),
+                Input::Stdin(stdin, invalid_bytes) => {
+                    running.lines = LineBatch::from_stdin(stdin.read().await?.with_invalid_bytes(*invalid_bytes));
+                }
             }
         }
 
@@ -353,6 +376,10 @@ impl SourceTask for FileStreamSourceTask {
 
         self.watch_if_idle();
         Ok(records)
+    }
+
+    fn take_bad_records(&mut self) -> Vec<(usize, ConnectError)> {
+        self.running.as_mut().map(|running| std::mem::take(&mut running.bad_records)).unwrap_or_default()
     }
 
     fn poll_interval(&self) -> Duration {
@@ -374,7 +401,7 @@ impl SourceTask for FileStreamSourceTask {
     fn missing_input(&self) -> Option<String> {
         match &self.running.as_ref()?.input {
             Input::File(file) => file.missing_file_status().map(str::to_owned),
-            Input::Stdin(_) => None,
+            Input::Stdin(..) => None,
         }
     }
 
@@ -446,6 +473,13 @@ impl TaskState {
         while records.len() < self.batch_size
             && let Some((line, offset)) = self.lines.next()
         {
+            let name = || match &self.input {
+                Input::File(file) => file.path().display().to_string(),
+                Input::Stdin(..) => "standard input".to_owned(),
+            };
+            if let Some(error) = self.lines.take_error(name) {
+                self.bad_records.push((records.len(), error));
+            }
             records.push(self.record(line, offset, timestamp));
         }
         records

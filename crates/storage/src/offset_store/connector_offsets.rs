@@ -164,11 +164,16 @@ impl ConnectorOffsets {
 #[async_trait]
 impl OffsetStorageReader for ConnectorOffsets {
     async fn offsets(&self, partitions: &[SourcePartition]) -> connect_api::Result<Vec<Option<SourceOffset>>> {
-        self.store.read(&self.connector, partitions).await.map_err(|error| {
-            let retriable = error.is_retriable();
-            let message = format!("the source offsets of connector {} could not be read", self.connector);
-            let wrapped = if retriable { ConnectError::retriable(message) } else { ConnectError::fatal(message) };
-            wrapped.caused_by(error)
-        })
+        self.store.read(&self.connector, partitions).await.map_err(|error| read_error(&self.connector, error))
     }
+
+    async fn all_offsets(&self) -> connect_api::Result<Vec<(SourcePartition, SourceOffset)>> {
+        self.store.all(&self.connector).await.map_err(|error| read_error(&self.connector, error))
+    }
+}
+
+fn read_error(connector: &str, error: OffsetError) -> ConnectError {
+    let message = format!("the source offsets of connector {connector} could not be read");
+    let wrapped = if error.is_retriable() { ConnectError::retriable(message) } else { ConnectError::fatal(message) };
+    wrapped.caused_by(error)
 }

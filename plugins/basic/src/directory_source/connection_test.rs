@@ -30,11 +30,6 @@ pub fn check(directory: &Directory, options: &FollowOptions, test: &ConnectionTe
         return test.warning(FILES, FILE_PATTERN, message, remedy);
     }
 
-    if let Some((rotated, file)) = listing.find_rotated() {
-        let message = format!("{rotated} appears to be a rotated copy of {file}, so its lines would be sent twice");
-        test.warning(FILES, FILE_PATTERN, message, "use a pattern that excludes rotated files");
-    }
-
     check_files(directory, &listing.names, options, test);
 }
 

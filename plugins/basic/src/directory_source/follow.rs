@@ -1,6 +1,6 @@
 //! Follows many growing files while keeping only a few of them open.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::fs::File;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -8,6 +8,9 @@ use std::time::{Duration, Instant};
 use connect_api::{ConnectError, Result};
 use tracing::{info, warn};
 
+use super::renames::KnownFiles;
+use super::scan::base_name;
+use crate::file_source::checkpoint::Checkpoint;
 use crate::file_source::follow::{FileFollower, FollowError};
 use crate::file_source::incidents::Incident;
 use crate::file_source::line_batch::LineBatch;
@@ -27,6 +30,7 @@ const MAX_ROUND_DURATION: Duration = Duration::from_secs(1);
 /// A set of followed files with their read positions.
 pub struct FollowedFiles {
     files: Vec<FollowedFile>,
+    known: KnownFiles,
     /// Index of the next file to visit.
     next_index: usize,
     /// Indices of the open files, most recently visited last.
@@ -41,16 +45,33 @@ pub struct FollowedFiles {
 
 struct FollowedFile {
     follower: FileFollower,
+    /// The index of the name of which this one looks like a rotated version.
+    base: Option<usize>,
     /// Whether the current read error has been logged.
     error_logged: bool,
 }
 
 impl FollowedFiles {
     /// Creates the set. Files are indexed in iteration order.
-    pub fn new(files: impl IntoIterator<Item = FileFollower>) -> FollowedFiles {
-        let files = files.into_iter().map(|follower| FollowedFile { follower, error_logged: false }).collect();
+    pub fn new(followers: impl IntoIterator<Item = FileFollower>, mut known: KnownFiles) -> FollowedFiles {
+        let followers: Vec<FileFollower> = followers.into_iter().collect();
+        let names = followers.iter().map(|it| it.path().file_name().and_then(|name| name.to_str()).unwrap_or_default());
+        let indexes: HashMap<&str, usize> = names.clone().zip(0..).collect();
+        let base_of = |name| Some(indexes[&*base_name(name, |base| indexes.contains_key(base))?]);
+        let bases: Vec<Option<usize>> = names.map(base_of).collect();
+
+        let mut files = Vec::with_capacity(followers.len());
+        for (mut follower, base) in followers.into_iter().zip(bases) {
+            if base.is_some() {
+                follower.set_rotated_name();
+            }
+            known.add_follower(files.len(), &follower);
+            files.push(FollowedFile { follower, base, error_logged: false });
+        }
+
         FollowedFiles {
             files,
+            known,
             next_index: 0,
             open_indexes: VecDeque::new(),
             idle_visits: 0,
@@ -66,7 +87,7 @@ impl FollowedFiles {
         for _ in 0..self.files.len() {
             let index = self.next_index;
             self.next_index = (index + 1) % self.files.len();
-            let lines = self.files[index].read(now)?;
+            let lines = self.read_file(index, now)?;
 
             let follower = &mut self.files[index].follower;
             let is_idle = lines.is_empty() && !follower.has_more();
@@ -84,6 +105,37 @@ impl FollowedFiles {
             }
         }
         Ok(batches)
+    }
+
+    /// Reads one file. A new one waits while another follower sends its lines, or is about to.
+    fn read_file(&mut self, index: usize, now: Instant) -> Result<LineBatch> {
+        let mut lines = self.files[index].read(now)?;
+
+        while let Some(file) = self.files[index].follower.take_new_file() {
+            let follower = |index: usize| &self.files[index].follower;
+            let knowing = self.known.followers_of(&file);
+            let sent = self.known.furthest(&file, knowing.clone().map(follower));
+
+            let is_read = knowing.filter(|other| *other != index).any(|other| follower(other).is_reading(&file));
+            let base = self.files[index].base.filter(|_| sent.is_none()).map(follower);
+            if is_read || base.is_some_and(|base| base.may_continue_in(&file)) {
+                self.files[index].follower.postpone_new_file(now);
+                break;
+            }
+
+            if let Some(Checkpoint { position, .. }) = sent {
+                info!(file = %self.files[index].follower.path().display(), position,
+                    "the file was read under another name; continuing after those lines");
+            }
+
+            self.files[index].follower.start_new_file(file, sent.as_ref())?;
+            lines = self.files[index].read(now)?;
+        }
+
+        if self.files[index].follower.take_has_other_files() {
+            self.known.add_follower(index, &self.files[index].follower);
+        }
+        Ok(lines)
     }
 
     /// Returns whether no file had new lines at its last visit. Missing files alone are no evidence of that, because

@@ -1,10 +1,13 @@
-//! Lists the files of a directory whose names match a shell-style pattern.
+//! Lists the files of a directory whose names match a shell-style pattern, and divides them among tasks.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::Path;
 
-use crate::file_source::versions::{is_dated, is_version};
+use connect_api::connector_utils::group_partitions;
+
+use crate::file_source::versions::{is_version, uncompressed_name};
 
 /// A shell-style file name pattern. `*` matches any characters, `?` one character, `[a-z]` one character in the set and
 /// `[!a-z]` one outside it. A backslash escapes the next character. A name that starts with a dot only matches a
@@ -126,30 +129,35 @@ pub struct Listing {
     pub names: Vec<String>,
     /// Number of names that are not valid UTF-8 and so cannot be stored in an offset.
     pub non_utf8_names: usize,
+    /// Number of names such as `app.log.2.gz` beside `app.log`, whose follower reads them if it needs to.
+    pub compressed_versions: usize,
 }
 
-impl Listing {
-    /// Finds a listed file that looks like a rotated copy of another listed file, and returns the names of the copy and
-    /// of the original.
-    pub fn find_rotated(&self) -> Option<(&str, &str)> {
-        let listed = |name: &str| {
-            let index = self.names.binary_search_by(|listed| listed.as_str().cmp(name)).ok()?;
-            Some(self.names[index].as_str())
-        };
+/// Returns the shortest listed name of which `name` looks like a rotated version or a backup.
+pub fn base_name(name: &str, is_listed: impl Fn(&str) -> bool) -> Option<String> {
+    let extension = name.rfind('.').map_or("", |dot| &name[dot..]);
+    let prefixes = name.char_indices().filter(|(_, char)| !char.is_alphanumeric()).map(|(end, _)| &name[..end]);
 
-        self.names.iter().find_map(|name| {
-            let mut prefixes =
-                name.char_indices().filter(|(_, char)| !char.is_alphanumeric()).map(|(end, _)| &name[..end]);
-            let extension = name.rfind('.').map_or("", |dot| &name[dot..]);
+    let mut candidates = prefixes.flat_map(|prefix| [prefix.to_owned(), format!("{prefix}{extension}")]);
+    candidates.find(|base| is_listed(base) && is_version(name, base))
+}
 
-            // Before the extension, only a date counts: `data-1.csv` need not be a copy of `data.csv`.
-            let base = prefixes.find_map(|prefix| {
-                let dated = || listed(&format!("{prefix}{extension}")).filter(|base| is_dated(name, base));
-                listed(prefix).or_else(dated).filter(|base| is_version(name, base))
-            })?;
-            Some((name.as_str(), base))
-        })
+/// Divides sorted names evenly among tasks. The versions of a name stay with it, because files move between them.
+pub fn assign(names: &[String], tasks_max: usize) -> Vec<Vec<String>> {
+    let base_of = |name: &String| base_name(name, |base| is_in(names, base));
+
+    let mut families: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for name in names {
+        let root = std::iter::successors(Some(name.clone()), base_of).last().unwrap_or_default();
+        families.entry(root).or_default().push(name.clone());
     }
+
+    let families: Vec<Vec<String>> = families.into_values().collect();
+    group_partitions(&families, tasks_max).iter().map(|families| families.concat()).collect()
+}
+
+fn is_in(sorted: &[String], name: &str) -> bool {
+    sorted.binary_search_by(|listed| listed.as_str().cmp(name)).is_ok()
 }
 
 /// Lists a directory non-recursively, skipping dangling links and anything that is not a regular file.
@@ -169,6 +177,16 @@ pub fn scan(directory: &Path, pattern: &Glob) -> io::Result<Listing> {
         }
     }
     listing.names.sort_unstable();
+
+    let is_compressed_version = |name: &&String| {
+        let plain = uncompressed_name(name);
+        let is_base = |base: &str| plain.starts_with(base) && is_in(&listing.names, base);
+        plain != *name && base_name(plain, is_base).is_some()
+    };
+    let compressed: Vec<String> = listing.names.iter().filter(is_compressed_version).cloned().collect();
+
+    listing.names.retain(|name| !is_in(&compressed, name));
+    listing.compressed_versions = compressed.len();
     Ok(listing)
 }
 
@@ -254,23 +272,17 @@ mod tests {
     }
 
     #[test]
-    fn finds_rotated_copies_of_listed_files() {
-        for (names, found) in [
-            (&["a.log", "a.log.1", "b.log"][..], Some(("a.log.1", "a.log"))),
-            (&["a-2026-12-01.log", "a.log"], Some(("a-2026-12-01.log", "a.log"))),
-            (&["a.log.1", "b.log-20261221"], None),
-            (&["data", "data-1.csv", "data.csv"], None),
-        ] {
-            let names = names.iter().map(|&name| name.to_owned()).collect();
-            assert_eq!(Listing { names, non_utf8_names: 0 }.find_rotated(), found);
-        }
+    fn versions_of_a_name_are_in_one_task() {
+        let names = ["a-2026-12-01.log", "a.log", "a.log.1", "a.log.1.bak", "b.log.1", "b.log.2"].map(String::from);
+
+        assert_eq!(assign(&names, 9), [&names[..4], &names[4..5], &names[5..]]);
     }
 
     #[test]
     fn only_regular_files_are_listed() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path();
-        for name in ["b.log", "a.log", "c.txt", ".d.log", "line\nend.log"] {
+        for name in ["b.log", "a.log", "a.log.2.gz", "z.gz", "c.txt", ".d.log", "line\nend.log"] {
             fs::write(path.join(name), "x\n").unwrap();
         }
         fs::create_dir(path.join("below.log")).unwrap();
@@ -283,6 +295,7 @@ mod tests {
         let listing = scan(path, &Glob::new("*.log")).unwrap();
         assert_eq!(listing.names, ["a.log", "b.log", "line\nend.log", "link.log"]);
         assert_eq!(listing.non_utf8_names, 1);
+        assert_eq!(scan(path, &Glob::new("[az]*")).unwrap().names, ["a.log", "z.gz"]);
         assert!(scan(&path.join("missing"), &Glob::new("*")).is_err());
     }
 }

@@ -1,5 +1,7 @@
 //! Tests for the directory source connector and its task: file assignment, reconfiguration and offsets.
 
+mod renames;
+
 use std::fs;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -190,7 +192,7 @@ async fn task_resumes_at_stored_positions_in_batches() {
     assert_eq!(*first[0].source_partition, FieldMap::new().with("filename", name_of("a")));
     assert_eq!(first[0].source_offset.get("position"), Some(&Value::Int64(8)));
     assert_eq!(first[0].value, SchemaAndValue::new(schema::STRING.clone(), "two"));
-    assert_eq!((&*first[0].topic, &first[0].key), ("lines", &SchemaAndValue::NULL));
+    assert_eq!((&*first[0].topic, &first[0].key.value), ("lines", &Value::from(name_of("a"))));
     assert!(first[0].timestamp.is_some_and(|now| now > 1_700_000_000_000) && first[0].kafka_partition.is_none());
     assert_eq!(first[1].value.value, Value::from("three"));
     let second = task.poll().await.unwrap();
@@ -290,24 +292,19 @@ async fn unreadable_file_is_reported_until_it_is_readable() {
 }
 
 #[tokio::test]
-async fn repeat_after_a_rotation_is_a_notice_if_warnings_are_disabled() {
-    for (settings, expected) in [(&[][..], Severity::Warning), (&[(HEALTH_WARNINGS, "false")], Severity::Info)] {
-        let directory = tempfile::tempdir().unwrap();
-        let path = |name: &str| directory.path().join(name);
-        fs::write(path("a.log"), "one\n").unwrap();
+async fn invalid_line_is_a_bad_record_and_keys_can_be_off_or_bytes() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("a");
+    fs::write(&path, b"one\ncaf\xe9\n").unwrap();
+    let bytes = Value::Bytes(path.to_str().unwrap().to_owned().into());
 
-        let props = props(directory.path(), &[&[(TASK_FILES, r#"["a.log"]"#)], settings].concat());
-        let offsets = MemoryOffsets::default();
-        let mut runner = SourceRunner::start(DirectorySourceTask::default(), props, &offsets).await.unwrap();
-        let health = runner.context().health().clone();
-        while runner.poll().await.unwrap().is_empty() {}
+    for (setting, key) in [((PATH_AS_KEY, "false"), Value::Null), ((TASK_KEY_AS_BYTES, "true"), bytes)] {
+        let props = props(directory.path(), &[(TASK_FILES, r#"["a"]"#), setting]);
+        let mut task = task(props, Arc::default()).await.unwrap();
+        assert_eq!(task.poll().await.unwrap()[0].key.value, key);
 
-        fs::rename(path("a.log"), path("a.log.1")).unwrap();
-        fs::write(path("a.log"), "two\n").unwrap();
-        while runner.poll().await.unwrap().is_empty() {}
-
-        assert_eq!(severities(&health), [expected]);
-        assert!(conditions(&health)[0].contains("a.log.1"));
+        let (index, error) = task.take_bad_records().remove(0);
+        assert!(index == 1 && error.message().contains(path.to_str().unwrap()), "{error}");
     }
 }
 
@@ -338,7 +335,7 @@ async fn connection_test_lists_all_problems() {
 
     for (subdirectory, pattern, expected) in [
         ("", "*.log", &["Passed", "Passed : read 1 of the 1"][..]),
-        ("", "*", &["Passed", "Warning file.pattern: a.log.1 appears", "Warning file.pattern: cannot read lines"]),
+        ("", "*", &["Passed", "Warning file.pattern: cannot read lines"]),
         ("", "*.gz", &["Passed", "Failed file.pattern: cannot read lines"]),
         ("", "*.csv", &["Passed", "Warning file.pattern: no file in"]),
         ("missing", "*", &["Failed directory: cannot list"]),

@@ -1,14 +1,16 @@
-//! Decodes text in the supported encodings, and detects from the first bytes of a file whether it is text and in which
-//! encoding. This module does no I/O.
+//! Decodes text in the supported encodings, and detects from the first bytes of a file whether it is text and has a byte
+//! order mark. This module does no I/O.
 
+use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
 use memchr::{memchr2, memrchr2};
 
 use super::code_pages::{CODE_PAGES, CodePage};
+use super::invalid_bytes::{InvalidBytes, ends_within_character};
 
 /// A character encoding, which determines how bytes are decoded and where lines end.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Charset {
-    /// UTF-8, which is the default. Invalid sequences are replaced with U+FFFD.
+    /// UTF-8, which is the default.
     #[default]
     Utf8,
     /// UTF-16 in either byte order.
@@ -50,19 +52,16 @@ const NON_TEXT_FORMATS: &[(&[u8], &str)] = &[
     (b"{\\rtf", "it is an RTF document (TextEdit's default format); save it as plain text"),
     (b"%PDF-", "it is a PDF document; export its text first"),
     (b"SQLite format 3\0", "it is a SQLite database; export its tables as CSV"),
-    (b"\xff\xfe\0\0", UTF_32_MESSAGE),
-    (b"\0\0\xfe\xff", UTF_32_MESSAGE),
+    (b"\xff\xfe\0\0", "it is UTF-32 text; save it as UTF-8"),
 ];
 
-const UTF_32_MESSAGE: &str = "it is UTF-32 text; save it as UTF-8";
+const ZERO_BYTES_MESSAGE: &str = "it starts with zero bytes, so it is binary, or UTF-16 or UTF-32 without a byte order \
+                                  mark; save it as UTF-8, or set file.charset to UTF-16LE or UTF-16BE";
 
-/// Inspects the first bytes of a file. The encoding is `expected` unless the bytes indicate a different one.
+/// Inspects the first bytes of a file. The encoding is `expected` unless there is a byte order mark.
 pub fn detect_content(bytes: &[u8], expected: Charset) -> DetectedContent {
     if let Some(&(_, message)) = NON_TEXT_FORMATS.iter().find(|(magic, _)| bytes.starts_with(magic)) {
         return DetectedContent::NotText(message);
-    }
-    if is_unmarked_utf32(bytes) {
-        return DetectedContent::NotText(UTF_32_MESSAGE);
     }
     let mut signatures =
         NON_TEXT_FORMATS.iter().map(|&(magic, _)| magic).chain(BYTE_ORDER_MARKS.iter().map(|&(mark, _)| mark));
@@ -72,48 +71,18 @@ pub fn detect_content(bytes: &[u8], expected: Charset) -> DetectedContent {
     match BYTE_ORDER_MARKS.iter().find(|(mark, _)| bytes.starts_with(mark)) {
         Some(&(mark, charset)) => DetectedContent::Text { skip: mark.len(), charset },
         None if matches!(expected, Charset::Utf16 { .. }) => DetectedContent::Text { skip: 0, charset: expected },
-        None => match unmarked_utf16(bytes) {
-            Some(_) if bytes.len() < 4 => DetectedContent::Unknown,
-            Some(charset) => DetectedContent::Text { skip: 0, charset },
+        None => {
             // If a file is truncated while its writer is not in append mode, the next write leaves a hole of NUL bytes
-            // before the line.
-            None => {
-                DetectedContent::Text { skip: bytes.iter().take_while(|byte| **byte == 0).count(), charset: expected }
+            // before the line. NULs after the text are preallocated space.
+            let skip = bytes.iter().take_while(|byte| **byte == 0).count();
+            let text_end = bytes.iter().rposition(|byte| *byte != 0).map_or(skip, |last| last + 1);
+
+            match bytes[skip..text_end].iter().take(3).any(|byte| *byte == 0) {
+                true => DetectedContent::NotText(ZERO_BYTES_MESSAGE),
+                false => DetectedContent::Text { skip, charset: expected },
             }
-        },
-    }
-}
-
-/// Returns whether the byte is a printable or whitespace ISO-8859-1 character, which UTF-16 and UTF-32 pad with zeros.
-fn is_latin1_text(byte: u8) -> bool {
-    matches!(byte, b'\t' | b'\n' | b'\r' | b' '..=b'~' | 0xa0..)
-}
-
-/// Detects UTF-32 that has no byte order mark, by checking that each of the first two characters is a Latin-1 text byte
-/// padded with three zeros. Any other leading zeros are treated as a hole in a sparse file.
-fn is_unmarked_utf32(bytes: &[u8]) -> bool {
-    match bytes.first_chunk::<8>() {
-        Some([one, 0, 0, 0, other, 0, 0, 0] | [0, 0, 0, one, 0, 0, 0, other]) => {
-            is_latin1_text(*one) && is_latin1_text(*other)
         }
-        _ => false,
     }
-}
-
-/// Detects UTF-16 without a byte order mark, as written by programs that append to a file. It checks that each of the
-/// first two characters is a Latin-1 text byte padded with a zero. Input with fewer than two characters also matches if
-/// more bytes could turn it into such text.
-fn unmarked_utf16(bytes: &[u8]) -> Option<Charset> {
-    let matches_byte_order = |big_endian: &bool| {
-        let is_zero = |index: usize| index.is_multiple_of(2) == *big_endian;
-        bytes
-            .iter()
-            .take(4)
-            .enumerate()
-            .all(|(index, &byte)| if is_zero(index) { byte == 0 } else { is_latin1_text(byte) })
-    };
-    let big_endian = [false, true].into_iter().find(matches_byte_order)?;
-    (bytes.len() > 1).then_some(Charset::Utf16 { big_endian })
 }
 
 impl Charset {
@@ -177,15 +146,25 @@ impl Charset {
         }
     }
 
-    /// Decodes bytes, replacing invalid sequences with U+FFFD.
-    pub fn decode(self, bytes: &[u8]) -> String {
+    /// Returns the text without a byte order mark, and whether all bytes were valid.
+    pub fn decode(self, bytes: &[u8], invalid: InvalidBytes) -> (String, bool) {
         match self {
-            Charset::Utf8 => String::from_utf8_lossy(bytes).into_owned(),
-            Charset::Utf16 { .. } => {
-                let units = bytes.as_chunks::<2>().0.iter().map(|unit| self.code_unit(unit));
-                char::decode_utf16(units).map(|char| char.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
-            }
-            Charset::CodePage(page) => page.decode(bytes),
+            Charset::CodePage(page) => page.decode(bytes, invalid),
+            _ => invalid.decode(self.encoding().unwrap_or(UTF_8), bytes),
+        }
+    }
+
+    /// Returns whether the bytes are valid except that their last character is incomplete.
+    pub fn ends_within_character(self, bytes: &[u8]) -> bool {
+        self.encoding().is_some_and(|encoding| ends_within_character(encoding, bytes))
+    }
+
+    /// Returns `None` for an encoding that browsers do not have. Each of its bytes is a valid character.
+    pub fn encoding(self) -> Option<&'static Encoding> {
+        match self {
+            Charset::Utf8 => Some(UTF_8),
+            Charset::Utf16 { big_endian } => Some(if big_endian { UTF_16BE } else { UTF_16LE }),
+            Charset::CodePage(page) => page.encoding(),
         }
     }
 
@@ -231,14 +210,7 @@ mod tests {
             (b"\xfe\xff\0o", text(2, UTF16_BE)),
             (b"\0\0\0one\n", text(3, Charset::Utf8)),
             (b"\0\0\0\0\0", text(5, Charset::Utf8)),
-            (b"o\0n\0e\0", text(0, UTF16_LE)),
-            (b"\0o\0\n", text(0, UTF16_BE)),
-            (b"o\0n", DetectedContent::Unknown),
-            (b"\0o", DetectedContent::Unknown),
             (b"\0one\n", text(1, Charset::Utf8)),
-            (b"o\0ne\n", text(0, Charset::Utf8)),
-            (b"K\0\xfc\0c\0h\0e\0", text(0, UTF16_LE)),
-            (b"\0\xdc\0b\0e\0r", text(0, UTF16_BE)),
             (b"\0\0\0o\0\0\0\0", text(3, Charset::Utf8)),
             (b"{", DetectedContent::Unknown),
             (b"{\"a\":1}\n", text(0, Charset::Utf8)),
@@ -256,6 +228,9 @@ mod tests {
             (b"\xff\xfe\0\0o\0\0\0", "UTF-32"),
             (b"o\0\0\0\xfc\0\0\0", "UTF-32"),
             (b"\0\0\0o\0\0\0n\0", "UTF-32"),
+            (b"o\0n\0e\0", "set file.charset"),
+            (b"\0o\0\n", "set file.charset"),
+            (b"\0\0\xfe\xff\0\0\0o", "UTF-32"),
             (b"{\\rtf1\\ansi\n", "plain text"),
             (b"%PDF-1.7\n", "PDF"),
         ] {
@@ -284,10 +259,29 @@ mod tests {
             ("UTF-16LE", b"\xfc\0\x3d\xd8\x00\xde\x00\xd8", "ü😀\u{fffd}"),
             ("UTF-16", b"\0\xfc", "ü"),
         ] {
-            assert_eq!(Charset::by_name(name).map(|charset| charset.decode(bytes)).as_deref(), Some(text), "{name}");
+            let decoded = Charset::by_name(name).unwrap().decode(bytes, InvalidBytes::Replace);
+            assert_eq!(decoded, (text.to_owned(), !text.contains('\u{fffd}')), "{name}");
         }
         assert_eq!(Charset::by_name("EBCDIC"), None);
         assert_eq!(Charset::by_name("ISO-2022-JP"), None, "stateful encodings are not supported");
         assert!(Charset::names().split(", ").all(|name| Charset::by_name(name).is_some()));
+    }
+
+    #[test]
+    fn invalid_bytes_are_escaped() {
+        for (name, bytes, text, is_cut) in [
+            ("UTF-8", &b"caf\xe9 \xe2\x82\xac \xe2\x82"[..], r"caf\xE9 € \xE2\x82", false),
+            ("UTF-8", b"\xef\xbb\xbf\xe2\x82", r"\xE2\x82", true),
+            ("UTF-8", b"\xef\xbbx\x80", r"\xEF\xBBx\x80", false),
+            ("UTF-16LE", b"\x3d\xd8a\0", r"\x3D\xD8a", false),
+            ("UTF-16LE", b"a\0\x3d\xd8", r"a\x3D\xD8", true),
+            ("Shift_JIS", b"a\x95", r"a\x95", true),
+            ("windows-1252", b"\x80\x81", r"€\x81", false),
+        ] {
+            let charset = Charset::by_name(name).unwrap();
+
+            assert_eq!(charset.decode(bytes, InvalidBytes::Escape), (text.to_owned(), false), "{name}");
+            assert_eq!(charset.ends_within_character(bytes), is_cut, "{name} {text}");
+        }
     }
 }

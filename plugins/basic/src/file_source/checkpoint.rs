@@ -1,7 +1,7 @@
 //! Defines checkpoints, which identify a file and how much of it has been read, and encodes them as source offsets.
 //! This module does no I/O.
 //!
-//! An offset has the following fields. Java and connect-node 0.1.0 only read `position`.
+//! An offset has the following fields. Java reads only `position`.
 //!
 //! | Field | Meaning |
 //! |---|---|
@@ -11,6 +11,7 @@
 //! | `private.rotated` | rotated files that may still grow, each as `fingerprint@position` |
 //! | `private.modified` | when the file was last modified or seen empty, in microseconds since the epoch |
 //! | `private.previous` | at position 0, the file that was read before, as `fingerprint@position@modified` |
+//! | `private.released` | renamed files that another name may take over, each in the form of `private.previous` |
 //! | `private.finished` | true if the file is gone, and nothing of it is left to read or report |
 //! | `private.unlisted` | true if the path has yielded no record yet |
 //!
@@ -25,6 +26,7 @@ const INCOMPLETE: &str = "private.incomplete";
 const ROTATED: &str = "private.rotated";
 const MODIFIED: &str = "private.modified";
 const PREVIOUS: &str = "private.previous";
+const RELEASED: &str = "private.released";
 const FINISHED: &str = "private.finished";
 /// The field that marks an offset as one that the REST API does not list. Scripts take a listed offset for the sign
 /// that a record has been committed.
@@ -52,7 +54,12 @@ pub fn same_content(one: i64, other: i64) -> bool {
 
 /// Returns whether two fingerprints have the same inode hash.
 pub fn same_inode(one: i64, other: i64) -> bool {
-    (one ^ other) >> CONTENT_BITS == 0
+    inode_hash(one) == inode_hash(other)
+}
+
+/// Returns the part of a fingerprint that stays the same while a file is read.
+pub fn inode_hash(fingerprint: i64) -> i64 {
+    fingerprint >> CONTENT_BITS
 }
 
 /// Returns whether a fingerprint has the hash of this inode.
@@ -90,7 +97,7 @@ impl Checkpoint {
             fingerprint: offset.get(FILE).and_then(Value::as_i64),
             sent_unterminated: matches!(offset.get(INCOMPLETE), Some(Value::Boolean(true))),
             modified: offset.get(MODIFIED).and_then(Value::as_i64),
-            previous: offset.get(PREVIOUS).and_then(Value::as_str).and_then(Checkpoint::parse_previous).map(Box::new),
+            previous: offset.get(PREVIOUS).and_then(Value::as_str).and_then(Checkpoint::parse_with_time).map(Box::new),
             is_finished: matches!(offset.get(FINISHED), Some(Value::Boolean(true))),
             ..Checkpoint::default()
         };
@@ -110,10 +117,21 @@ impl Checkpoint {
         })
     }
 
-    fn parse_previous(text: &str) -> Option<Checkpoint> {
+    fn parse_with_time(text: &str) -> Option<Checkpoint> {
         let (checkpoint, modified) = text.rsplit_once('@')?;
 
         Some(Checkpoint { modified: modified.parse().ok(), ..Checkpoint::parse(checkpoint)? })
+    }
+
+    /// Returns the files that an offset lists as released.
+    pub fn released_in(offset: &FieldMap) -> Vec<Checkpoint> {
+        let released = offset.get(RELEASED).and_then(Value::as_str).unwrap_or_default();
+
+        released.split(' ').filter_map(Checkpoint::parse_with_time).collect()
+    }
+
+    fn to_text_with_time(&self) -> String {
+        format!("{}@{}", self.to_text(), self.modified.map(|time| time.to_string()).unwrap_or_default())
     }
 
     /// Returns the checkpoint at the start of the next file.
@@ -159,8 +177,7 @@ impl Checkpoint {
             offset.insert(ByteString::from_static(MODIFIED), Value::Int64(modified));
         }
         if let Some(previous) = &self.previous {
-            let modified = previous.modified.map(|time| time.to_string()).unwrap_or_default();
-            offset.insert(ByteString::from_static(PREVIOUS), format!("{}@{modified}", previous.to_text()).into());
+            offset.insert(ByteString::from_static(PREVIOUS), previous.to_text_with_time().into());
         }
         if self.is_finished {
             offset.insert(ByteString::from_static(FINISHED), Value::Boolean(true));
@@ -185,6 +202,13 @@ pub fn set_fingerprint(offset: &mut FieldMap, fingerprint: i64) {
 /// Sets the rotated files in an offset.
 pub fn set_rotated(offset: &mut FieldMap, rotated: &str) {
     offset.insert(ByteString::from_static(ROTATED), rotated.into());
+}
+
+/// Adds the released files to an offset, if there are any.
+pub fn with_released(offset: FieldMap, released: &[Checkpoint]) -> FieldMap {
+    let entries: Vec<String> = released.iter().map(Checkpoint::to_text_with_time).collect();
+
+    if entries.is_empty() { offset } else { offset.with(RELEASED, entries.join(" ")) }
 }
 
 pub fn position_value(position: u64) -> Value {

@@ -9,6 +9,7 @@ use encoding_rs::{
     WINDOWS_1255_INIT, WINDOWS_1256_INIT, WINDOWS_1257_INIT, WINDOWS_1258_INIT,
 };
 
+use super::invalid_bytes::InvalidBytes;
 use CodePage::{Latin1, Table, Web, Windows};
 
 /// How a legacy encoding is decoded.
@@ -16,7 +17,7 @@ use CodePage::{Latin1, Table, Web, Windows};
 pub enum CodePage {
     /// Decoded as in web browsers.
     Web(&'static Encoding),
-    /// Decoded as in web browsers, except that bytes undefined on Windows become U+FFFD.
+    /// Decoded as in web browsers, except that bytes undefined on Windows are invalid.
     Windows(&'static Encoding),
     /// Each byte is its own code point. Browsers would decode this encoding as windows-1252.
     Latin1,
@@ -88,14 +89,33 @@ static IBM850: [u16; 128] = [
 ];
 
 impl CodePage {
-    /// Decodes bytes, replacing invalid sequences with U+FFFD.
-    pub fn decode(&self, bytes: &[u8]) -> String {
+    pub fn encoding(&self) -> Option<&'static Encoding> {
         match self {
-            Web(encoding) => encoding.decode_without_bom_handling(bytes).0.into_owned(),
+            Web(encoding) | Windows(encoding) => Some(encoding),
+            Latin1 | Table(_) => None,
+        }
+    }
+
+    /// Returns the text, and whether all bytes were valid.
+    pub fn decode(&self, bytes: &[u8], invalid: InvalidBytes) -> (String, bool) {
+        match self {
+            Web(encoding) => invalid.decode(encoding, bytes),
             Windows(encoding) => {
-                encoding.decode_without_bom_handling(bytes).0.replace(is_unknown_to_windows, "\u{fffd}")
+                let (decoded, mut is_valid) = invalid.decode(encoding, bytes);
+                let mut text = String::with_capacity(decoded.len());
+
+                for char in decoded.chars() {
+                    match byte_unknown_to_windows(char) {
+                        Some(byte) => {
+                            invalid.append(&[byte], &mut text);
+                            is_valid = false;
+                        }
+                        None => text.push(char),
+                    }
+                }
+                (text, is_valid)
             }
-            Latin1 => encoding_rs::mem::decode_latin1(bytes).into_owned(),
+            Latin1 => (encoding_rs::mem::decode_latin1(bytes).into_owned(), true),
             Table(characters) => {
                 let char = |byte: &u8| match byte.checked_sub(0x80) {
                     None => char::from(*byte),
@@ -103,16 +123,20 @@ impl CodePage {
                         char::from_u32(characters[usize::from(index)].into()).unwrap_or(char::REPLACEMENT_CHARACTER)
                     }
                 };
-                bytes.iter().map(char).collect()
+                (bytes.iter().map(char).collect(), true)
             }
         }
     }
 }
 
-/// Returns whether browsers produce this character for a byte that the Windows code page leaves undefined. Browsers
-/// produce U+05BA for such a byte in the Hebrew code page.
-fn is_unknown_to_windows(char: char) -> bool {
-    matches!(char, '\u{80}'..='\u{9f}' | '\u{5ba}')
+/// Returns the byte for which browsers produce this character, if the Windows code page leaves it undefined.
+fn byte_unknown_to_windows(char: char) -> Option<u8> {
+    match char {
+        '\u{80}'..='\u{9f}' => u8::try_from(char).ok(),
+        // This is in the Hebrew code page.
+        '\u{5ba}' => Some(0xca),
+        _ => None,
+    }
 }
 
 #[cfg(test)]
@@ -143,7 +167,8 @@ mod tests {
             ("IBM850", b""),
         ] {
             let (_, page) = CODE_PAGES.iter().find(|(names, _)| names[0] == name).expect("a known name");
-            let is_undefined = |byte: &u8| page.decode(&[*byte]) == "\u{fffd}";
+            let is_undefined =
+                |byte: &u8| page.decode(&[*byte], InvalidBytes::Escape) == (format!("\\x{byte:02X}"), false);
             assert_eq!((0..=0xff).filter(is_undefined).collect::<Vec<u8>>(), expected, "{name}");
         }
     }
@@ -155,7 +180,7 @@ mod tests {
         for (names, page) in CODE_PAGES {
             for first in 0x80..=0xff {
                 for line_end in line_ends {
-                    let text = page.decode(&[&[first][..], line_end].concat());
+                    let (text, _) = page.decode(&[&[first][..], line_end].concat(), InvalidBytes::Replace);
                     assert!(text.ends_with(['\n', '\r']), "{}: {first:#x} {line_end:?}", names[0]);
                 }
             }

@@ -19,6 +19,9 @@ const MAX_WINDOW_LOG: u32 = 25;
 const MAX_RATIO: u64 = 500;
 const UNCHECKED_BYTES: u64 = if cfg!(test) { 8 << 20 } else { 256 << 20 };
 
+/// How much of the content before the start position is kept. Kafka accepts no longer line by default.
+const KEPT_BYTES: usize = 1 << 20;
+
 type Decoder = Box<dyn Read + Send + Sync>;
 
 /// The decompressed content of a file, from a position on.
@@ -34,11 +37,18 @@ pub struct Decompressor {
     position: u64,
     /// The position at which reading started.
     start: u64,
+    /// The end of what was skipped, until the first lines have been read.
+    skipped: Vec<u8>,
 }
 
 impl Decompressor {
     pub fn new(file: File, position: u64) -> Decompressor {
-        Decompressor { file, decoder: None, file_length: 0, decoded: 0, position, start: position }
+        Decompressor { file, decoder: None, file_length: 0, decoded: 0, position, start: position, skipped: Vec::new() }
+    }
+
+    /// Returns the last bytes before the start position, once that has been reached.
+    pub fn take_skipped(&mut self) -> Vec<u8> {
+        std::mem::take(&mut self.skipped)
     }
 
     /// Returns whether reading cannot continue until the file grows.
@@ -71,6 +81,7 @@ impl Decompressor {
         if self.decoder.is_none() && file_length != self.file_length {
             self.file_length = file_length;
             self.decoded = 0;
+            self.skipped.clear();
             self.decoder = Some(decoder(&self.file)?);
         }
         let decoder = self.decoder.as_mut().ok_or(ErrorKind::UnexpectedEof)?;
@@ -81,7 +92,8 @@ impl Decompressor {
         }
 
         let wanted = (self.position - self.decoded).min(MAX_SKIP_BYTES);
-        let skipped = io::copy(&mut decoder.take(wanted), &mut io::sink())?;
+        let skipped = io::copy(&mut decoder.take(wanted), &mut self.skipped)?;
+        self.skipped.drain(..self.skipped.len().saturating_sub(KEPT_BYTES));
         self.decoded += skipped;
 
         // A copy lacks the lines that were read between the copying and the truncation of the original.

@@ -12,7 +12,9 @@
 //!
 //! Files that were rotated in between are read first, even if they are compressed. The `rotation` module finds them.
 
+mod last_line;
 mod rotation;
+mod takeover;
 
 use std::fs::{self, File, Metadata};
 use std::io;
@@ -26,8 +28,9 @@ use rustix::fs::Stat;
 use tracing::{info, warn};
 
 use super::charset::Charset;
-use super::checkpoint::Checkpoint;
+use super::checkpoint::{Checkpoint, with_released};
 use super::incidents::{Incident, IncidentKind};
+use super::invalid_bytes::InvalidBytes;
 use super::line_batch::LineBatch;
 use super::lines::{Lines, MAX_LINE_BYTES, SplitError};
 use super::links;
@@ -35,6 +38,8 @@ use super::path_hints;
 use super::reached::ReachedOffset;
 use super::reader::{FileReader, ReadError, ReadOutcome};
 use super::versions::{FileTimes, microseconds};
+
+pub use takeover::{Neighbours, NewFile};
 
 /// How long a rotated or deleted file is still read after it last grew. The program that writes the file may be slow to
 /// reopen its log, for example because it finishes long requests first.
@@ -53,33 +58,19 @@ const MAX_CHECK_GAP: Duration = Duration::from_secs(2);
 const LONG_LINE_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Options for reading files.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct FollowOptions {
-    /// The encoding to use unless the first bytes of a file indicate another.
+    /// The encoding to use unless a file has a byte order mark.
     pub charset: Charset,
+    pub invalid_bytes: InvalidBytes,
     /// How long to wait for the terminator of the last line. `None` waits indefinitely.
     pub incomplete_line_timeout: Option<Duration>,
-    /// Returns whether a file with this name in the same directory is read by another follower.
-    pub is_followed_elsewhere: Arc<dyn Fn(&str) -> bool + Send + Sync>,
-    /// Whether a missing file is expected and should not be reported.
-    pub may_be_missing: bool,
+    /// It is set for a directory source, for which a missing file is no problem either.
+    pub neighbours: Option<Arc<Neighbours>>,
     /// The paths out of which no symbolic link may lead.
     pub allowed_paths: Arc<[PathBuf]>,
     /// The length of a line above which reading stops.
     pub max_line_bytes: Option<usize>,
-}
-
-impl Default for FollowOptions {
-    fn default() -> Self {
-        FollowOptions {
-            charset: Charset::default(),
-            incomplete_line_timeout: None,
-            is_followed_elsewhere: Arc::new(|_: &str| false),
-            may_be_missing: false,
-            allowed_paths: Arc::default(),
-            max_line_bytes: None,
-        }
-    }
 }
 
 /// An error while following a file.
@@ -126,11 +117,22 @@ pub struct FileFollower {
     rotated: Vec<RotatedFile>,
     /// Rotated files listed in the stored offset that have not been searched for yet.
     unopened_rotated: Vec<Checkpoint>,
+    /// Where reading stopped in files that still exist under other names.
+    released: Vec<Checkpoint>,
+    new_file: Option<Box<NewFile>>,
+    /// Whether a file has been opened or released since [`FileFollower::take_has_other_files`].
+    has_other_files: bool,
+    /// Whether the name looks like a rotated version of another followed name, so that its files expire routinely.
+    is_rotated_name: bool,
     /// The most recent stat of the path. `unchanged_since` is when it last changed.
     stat: Option<FileStat>,
     unchanged_since: Instant,
     /// Whether there is nothing to do until the stat changes.
     idle: bool,
+    /// When an idle follower reads again, even if the stat is the same.
+    retry_at: Option<Instant>,
+    /// Whether the timeout of the last line has passed since the stat changed, and has had its effect.
+    is_last_line_handled: bool,
     /// When the follower first found that the file at the path is shorter than the read position, or is not readable
     /// yet.
     settling_since: Option<Instant>,
@@ -138,8 +140,6 @@ pub struct FileFollower {
     missing_status: Option<Box<str>>,
     /// Why the file is unreadable, until another attempt is made.
     read_error: Option<Box<str>>,
-    /// Whether the warning about invalid UTF-8 has been logged.
-    invalid_utf8_logged: bool,
     /// When reading last stopped at a line that is too long, until another attempt is made.
     long_line_at: Option<Instant>,
     /// When the path was last checked for changes.
@@ -157,6 +157,8 @@ pub struct FileFollower {
     inherited: Vec<File>,
     /// Whether no offset is stored and no file has been opened.
     lacks_offset: bool,
+    /// Whether an offset is stored and no file has been opened.
+    is_resuming: bool,
     /// The offset at the start of the first file, until it is taken.
     first_offset: Option<FieldMap>,
     /// Whether the checkpoint has changed in a way that no record's offset shows.
@@ -168,6 +170,8 @@ struct CurrentFile {
     reader: FileReader,
     /// Whether this is a copy made by a rotation tool, so that no further lines will be written to it.
     is_copy: bool,
+    /// Whether it is still unknown if the file has been read under another name.
+    is_new: bool,
     /// When the file last yielded lines.
     last_grew_at: Instant,
 }
@@ -243,13 +247,18 @@ impl FileFollower {
             current: None,
             rotated: Vec::new(),
             unopened_rotated,
+            released: offset.map(Checkpoint::released_in).unwrap_or_default(),
+            new_file: None,
+            has_other_files: false,
+            is_rotated_name: false,
             stat: None,
             unchanged_since: now,
             idle: false,
+            retry_at: None,
+            is_last_line_handled: false,
             settling_since: None,
             missing_status: None,
             read_error: None,
-            invalid_utf8_logged: false,
             long_line_at: None,
             checked_at: now,
             was_away: true,
@@ -258,6 +267,7 @@ impl FileFollower {
             passed: Vec::new(),
             inherited: Vec::new(),
             lacks_offset: offset.is_none(),
+            is_resuming: offset.is_some(),
             first_offset: None,
             is_offset_outdated: false,
             incidents: Vec::new(),
@@ -267,6 +277,10 @@ impl FileFollower {
     /// Provides the [deleted files](FileFollower::deleted_files) of a follower that has just stopped.
     pub fn inherit(self, files: Vec<File>) -> FileFollower {
         FileFollower { was_away: files.is_empty(), inherited: files, ..self }
+    }
+
+    pub fn set_rotated_name(&mut self) {
+        self.is_rotated_name = true;
     }
 
     /// Returns the open files that no later follower would open, and that have or may still receive unread lines.
@@ -295,11 +309,15 @@ impl FileFollower {
 
         let is_due = std::mem::take(&mut self.is_offset_outdated) && !has_lines && self.unopened_rotated.is_empty();
         let offset = match is_due {
-            true => self.current_checkpoint().to_offset(&encode_rotated(&self.rotated, None)),
+            true => self.offset(&encode_rotated(&self.rotated, None)),
             false => first_offset?,
         };
 
         Some(ReachedOffset { offset, has_lines })
+    }
+
+    fn offset(&self, rotated: &str) -> FieldMap {
+        with_released(self.current_checkpoint().to_offset(rotated), &self.released)
     }
 
     pub fn take_incidents(&mut self) -> Vec<Incident> {
@@ -353,7 +371,7 @@ impl FileFollower {
 
     /// Returns the file's stat if reads will find nothing until that stat changes.
     pub fn idle_stat(&self) -> Option<FileStat> {
-        let needs_polling = self.has_rotated_files() || self.options.incomplete_line_timeout.is_some();
+        let needs_polling = self.has_rotated_files() || self.has_waiting_line() || self.retry_at.is_some();
         self.stat.filter(|_| self.idle && !needs_polling)
     }
 
@@ -362,8 +380,13 @@ impl FileFollower {
         self.close_current();
         self.is_evicted = true;
 
-        let unfinished = self.rotated.drain(..).filter(|rotated| rotated.reader.is_decompressing());
-        self.unopened_rotated.extend(unfinished.map(|rotated| rotated.reader.checkpoint()));
+        let sends_last_lines = self.options.incomplete_line_timeout.is_some();
+        for RotatedFile { reader, .. } in std::mem::take(&mut self.rotated) {
+            match reader.is_decompressing() || sends_last_lines && reader.has_incomplete_line() {
+                true => self.unopened_rotated.push(reader.checkpoint()),
+                false => self.release_reader(&reader),
+            }
+        }
 
         // Free the buffered start of the file, since there may be many closed files and the fingerprint is enough to
         // identify them.
@@ -420,16 +443,19 @@ impl FileFollower {
             return Ok(batch);
         }
         let path_metadata = self.stat(now)?;
-        let is_incomplete_line_overdue = self.is_incomplete_line_overdue(now);
-        if self.idle && !is_incomplete_line_overdue {
+        if self.retry_at.take_if(|time| *time <= now).is_some() {
+            self.idle = false;
+        }
+        if self.idle && !(self.has_waiting_line() && self.has_path_rested(now)) {
             return Ok(LineBatch::default());
         }
 
         self.read_error = None;
-        let result = self.read_current(path_metadata.as_ref(), is_incomplete_line_overdue, now);
+        let result = self.read_current(path_metadata.as_ref(), now);
         if matches!(result, Err(FollowError::Unreadable(_))) {
             // Retry only after the file changes. A pending incomplete line must not cause a retry on every poll.
-            (self.idle, self.unchanged_since) = (true, now);
+            self.idle = true;
+            self.is_last_line_handled = true;
         }
         result
     }
@@ -449,6 +475,7 @@ impl FileFollower {
         let stat = path_metadata.as_ref().ok().and_then(Option::as_ref).map(FileStat::from_metadata);
         if stat != self.stat || path_metadata.is_err() {
             (self.stat, self.unchanged_since, self.idle) = (stat, now, false);
+            self.is_last_line_handled = false;
             self.was_away |= now.saturating_duration_since(self.checked_at) > MAX_CHECK_GAP;
         }
 
@@ -456,25 +483,7 @@ impl FileFollower {
         path_metadata
     }
 
-    /// Returns whether the incomplete last line has reached its timeout.
-    fn is_incomplete_line_overdue(&self, now: Instant) -> bool {
-        let Some(timeout) = self.options.incomplete_line_timeout else { return false };
-        let is_incomplete = match &self.current {
-            Some(current) => current.reader.has_incomplete_line(),
-            None => {
-                !self.checkpoint.sent_unterminated
-                    && self.stat.is_some_and(|stat| stat.length > self.checkpoint.position)
-            }
-        };
-        is_incomplete && now.saturating_duration_since(self.unchanged_since) >= timeout
-    }
-
-    fn read_current(
-        &mut self,
-        path_metadata: Option<&Metadata>,
-        is_incomplete_line_overdue: bool,
-        now: Instant,
-    ) -> Result<LineBatch, FollowError> {
+    fn read_current(&mut self, path_metadata: Option<&Metadata>, now: Instant) -> Result<LineBatch, FollowError> {
         // The content of a file that was empty cannot reveal a copy-and-truncate rotation, so search for one.
         if let (Some(CurrentFile { reader, .. }), Some(metadata)) = (&self.current, path_metadata)
             && reader.read_position() == 0
@@ -485,22 +494,27 @@ impl FileFollower {
         }
 
         if self.current.is_none() && !self.open(path_metadata, now)? {
+            self.is_last_line_handled = true;
             return Ok(LineBatch::default());
         }
-        let Some(current) = &mut self.current else { return Ok(LineBatch::default()) };
+        let Some(current) = &self.current else { return Ok(LineBatch::default()) };
         // The metadata from the last stat, if the path still refers to the current file.
         let current_metadata = path_metadata.filter(|path_metadata| current.reader.is_same_file(path_metadata));
-        let lines = match current.reader.read() {
+        if current.is_new {
+            let file = NewFile::of(&current.reader);
+            self.new_file = file.map_err(|error| self.follow_error("examine", error.into()))?.map(Box::new);
+        }
+        if self.new_file.is_some() {
+            self.idle = false;
+            return Ok(LineBatch::default());
+        }
+
+        // A new file was empty just now. Whatever it has received since must wait for the next check.
+        let Some(current) = &mut self.current else { return Ok(LineBatch::default()) };
+        let outcome = if current.is_new { Ok(ReadOutcome::End) } else { current.reader.read() };
+        let lines = match outcome {
             Ok(ReadOutcome::Lines(lines)) => lines,
-            Ok(ReadOutcome::End) if current.reader.has_cr_terminated_line() => current.reader.flush_line(),
-            // If the file has changed since the stat, the rest of the line is probably still being written.
-            Ok(ReadOutcome::End)
-                if is_incomplete_line_overdue
-                    && current_metadata.is_none_or(|earlier| current.has_same_stat(earlier)) =>
-            {
-                current.reader.flush_line()
-            }
-            Ok(ReadOutcome::End) => Lines::default(),
+            Ok(ReadOutcome::End) => self.take_last_line(current_metadata, now),
             Ok(ReadOutcome::Pending) => return Ok(LineBatch::default()),
             Ok(ReadOutcome::Damaged(path, error)) => {
                 self.report_unreadable(&path, self.position(), &error, now);
@@ -527,15 +541,10 @@ impl FileFollower {
                 return Ok(LineBatch::default());
             }
             let path_metadata = self.stat(now)?;
-            let is_incomplete_line_overdue = false;
-            return self.read_current(path_metadata.as_ref(), is_incomplete_line_overdue, now);
+            return self.read_current(path_metadata.as_ref(), now);
         }
-        if lines.has_invalid_utf8() && !self.invalid_utf8_logged {
-            self.invalid_utf8_logged = true;
-            warn!(file = %self.path.display(),
-                "the file contains invalid UTF-8, which is replaced with U+FFFD; set file.charset if it uses \
-                 another encoding");
-        }
+
+        let Some(current) = &mut self.current else { return Ok(LineBatch::default()) };
         current.last_grew_at = now;
         if let Some(metadata) = current_metadata {
             current.reader.set_modified(metadata);
@@ -545,8 +554,9 @@ impl FileFollower {
         self.was_away &= self.is_behind;
         self.checkpoint.is_finished = false;
 
-        let rotated = encode_rotated(&self.rotated, None);
-        Ok(LineBatch::current(lines, current.reader.identity().clone(), &current.reader.checkpoint(), &rotated))
+        let identity = current.reader.identity().clone();
+        let offset = self.offset(&encode_rotated(&self.rotated, None));
+        Ok(LineBatch::current(lines.with_invalid_bytes(self.options.invalid_bytes), identity, offset))
     }
 
     /// Handles the end of the current file. Returns `true` if reading has switched to another file.
@@ -592,6 +602,7 @@ impl FileFollower {
     /// Reads lines that were written to a rotated file after its rotation.
     fn read_rotated(&mut self, now: Instant) -> Result<Option<LineBatch>, FollowError> {
         let mut index = 0;
+        let mut surplus = self.rotated.len().saturating_sub(MAX_ROTATED_FILES);
         while let Some(RotatedFile { reader, last_grew_at }) = self.rotated.get_mut(index) {
             let previous_end = reader.read_position();
             let mut lines = match reader.read_if_grown() {
@@ -631,31 +642,41 @@ impl FileFollower {
                 *last_grew_at = now;
             }
             let idle_time = now.saturating_duration_since(*last_grew_at);
-            let is_incomplete_line_overdue =
-                self.options.incomplete_line_timeout.is_some_and(|timeout| idle_time >= timeout);
-            if lines.is_empty() && (is_incomplete_line_overdue || reader.has_cr_terminated_line()) {
-                lines = reader.flush_line();
+            let is_closing = idle_time >= ROTATED_FILE_WAIT || reader.is_compressed() || surplus > 0;
+            if lines.is_empty() {
+                let is_due = match is_closing {
+                    true => self.options.incomplete_line_timeout.is_some(),
+                    false => {
+                        self.options.has_reader_rested(reader, idle_time) && !self.options.must_await_character(reader)
+                    }
+                };
+                if is_due || reader.has_cr_terminated_line() {
+                    lines = reader.flush_line();
+                }
             }
             if !lines.is_empty() {
+                let lines = lines.with_invalid_bytes(self.options.invalid_bytes);
                 let (identity, sent_unterminated) = (reader.identity().clone(), reader.checkpoint().sent_unterminated);
-                let (checkpoint, others) = (self.current_checkpoint(), encode_rotated(&self.rotated, Some(index)));
-                return Ok(Some(LineBatch::rotated(lines, identity, sent_unterminated, &checkpoint, others)));
+                let others = encode_rotated(&self.rotated, Some(index));
+                return Ok(Some(LineBatch::rotated(lines, identity, sent_unterminated, self.offset(""), others)));
             }
-            if idle_time < ROTATED_FILE_WAIT && !reader.is_compressed() {
+            if !is_closing {
                 index += 1;
                 continue;
             }
             if reader.has_incomplete_line() {
                 let message = format!(
-                    "skipping the unterminated last line of a rotated file ({} bytes, written to {}); set \
-                     incomplete.line.timeout.ms to send such lines",
+                    "skipping the unterminated last line of a rotated file ({} bytes, written to {}); remove \
+                     incomplete.line.timeout.ms=-1 to send such lines",
                     reader.pending_bytes(),
                     self.path.display()
                 );
                 self.report(IncidentKind::Loss, message, now);
             }
-            self.rotated.remove(index);
+            let closed = self.rotated.remove(index);
+            self.release_reader(&closed.reader);
             self.is_offset_outdated = true;
+            surplus = surplus.saturating_sub(1);
         }
         Ok(None)
     }
@@ -697,7 +718,7 @@ impl FileFollower {
     }
 
     fn update_missing(&mut self, missing: bool) {
-        if missing == self.missing_status.is_some() || self.options.may_be_missing {
+        if missing == self.missing_status.is_some() || self.options.neighbours.is_some() {
             return;
         }
         let (file, position) = (self.path.display(), self.position());

@@ -10,10 +10,10 @@ const SHOWN_FOR: Duration = Duration::from_secs(10 * 60);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IncidentKind {
     Loss,
-    /// A file was replaced while it was not being followed, and nothing shows that it had unread lines.
+    /// A file was replaced or truncated between two reads, and nothing shows that it had unread lines.
     PossibleLoss,
-    /// A rotated file matches the pattern of a directory source.
-    Repeat,
+    /// A last line is not sent because it stops in the middle of a character.
+    CutCharacter,
     /// A compressed file was taken for a rotated version, although it may be a backup of the file that replaced it.
     PossibleRepeat,
 }
@@ -30,7 +30,7 @@ impl IncidentKind {
         match self {
             IncidentKind::Loss => "lost-lines",
             IncidentKind::PossibleLoss => "possibly-lost-lines",
-            IncidentKind::Repeat => "repeated-lines",
+            IncidentKind::CutCharacter => "cut-character",
             IncidentKind::PossibleRepeat => "possibly-repeated-lines",
         }
     }
@@ -41,13 +41,11 @@ pub struct ShownIncidents {
     shown: Vec<Incident>,
     /// The setting that selects the connector's files.
     files_setting: &'static str,
-    /// Whether a [`IncidentKind::Repeat`] is a warning, as opposed to a notice.
-    warns_about_repeats: bool,
 }
 
 impl ShownIncidents {
-    pub fn new(files_setting: &'static str, warns_about_repeats: bool) -> Self {
-        ShownIncidents { shown: Vec::new(), files_setting, warns_about_repeats }
+    pub fn new(files_setting: &'static str) -> Self {
+        ShownIncidents { shown: Vec::new(), files_setting }
     }
 
     /// Shows the new incidents, and stops showing the expired ones.
@@ -57,12 +55,8 @@ impl ShownIncidents {
             let condition = match incident.kind {
                 IncidentKind::Loss => Condition::warning(message),
                 IncidentKind::PossibleLoss => Condition::info(message),
-                IncidentKind::Repeat if self.warns_about_repeats => {
-                    Condition::warning(message).with_setting(self.files_setting)
-                }
-                IncidentKind::Repeat | IncidentKind::PossibleRepeat => {
-                    Condition::info(message).with_setting(self.files_setting)
-                }
+                IncidentKind::CutCharacter => Condition::info(message).with_setting(super::FILE_CHARSET),
+                IncidentKind::PossibleRepeat => Condition::info(message).with_setting(self.files_setting),
             };
             health.set(incident.kind.condition_key(), condition);
 
@@ -82,15 +76,13 @@ impl ShownIncidents {
 
 #[cfg(test)]
 mod tests {
-    use connect_api::Severity;
-
     use super::*;
 
     #[test]
     fn incident_is_shown_until_it_expires() {
         let health = HealthReporter::default();
         let at = Instant::now();
-        let mut shown = ShownIncidents::new("file", true);
+        let mut shown = ShownIncidents::new("file");
 
         shown.update(vec![Incident { kind: IncidentKind::Loss, message: "lost".into(), at }], &health, at);
         shown.update(Vec::new(), &health, at + SHOWN_FOR / 2);
@@ -98,24 +90,5 @@ mod tests {
 
         shown.update(Vec::new(), &health, at + SHOWN_FOR);
         assert!(health.report().conditions.is_empty());
-    }
-
-    #[test]
-    fn only_repeats_can_be_notices() {
-        for (kind, warns_about_repeats, severity, setting) in [
-            (IncidentKind::Loss, false, Severity::Warning, None),
-            (IncidentKind::Repeat, true, Severity::Warning, Some("file")),
-            (IncidentKind::Repeat, false, Severity::Info, Some("file")),
-            (IncidentKind::PossibleRepeat, true, Severity::Info, Some("file")),
-        ] {
-            let health = HealthReporter::default();
-            let at = Instant::now();
-            let incident = Incident { kind, message: "text".into(), at };
-
-            ShownIncidents::new("file", warns_about_repeats).update(vec![incident], &health, at);
-
-            let (condition, _) = &health.report().conditions[0];
-            assert_eq!((condition.severity, condition.setting.as_deref()), (severity, setting), "{kind:?}");
-        }
     }
 }

@@ -3,10 +3,11 @@
 
 use std::sync::Arc;
 
-use connect_api::{ByteString, FieldMap, FieldMapTemplate, SourceOffset};
+use connect_api::{ByteString, ConnectError, FieldMap, FieldMapTemplate, SourceOffset};
 
 use super::checkpoint::{self, Checkpoint, HEAD_BYTES, file_fingerprint};
 use super::lines::Lines;
+use super::{FILE_CHARSET, INVALID_BYTES};
 
 /// Complete lines from one file.
 #[derive(Default)]
@@ -62,25 +63,38 @@ impl LineBatch {
         LineBatch { lines, offset, offset_template: None, origin: Origin::Stdin }
     }
 
-    /// Creates a batch of lines from the current file. `checkpoint` is the position after them, and `rotated` encodes
-    /// the rotated files.
-    pub fn current(lines: Lines, file: FileIdentity, checkpoint: &Checkpoint, rotated: &str) -> LineBatch {
-        let offset = checkpoint.to_offset(rotated);
+    /// Creates a batch of lines from the current file. `offset` is the one after them.
+    pub fn current(lines: Lines, file: FileIdentity, offset: FieldMap) -> LineBatch {
         let offset_template = Some(offset.template(ByteString::from_static(checkpoint::POSITION)));
         LineBatch { lines, offset, offset_template, origin: Origin::Current(file) }
     }
 
-    /// Creates a batch of lines from a rotated file. `checkpoint` is the unchanged position in the current file, and
+    /// Creates a batch of lines from a rotated file. `offset` has the unchanged position in the current file, and
     /// `other_rotated` encodes the other rotated files.
     pub fn rotated(
         lines: Lines,
         file: FileIdentity,
         sent_unterminated: bool,
-        checkpoint: &Checkpoint,
+        offset: FieldMap,
         other_rotated: String,
     ) -> LineBatch {
         let origin = Origin::Rotated { file, sent_unterminated, other_rotated };
-        LineBatch { lines, offset: checkpoint.to_offset(""), offset_template: None, origin }
+        LineBatch { lines, offset, offset_template: None, origin }
+    }
+
+    /// Returns why the last line returned is a bad record, if it is one. `file` names the followed file.
+    #[inline]
+    pub fn take_error(&mut self, file: impl FnOnce() -> String) -> Option<ConnectError> {
+        let (position, charset) = self.lines.take_bad_line()?;
+        let version = if matches!(self.origin, Origin::Rotated { .. }) { "a rotated version of " } else { "" };
+        let encoding = charset.encoding().map_or("text", |encoding| encoding.name());
+
+        let message = format!(
+            "the line at byte {position} of {version}{} is not valid {encoding}; set {FILE_CHARSET} to the file's \
+             encoding, such as windows-1252, or keep such lines with {INVALID_BYTES}=escape",
+            file()
+        );
+        Some(ConnectError::data(message).with_setting(FILE_CHARSET))
     }
 
     /// Returns whether all lines have been consumed.

@@ -5,6 +5,7 @@ use connect_api::{ByteString, Bytes};
 use memchr::memchr2;
 
 use super::charset::{Charset, DetectedContent, detect_content};
+use super::invalid_bytes::InvalidBytes;
 
 /// Maximum line length in bytes. It is far above the 1 MiB that Kafka accepts by default, because it only has to bound
 /// memory use for files without line terminators.
@@ -185,10 +186,43 @@ impl LineSplitter {
             return Lines::default();
         }
         let rest = self.pending.split_off(length);
-        let text = decode_line(self.charset, &std::mem::replace(&mut self.pending, rest));
+        let block = std::mem::replace(&mut self.pending, rest).into();
+        let lines = Lines { block, position: self.position, charset: self.charset, ..Lines::default() };
+
         self.position += length as u64;
         (self.searched_len, self.text_started, self.sent_unterminated) = (0, true, true);
-        Lines { last: Some(Line { text, end: self.position }), ..Lines::default() }
+        lines
+    }
+
+    /// Returns whether the incomplete line stops in the middle of a character.
+    pub fn ends_within_character(&self) -> bool {
+        self.charset.ends_within_character(&self.pending[..self.charset.searchable_len(&self.pending)])
+    }
+
+    /// Returns whether the buffer adds text to a line that was returned without its terminator.
+    pub fn continues_sent_line(&self, buffer: &[u8]) -> bool {
+        self.sent_unterminated
+            && self.charset.searchable_len(buffer) > 0
+            && self.charset.first_line(buffer).is_none_or(|(length, _)| length > 0)
+    }
+
+    /// Returns whether `before`, the bytes that precede the position, include the end of an earlier line.
+    pub fn has_line_start(&self, before: &[u8]) -> bool {
+        self.charset.end_of_last_line(before).is_some()
+    }
+
+    /// Moves back to the start of that line, so that it is returned again as a whole. Returns the extended buffer.
+    pub fn restart_line(&mut self, before: &[u8], buffer: &[u8]) -> Vec<u8> {
+        let hole_len = || match self.charset {
+            Charset::Utf16 { .. } => 0,
+            _ => before.iter().take_while(|byte| **byte == 0).count(),
+        };
+        let sent = &before[self.charset.end_of_last_line(before).unwrap_or_else(hole_len)..];
+
+        self.position -= sent.len() as u64;
+        self.sent_unterminated = false;
+        self.searched_len = 0;
+        [sent, buffer].concat()
     }
 
     /// Skips a byte order mark or hole before the text. Returns `false` if more bytes are needed to decide.
@@ -233,7 +267,7 @@ impl LineSplitter {
     }
 }
 
-/// An iterator over the complete lines of a block.
+/// An iterator over the lines of a block. Only a block that is not validated as UTF-8 may end without a terminator.
 #[derive(Debug, Default)]
 pub struct Lines {
     block: Bytes,
@@ -242,8 +276,9 @@ pub struct Lines {
     cursor: usize,
     position: u64,
     charset: Charset,
-    /// An unterminated line to return after all others.
-    last: Option<Line>,
+    invalid_bytes: InvalidBytes,
+    /// The position of the last line returned, if it is a bad record.
+    bad_line: Option<u64>,
 }
 
 impl Lines {
@@ -254,31 +289,39 @@ impl Lines {
             Charset::CodePage(_) => block.is_ascii(),
         };
         let text = if may_be_utf8 { ByteString::try_from(block.clone()).ok() } else { None };
-        Lines { block, text, cursor: 0, position, charset, last: None }
+        Lines { block, text, position, charset, ..Lines::default() }
+    }
+
+    pub fn with_invalid_bytes(self, invalid_bytes: InvalidBytes) -> Self {
+        Lines { invalid_bytes, ..self }
     }
 
     /// Returns whether all lines have been consumed.
     pub fn is_empty(&self) -> bool {
-        self.cursor >= self.block.len() && self.last.is_none()
+        self.cursor >= self.block.len()
     }
 
     /// Returns an upper bound on the number of remaining lines: each takes at least one byte.
     pub fn max_remaining(&self) -> usize {
-        self.block.len() - self.cursor + usize::from(self.last.is_some())
+        self.block.len() - self.cursor
     }
 
-    /// Returns whether the block should be UTF-8 but contains invalid sequences.
-    pub fn has_invalid_utf8(&self) -> bool {
-        self.charset == Charset::Utf8 && self.text.is_none() && !self.block.is_empty()
+    /// Returns the position and the encoding of the last line returned, if it is a bad record.
+    #[inline]
+    pub fn take_bad_line(&mut self) -> Option<(u64, Charset)> {
+        Some((self.bad_line.take()?, self.charset))
     }
 
     /// Returns the next line of a block that is not valid UTF-8.
     fn next_decoded(&mut self) -> Option<Line> {
-        let rest = &self.block[self.cursor..];
-        let Some((length, end)) = self.charset.first_line(rest) else { return self.last.take() };
-        let text = decode_line(self.charset, &rest[..length]);
+        let rest = self.block.get(self.cursor..).filter(|rest| !rest.is_empty())?;
+        let (length, end) = self.charset.first_line(rest).unwrap_or((rest.len(), rest.len()));
+        let (text, is_valid) = self.charset.decode(&rest[..length], self.invalid_bytes);
+
+        let is_bad = !is_valid && self.invalid_bytes == InvalidBytes::Fail;
+        self.bad_line = is_bad.then_some(self.position + self.cursor as u64);
         self.cursor += end;
-        Some(Line { text, end: self.position + self.cursor as u64 })
+        Some(Line { text: text.into(), end: self.position + self.cursor as u64 })
     }
 }
 
@@ -297,15 +340,6 @@ impl Iterator for Lines {
         self.cursor = range.end + if crlf { 2 } else { 1 };
         Some(Line { text, end: self.position + self.cursor as u64 })
     }
-}
-
-/// Decodes a line and strips a leading byte order mark.
-fn decode_line(charset: Charset, line: &[u8]) -> ByteString {
-    let mut text = charset.decode(line);
-    if text.starts_with(BYTE_ORDER_MARK) {
-        text.remove(0);
-    }
-    text.into()
 }
 
 #[cfg(test)]
@@ -352,9 +386,14 @@ mod tests {
     }
 
     #[test]
-    fn invalid_utf8_is_replaced_per_line() {
-        let (lines, _) = split_utf8(&[b"a\xffb\ngr\xc3\xbcn\n\xe2\x82\n"]);
-        assert_eq!(lines, [("a\u{fffd}b".into(), 4), ("grün".into(), 10), ("\u{fffd}".into(), 13)]);
+    fn only_lines_with_invalid_bytes_are_bad() {
+        let block = b"a\xffb\ngr\xc3\xbcn\n\xe2\x82\n".to_vec();
+        let mut lines = LineSplitter::new(0, Charset::Utf8).split(block).unwrap();
+
+        for (text, end, bad_at) in [(r"a\xFFb", 4, Some(0)), ("grün", 10, None), (r"\xE2\x82", 13, Some(10))] {
+            assert_eq!(lines.next(), Some(Line { text: text.into(), end }));
+            assert_eq!(lines.take_bad_line().map(|(position, _)| position), bad_at);
+        }
     }
 
     #[test]
@@ -390,9 +429,9 @@ mod tests {
             (&b"one\n\0\0\0"[..], 4),
             (b"\0\0\0", 0),
             (b"\0\0one\n", 6),
-            (b"o\0n\0e\0\n\0", 8),
-            (b"o\0n\0e\0\n\0\0\0\0", 8),
-            (b"\0o\0\n\0\0", 4),
+            (b"\xff\xfeo\0n\0\n\0", 8),
+            (b"\xff\xfeo\0n\0\n\0\0\0\0", 8),
+            (b"\xfe\xff\0\n\0\0", 4),
         ] {
             assert_eq!(LineSplitter::new(0, Charset::Utf8).text_len(buffer, 0), expected_len, "{buffer:?}");
         }
@@ -410,7 +449,7 @@ mod tests {
 
     #[test]
     fn late_terminator_does_not_produce_empty_line() {
-        for (later, next) in [("\nb\n", ("b", 4)), ("\r\nb\n", ("b", 5)), ("\n\n", ("", 3)), ("x\n", ("x", 3))] {
+        for (later, next) in [("\nb\n", ("b", 4)), ("\r\nb\n", ("b", 5)), ("\n\n", ("", 3))] {
             let mut splitter = LineSplitter::new(0, Charset::Utf8);
             assert!(splitter.flush_line().is_empty(), "nothing is buffered yet");
             assert!(splitter.split(Vec::from(*b"a")).is_ok_and(|lines| lines.is_empty()));
@@ -428,9 +467,9 @@ mod tests {
             (&b"a\r"[..], true),
             (b"a", false),
             (b"a\r\n", false),
-            (b"a\0b\0\r\0", true),
-            (b"a\0b\0\r", false),
-            (b"a\0b\0", false),
+            (b"\xff\xfea\0\r\0", true),
+            (b"\xff\xfea\0\r", false),
+            (b"\xff\xfea\0", false),
         ] {
             let mut splitter = LineSplitter::new(0, Charset::Utf8);
             assert!(splitter.split(Vec::from(text)).is_ok());

@@ -41,15 +41,15 @@ pub fn resolve_output(path: &Path, allowed: &[PathBuf]) -> io::Result<PathBuf> {
 
 /// Returns whether the follower of `path` may read `found` as an earlier version of it. An offset can select any file
 /// beside the one that `path` leads to, and editors can set offsets.
-pub(super) fn may_be_version(path: &Path, found: &Path, allowed: &[PathBuf]) -> bool {
+pub(super) fn may_be_version(path: &Path, found: &Path, is_beside: bool, allowed: &[PathBuf]) -> bool {
     let is_listed = || allowed.iter().any(|it| it == path);
     if is_inside(found, allowed) || !(is_listed() || starts_inside(path, allowed)) {
         return true;
     }
 
-    // Allowing a single file includes its rotated versions.
+    // Allowing a single file includes the rotated versions in its directory.
     let [name, found_name] = [path, found].map(|it| it.file_name().unwrap_or_default().to_string_lossy());
-    is_listed() && is_version(uncompressed_name(&found_name), &name)
+    is_beside && is_listed() && is_version(uncompressed_name(&found_name), &name)
 }
 
 fn starts_inside(path: &Path, allowed: &[PathBuf]) -> bool {

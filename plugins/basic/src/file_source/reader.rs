@@ -264,6 +264,10 @@ impl FileReader {
                 return Ok(ReadOutcome::End);
             }
             self.update_head_and_tail(end, &buffer[pending_len..]);
+            if self.splitter.continues_sent_line(&buffer) {
+                let before = self.bytes_since_last_line()?;
+                buffer = self.splitter.restart_line(&before, &buffer);
+            }
             // An error discards the buffer, so the tail would no longer end at the read position.
             let lines = self.splitter.split(buffer).inspect_err(|_| self.tail.clear())?;
             // A block without a terminator is part of a long line. Keep reading until the line is complete or the file
@@ -276,6 +280,21 @@ impl FileReader {
                 self.has_more = true;
                 return Ok(ReadOutcome::End);
             }
+        }
+    }
+
+    /// Reads back from the position to the end of an earlier line, or further.
+    fn bytes_since_last_line(&self) -> io::Result<Vec<u8>> {
+        let position = self.position();
+        let mut length = BLOCK_BYTES;
+
+        loop {
+            let start = position.saturating_sub(length as u64);
+            let before = bytes_at(&self.file, start, (position - start) as usize)?;
+            if start == 0 || length >= MAX_LINE_BYTES || self.splitter.has_line_start(&before) {
+                return Ok(before);
+            }
+            length *= 4;
         }
     }
 
@@ -312,7 +331,11 @@ impl FileReader {
                 self.splitter.flush_line()
             }
             Ok(_) => {
+                let before = content.take_skipped();
                 self.update_head(end, &buffer[pending_len..]);
+                if self.splitter.continues_sent_line(&buffer) {
+                    buffer = self.splitter.restart_line(&before, &buffer);
+                }
                 self.splitter.split(buffer)?
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
@@ -389,6 +412,11 @@ impl FileReader {
         self.splitter.flush_line()
     }
 
+    /// Returns whether the incomplete line stops in the middle of a character.
+    pub fn ends_within_character(&self) -> bool {
+        self.splitter.ends_within_character()
+    }
+
     /// Returns whether the incomplete line ends in a `\r` and is only waiting for a possible `\n`.
     pub fn has_cr_terminated_line(&self) -> bool {
         self.splitter.has_cr_terminated_line()
@@ -415,7 +443,11 @@ impl FileReader {
 
     /// Returns another handle of the file, unless it is compressed.
     pub fn plain_file(&self) -> Option<File> {
-        self.file.try_clone().ok().filter(|_| !self.is_compressed())
+        self.duplicate_file().ok().filter(|_| !self.is_compressed())
+    }
+
+    pub fn duplicate_file(&self) -> io::Result<File> {
+        self.file.try_clone()
     }
 
     /// Returns the metadata of the open file, regardless of its current name.

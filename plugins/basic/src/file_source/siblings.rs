@@ -1,5 +1,5 @@
 //! Finds renamed, copied or compressed versions of a file in its directory, as created by log rotation tools and
-//! editors.
+//! editors. If the file is not there, it may be in a subdirectory, as with logrotate's `olddir`.
 //!
 //! A renamed file is recognized by its inode, under any name. A copy is only recognized under the names that such tools
 //! use, because an unrelated file may start with the same lines.
@@ -17,6 +17,8 @@ use super::{compressed, links};
 
 /// Maximum number of directory entries to examine.
 pub const MAX_ENTRIES: usize = 100_000;
+/// The same for all subdirectories together.
+const MAX_SUBDIRECTORY_ENTRIES: usize = 20_000;
 /// How often a directory is listed if it changes meanwhile. A listing can miss a file that is being renamed.
 const MAX_LISTINGS: usize = 3;
 /// How much older than its original a copy may be. The original is still written to until it is truncated.
@@ -35,6 +37,19 @@ pub struct Sibling {
 }
 
 impl Sibling {
+    fn of(entry: &fs::DirEntry, base_name: &str, has_inode: bool) -> Option<Sibling> {
+        let full_name = entry.file_name().into_string().ok().filter(|name| name != base_name)?;
+        let name = versions::uncompressed_name(&full_name);
+        if !is_version(name, base_name) && !has_inode {
+            return None;
+        }
+
+        let metadata = entry.metadata().ok().filter(Metadata::is_file)?;
+        let is_compressed = name != full_name;
+        let version = Version { name: name.to_owned(), is_compressed, times: FileTimes::of(&metadata) };
+        Some(Sibling { path: entry.path(), metadata, version })
+    }
+
     /// Opens the file. Fails with [`ErrorKind::WouldBlock`] if it has moved since it was listed.
     pub fn open(&self) -> io::Result<File> {
         match File::open(&self.path) {
@@ -84,7 +99,7 @@ pub struct Siblings {
     /// The file name that the followed path resolves to.
     base_name: String,
     /// Whether the followed path still has the inode of the checkpoint.
-    is_inode_unchanged: bool,
+    pub is_inode_unchanged: bool,
     files: Vec<Sibling>,
 }
 
@@ -96,31 +111,56 @@ impl Siblings {
         let base_name = real_path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
         let dir = real_path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
 
-        let sibling = |entry: fs::DirEntry| {
-            let full_name = entry.file_name().into_string().ok().filter(|name| *name != base_name)?;
-            let name = versions::uncompressed_name(&full_name);
-            if !is_version(name, &base_name) && !has_inode(checkpoint, entry.ino()) {
-                return None;
-            }
-
-            let metadata = entry.metadata().ok().filter(Metadata::is_file)?;
-            let is_compressed = name != full_name;
-            let version = Version { name: name.to_owned(), is_compressed, times: FileTimes::of(&metadata) };
-            Some(Sibling { path: entry.path(), metadata, version })
-        };
+        let is_inode_unchanged = fs::metadata(path).is_ok_and(|metadata| has_inode(checkpoint, metadata.ino()));
 
         let dir_modified = || fs::metadata(dir).and_then(|metadata| metadata.modified()).ok();
-        let mut files: Vec<Sibling> = Vec::new();
+        let mut files = Vec::new();
+        let mut subdirectories = Vec::new();
         for _ in 0..MAX_LISTINGS {
             let before = dir_modified();
-            files = fs::read_dir(dir).into_iter().flatten().flatten().take(MAX_ENTRIES).filter_map(sibling).collect();
+            files.clear();
+            subdirectories.clear();
+
+            for entry in entries(dir).take(MAX_ENTRIES) {
+                match entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+                    true => subdirectories.push(entry.path()),
+                    false => files.extend(Sibling::of(&entry, &base_name, has_inode(checkpoint, entry.ino()))),
+                }
+            }
             if dir_modified() == before {
                 break;
             }
         }
 
-        files.retain(|file| links::may_be_version(path, &file.path, allowed_paths));
+        files.retain(|file| links::may_be_version(path, &file.path, true, allowed_paths));
+        let mut siblings = Siblings::of(base_name.clone(), is_inode_unchanged, files);
 
+        let is_in_place = || {
+            let has_content = |file| match_checkpoint(&file, checkpoint).is_ok_and(|it| it == ContentMatch::Same);
+            is_inode_unchanged && checkpoint.previous.is_none() && File::open(path).is_ok_and(has_content)
+        };
+        if subdirectories.is_empty() || siblings.has_file_of(checkpoint) || is_in_place() {
+            return siblings;
+        }
+
+        // A directory with a file of the same name has the logs of another program.
+        let mut remaining = MAX_SUBDIRECTORY_ENTRIES;
+        for subdirectory in subdirectories.iter().filter(|it| !it.join(&base_name).exists()) {
+            let listed: Vec<_> = entries(subdirectory).take(remaining).collect();
+            remaining -= listed.len();
+
+            let files = listed.iter().filter_map(|entry| Sibling::of(entry, &base_name, false));
+            let files = files.filter(|file| links::may_be_version(path, &file.path, false, allowed_paths)).collect();
+            let mut moved = Siblings::of(base_name.clone(), is_inode_unchanged, files);
+            if moved.has_file_of(checkpoint) {
+                siblings.files.append(&mut moved.files);
+                return Siblings::of(base_name, is_inode_unchanged, siblings.files);
+            }
+        }
+        siblings
+    }
+
+    fn of(base_name: String, is_inode_unchanged: bool, mut files: Vec<Sibling>) -> Siblings {
         // While a file is being compressed, it exists in both forms. A plain file with other content is a leftover.
         let plain = files.iter().filter(|file| !file.version.is_compressed);
         let plain_paths: HashMap<_, _> = plain.map(|file| (file.version.name.clone(), file.path.clone())).collect();
@@ -130,9 +170,18 @@ impl Siblings {
         });
 
         files.sort_by_key(|file| (file.version.times.modified, file.version.times.created));
-
-        let is_inode_unchanged = fs::metadata(path).is_ok_and(|metadata| has_inode(checkpoint, metadata.ino()));
         Siblings { base_name, is_inode_unchanged, files }
+    }
+
+    /// Returns whether the checkpoint's file or its predecessor is among the candidates, or may be.
+    fn has_file_of(&self, checkpoint: &Checkpoint) -> bool {
+        let is_missing = |it: &Checkpoint| matches!((self.find_renamed(it), self.find_copy(it)), (Ok(None), Ok(None)));
+
+        !(is_missing(checkpoint) && checkpoint.previous.as_deref().is_none_or(is_missing))
+    }
+
+    pub fn is_version(&self, file: &Sibling) -> bool {
+        is_version(&file.version.name, &self.base_name)
     }
 
     pub fn is_backup(&self, file: &Sibling) -> bool {
@@ -279,6 +328,10 @@ pub fn has_directory_changed(path: &Path, since: i64) -> bool {
     let metadata = fs::canonicalize(path).ok().and_then(|path| fs::metadata(path.parent()?).ok());
 
     metadata.is_none_or(|metadata| FileTimes::of(&metadata).is_modified_since(since))
+}
+
+fn entries(directory: &Path) -> impl Iterator<Item = fs::DirEntry> {
+    fs::read_dir(directory).into_iter().flatten().flatten()
 }
 
 fn has_inode(checkpoint: &Checkpoint, inode: u64) -> bool {

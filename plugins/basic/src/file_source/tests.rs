@@ -159,6 +159,43 @@ async fn file_charset_is_configurable() {
     assert_eq!(lines(&mut task).await.unwrap(), expected_lines(&[("grün", 5)]));
 }
 
+#[tokio::test]
+async fn line_with_invalid_bytes_is_a_bad_record_unless_a_setting_keeps_it() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("in.txt");
+    fs::write(&file, b"one\ncaf\xe9\n").expect("write");
+
+    for (behavior, text) in [(None, r"caf\xE9"), (Some("escape"), r"caf\xE9"), (Some("replace"), "caf\u{fffd}")] {
+        let mut props = props(&file, "2");
+        props.extend(behavior.map(|behavior| (INVALID_BYTES.to_owned(), behavior.to_owned())));
+        let mut task = start_task_with(props, None).await.unwrap();
+        assert_eq!(lines(&mut task).await.unwrap(), expected_lines(&[("one", 4), (text, 9)]));
+
+        let bad = task.take_bad_records();
+        assert_eq!(bad.len(), usize::from(behavior.is_none()));
+        for (index, error) in bad {
+            let parts = ["byte 4", "in.txt", FILE_CHARSET, "behavior.on.invalid.bytes=escape"];
+            assert!(index == 1 && parts.iter().all(|part| error.message().contains(part)), "{error}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn last_line_of_an_old_file_is_sent_unless_the_timeout_is_off() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("in.txt");
+    append(&file, "last");
+    fs::File::open(&file).unwrap().set_modified(UNIX_EPOCH).unwrap();
+
+    for (timeout, expected) in [(None, &[("last", 4)][..]), (Some("-1"), &[])] {
+        let mut props = props(&file, "2");
+        props.extend(timeout.map(|timeout| (INCOMPLETE_LINE_TIMEOUT_MS.to_owned(), timeout.to_owned())));
+
+        let mut task = start_task_with(props, None).await.unwrap();
+        assert_eq!(lines(&mut task).await.unwrap(), expected_lines(expected));
+    }
+}
+
 /// The name of an encoding, two lines in that encoding, and their decoded text.
 type EncodedSample = (&'static str, [&'static [u8]; 2], [&'static str; 2]);
 
@@ -241,7 +278,7 @@ async fn has_one_task_and_checks_changed_offsets() {
 }
 
 #[test]
-fn defines_java_settings_plus_two_extensions() {
+fn defines_java_settings_plus_three_extensions() {
     let shown: Vec<_> = definition()
         .keys()
         .iter()
@@ -255,7 +292,8 @@ fn defines_java_settings_plus_two_extensions() {
             (TOPIC.to_owned(), Type::String, true, None, Importance::High),
             (BATCH_SIZE.to_owned(), Type::Int, false, text("2000"), Importance::Low),
             (FILE_CHARSET.to_owned(), Type::String, false, text("UTF-8"), Importance::Low),
-            (INCOMPLETE_LINE_TIMEOUT_MS.to_owned(), Type::Long, false, text("-1"), Importance::Low),
+            (INVALID_BYTES.to_owned(), Type::String, false, text("fail"), Importance::Low),
+            (INCOMPLETE_LINE_TIMEOUT_MS.to_owned(), Type::Long, false, text("60000"), Importance::Low),
         ]
     );
     let connector = FileStreamSourceConnector::default();

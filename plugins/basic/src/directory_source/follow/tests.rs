@@ -24,7 +24,7 @@ fn follow(path: &Path, position: i64) -> FileFollower {
 fn follow_new_files(count: usize) -> (tempfile::TempDir, Vec<PathBuf>, FollowedFiles) {
     let directory = tempfile::tempdir().unwrap();
     let paths: Vec<PathBuf> = (0..count).map(|number| directory.path().join(number.to_string())).collect();
-    let files = FollowedFiles::new(paths.iter().map(|path| follow(path, 0)));
+    let files = FollowedFiles::new(paths.iter().map(|path| follow(path, 0)), KnownFiles::default());
     (directory, paths, files)
 }
 
@@ -57,7 +57,7 @@ fn reads_complete_lines_from_every_file() {
     append(&paths[1], b"\xff\n");
     let mut lines = read(&mut files);
     lines.sort();
-    assert_eq!(lines, expected_lines(&[(0, "c", 6), (1, "\u{fffd}", 2)]));
+    assert_eq!(lines, expected_lines(&[(0, "c", 6), (1, r"\xFF", 2)]));
 }
 
 #[test]
@@ -65,8 +65,11 @@ fn reading_resumes_at_position() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("a");
     append(&path, "one\ntwo\n");
-    assert_eq!(read(&mut FollowedFiles::new([follow(&path, 4)])), expected_lines(&[(0, "two", 8)]));
-    assert_eq!(read(&mut FollowedFiles::new([follow(&path, 8)])), []);
+    assert_eq!(
+        read(&mut FollowedFiles::new([follow(&path, 4)], KnownFiles::default())),
+        expected_lines(&[(0, "two", 8)])
+    );
+    assert_eq!(read(&mut FollowedFiles::new([follow(&path, 8)], KnownFiles::default())), []);
 }
 
 #[test]

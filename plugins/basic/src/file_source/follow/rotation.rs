@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use tracing::info;
 
-use super::{CurrentFile, FileFollower, FollowError, MAX_ROTATED_FILES, RotatedFile, may_grow};
+use super::{CurrentFile, FileFollower, FollowError, RotatedFile, may_grow};
 use crate::file_source::checkpoint::{Checkpoint, HEAD_BYTES, matches_inode};
 use crate::file_source::incidents::IncidentKind;
 use crate::file_source::reader::{ContentMatch, FileReader, ReadError, match_checkpoint};
@@ -58,7 +58,7 @@ impl FileFollower {
             return Ok(false);
         };
 
-        if has_same_content {
+        if is_same_file || has_same_content && !self.is_released(&checkpoint) {
             return self.switch_to_original(file, &checkpoint, now);
         }
 
@@ -141,10 +141,13 @@ impl FileFollower {
 
         let has_position = found.version.is_compressed || found.metadata.len() >= checkpoint.position;
         let is_copy = renamed.is_none();
-        if !self.report_if_repeated(found, now)
-            && has_position
-            && self.start_version(found, checkpoint, is_copy, now)?
-        {
+        if is_copy && siblings.is_inode_unchanged {
+            self.report_if_truncated(found, checkpoint, has_position, now);
+        }
+
+        if !has_position || self.is_left_to_neighbour(&siblings, found) {
+            self.release_version(found, checkpoint);
+        } else if self.start_version(found, checkpoint, is_copy, now)? {
             info!(file = %self.path.display(), position = checkpoint.position, found = %found.path.display(),
                 "the file was renamed or copied; continuing under the new name");
             return Ok(true);
@@ -294,9 +297,6 @@ impl FileFollower {
 
         if let Some(rotated) = rotated {
             self.passed.push(version_key(&rotated.metadata));
-            if checkpoint.position > 0 {
-                self.report_if_repeated(rotated, now);
-            }
             if siblings.is_rotated(rotated) {
                 return self.start_oldest(siblings, siblings.after(rotated), None, now);
             }
@@ -408,16 +408,20 @@ impl FileFollower {
         self.is_offset_outdated |= is_other_file || left.is_finished;
         self.checkpoint.is_finished = false;
 
+        // A position that a user has set is obeyed, even if it repeats lines.
+        let is_explicit = std::mem::take(&mut self.is_resuming) && left.fingerprint.is_none();
+        let is_unread = reader.position() == 0 && !reader.is_compressed();
+        let is_new = is_unread && !is_explicit && self.options.neighbours.is_some();
+
         let reader = self.limit_lines(reader);
-        if let Some(previous) = self.current.replace(CurrentFile { reader, is_copy, last_grew_at: now })
-            && !previous.is_copy
-        {
-            self.rotated.push(RotatedFile { reader: previous.reader, last_grew_at: now });
-        }
-        if self.rotated.len() > MAX_ROTATED_FILES {
-            self.rotated.remove(0);
+        match self.current.replace(CurrentFile { reader, is_copy, is_new, last_grew_at: now }) {
+            Some(previous) if previous.is_copy => self.release_reader(&previous.reader),
+            Some(previous) => self.rotated.push(RotatedFile { reader: previous.reader, last_grew_at: now }),
+            None => {}
         }
 
+        self.has_other_files = true;
+        self.is_last_line_handled = false;
         self.settling_since = None;
         self.is_evicted = false;
     }
@@ -447,9 +451,15 @@ impl FileFollower {
 
         let siblings = self.siblings(checkpoint);
         if let Some(file) = siblings.find_renamed(checkpoint)? {
-            let is_needed =
-                !siblings.is_backup(file) && !self.is_followed_elsewhere(file) && may_grow(&file.metadata, checkpoint);
-            return if is_needed { self.open_version(file, checkpoint, now) } else { Ok(None) };
+            let is_needed = !siblings.is_backup(file)
+                && !self.is_left_to_neighbour(&siblings, file)
+                && may_grow(&file.metadata, checkpoint);
+            if is_needed {
+                return self.open_version(file, checkpoint, now);
+            }
+
+            self.release_version(file, checkpoint);
+            return Ok(None);
         }
 
         // After an editor has saved the file, the rotated file and the current one have the same content.
@@ -465,7 +475,7 @@ impl FileFollower {
         Ok(None)
     }
 
-    fn limit_lines(&self, reader: FileReader) -> FileReader {
+    pub(super) fn limit_lines(&self, reader: FileReader) -> FileReader {
         reader.with_line_limit(self.options.max_line_bytes, self.options.incomplete_line_timeout.is_some())
     }
 
@@ -493,10 +503,6 @@ impl FileFollower {
         Siblings::list(&self.path, checkpoint, &self.options.allowed_paths)
     }
 
-    fn is_followed_elsewhere(&self, file: &Sibling) -> bool {
-        !file.version.is_compressed && (self.options.is_followed_elsewhere)(&file.version.name)
-    }
-
     fn may_have_missed_lines(&self) -> bool {
         (self.was_away || self.is_behind) && !self.checkpoint.is_finished
     }
@@ -514,16 +520,17 @@ impl FileFollower {
         if self.may_have_missed_lines() && !self.lacks_offset {
             let message = format!(
                 "lines of {} after byte {} may be lost: it was truncated, replaced or removed while the connector was \
-                 not at its end, and no readable copy is beside it; keep rotated files in the same directory, and for \
-                 longer",
+                 not at its end, and no readable copy is beside it; keep rotated files in the same directory or a \
+                 subdirectory, and for longer",
                 self.path.display(),
                 self.position()
             );
 
             let checkpoint = self.current_checkpoint();
-            let has_evidence = self.is_behind
+            let is_likely = self.is_behind
+                || self.is_resuming && !self.is_rotated_name
                 || checkpoint.modified.is_some_and(|time| self.siblings(&checkpoint).has_rotation_since(time));
-            let kind = if has_evidence { IncidentKind::Loss } else { IncidentKind::PossibleLoss };
+            let kind = if is_likely { IncidentKind::Loss } else { IncidentKind::PossibleLoss };
             self.report(kind, message, now);
         }
 
@@ -540,21 +547,22 @@ impl FileFollower {
         self.report(IncidentKind::Loss, message, now);
     }
 
-    /// Returns whether another follower reads `file`, which has lines that this one has sent.
-    fn report_if_repeated(&mut self, file: &Sibling, now: Instant) -> bool {
-        let is_repeated = self.is_followed_elsewhere(file);
-
-        if is_repeated {
-            let message = format!(
-                "lines of {} are sent twice, because it was rotated to {}, which file.pattern also matches; use a \
-                 pattern that excludes rotated files, or accept the repeats with health.warnings.enable=false",
-                self.path.display(),
-                file.version.name
-            );
-            self.report(IncidentKind::Repeat, message, now);
+    /// Reports a copy-and-truncate rotation, which discards what is written between its two steps. If the copy lacks
+    /// lines that were read, the writer was busy at that time.
+    fn report_if_truncated(&mut self, copy: &Sibling, checkpoint: &Checkpoint, is_complete: bool, now: Instant) {
+        let created = self.path.metadata().ok().and_then(|metadata| FileTimes::of(&metadata).created);
+        let has_reused_inode = created.zip(checkpoint.modified).is_some_and(|(created, seen)| created > seen);
+        if has_reused_inode || checkpoint.is_finished {
+            return;
         }
 
-        is_repeated
+        let message = format!(
+            "{} was copied to {} and truncated, so lines that were written between these steps may be lost; rotate by \
+             renaming instead of with copytruncate",
+            self.path.display(),
+            copy.path.display()
+        );
+        self.report(if is_complete { IncidentKind::PossibleLoss } else { IncidentKind::Loss }, message, now);
     }
 
     /// Reports a compressed version with whose lines `next` starts. A backup looks the same as the log of a job that

@@ -5,7 +5,7 @@ use std::io::Write;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
-use super::tests::{LogFixture, append};
+use super::tests::{LogFixture, TIMEOUT, append, with_timeout};
 use super::*;
 
 type Compressor = fn(&[u8]) -> Vec<u8>;
@@ -79,8 +79,12 @@ impl LogFixture {
         lines
     }
 
+    /// Omits the notice that accompanies every copy-and-truncate rotation.
     fn incidents(&mut self) -> String {
-        self.follower.take_incidents().into_iter().map(|incident| incident.message).collect()
+        let is_routine = |it: &Incident| it.kind == IncidentKind::PossibleLoss && it.message.contains("copytruncate");
+        let incidents = self.follower.take_incidents().into_iter().filter(|incident| !is_routine(incident));
+
+        incidents.map(|incident| incident.message).collect()
     }
 
     fn resume(&mut self, task: Task) {
@@ -485,8 +489,8 @@ fn dated_file_beside_an_empty_log_is_not_sent() {
 }
 
 #[test]
-fn replacement_of_a_fully_read_file_is_only_a_possible_loss() {
-    for task in [Task::Paused, Task::Stopped] {
+fn replacement_of_a_file_is_a_loss_unless_it_could_be_read_to_its_end() {
+    for (task, expected) in [(Task::Paused, IncidentKind::PossibleLoss), (Task::Stopped, IncidentKind::Loss)] {
         let mut log = LogFixture::new("1\n");
         log.drain();
 
@@ -496,7 +500,7 @@ fn replacement_of_a_fully_read_file_is_only_a_possible_loss() {
         assert_eq!(log.drain(), ["2", "3"], "{task:?}");
 
         let kinds: Vec<_> = log.follower.incidents.iter().map(|incident| incident.kind).collect();
-        assert_eq!(kinds, [IncidentKind::PossibleLoss], "{task:?}");
+        assert_eq!(kinds, [expected], "{task:?}");
     }
 }
 
@@ -604,4 +608,60 @@ fn name_of_a_fully_read_file_can_be_reused() {
 
     assert_eq!(log.drain(), ["2"]);
     assert_eq!(log.incidents(), "");
+}
+
+#[test]
+fn line_that_grew_before_its_file_was_compressed_is_sent_again_whole() {
+    let mut log = LogFixture::with("1\na", with_timeout());
+    log.drain();
+    log.advance(TIMEOUT);
+    assert_eq!(log.drain(), ["a"]);
+
+    log.append("b\n2\n");
+    log.rotate(Tool::Compress, 1, gzip);
+    log.restart();
+
+    assert_eq!(log.drain(), ["ab", "2"]);
+}
+
+#[test]
+fn files_that_were_rotated_into_a_subdirectory_are_read() {
+    for tool in [Tool::Compress, Tool::DelayCompress, Tool::CopyTruncate] {
+        let mut log = LogFixture::new("0\n");
+        log.drain();
+        for directory in ["old", "other"] {
+            fs::create_dir(log.sibling(directory)).unwrap();
+        }
+        append(&log.sibling("other/app.log"), "");
+        append(&log.sibling("other/app.log.1"), "0\nunrelated\n");
+
+        for round in 1..3 {
+            log.append(&format!("{round}\n"));
+            log.rotate(tool, round, gzip);
+        }
+        log.append("3\n");
+        for name in ["app.log.1", "app.log.1.gz", "app.log.2.gz"] {
+            _ = fs::rename(log.sibling(name), log.sibling("old").join(name));
+        }
+        log.restart();
+
+        assert_eq!(log.drain(), ["1", "2", "3"], "{tool:?}");
+        assert_eq!(log.incidents(), "", "{tool:?}");
+    }
+}
+
+#[test]
+fn copytruncate_is_a_loss_if_the_writer_was_busy_between_its_steps() {
+    for (written_between, expected) in [("", IncidentKind::PossibleLoss), ("2\n", IncidentKind::Loss)] {
+        let mut log = LogFixture::new(&numbered_lines(20));
+        fs::copy(&log.path, log.sibling("app.log.1")).unwrap();
+        log.append(written_between);
+        log.drain();
+
+        fs::write(&log.path, "3\n").unwrap();
+        assert_eq!(log.drain(), ["3"]);
+
+        let kinds: Vec<_> = log.follower.incidents.iter().map(|incident| incident.kind).collect();
+        assert_eq!(kinds, [expected]);
+    }
 }

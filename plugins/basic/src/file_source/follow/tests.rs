@@ -25,6 +25,16 @@ pub(super) fn append(path: &Path, text: &str) {
     file.write_all(text.as_bytes()).expect("write");
 }
 
+pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(super) fn with_timeout() -> FollowOptions {
+    FollowOptions { incomplete_line_timeout: Some(TIMEOUT), ..FollowOptions::default() }
+}
+
+fn make_old(path: &Path) {
+    File::open(path).unwrap().set_modified(SystemTime::now() - 2 * TIMEOUT).unwrap();
+}
+
 impl LogFixture {
     pub(super) fn with(text: &str, options: FollowOptions) -> LogFixture {
         let directory = tempfile::tempdir().expect("a directory");
@@ -233,7 +243,7 @@ fn large_hole_is_skipped_incrementally() {
 /// Some programs preallocate their log and fill it from the start, so writes do not change the file's length.
 #[test]
 fn preallocated_space_is_not_read_as_text() {
-    let timeout = Duration::from_secs(3);
+    let timeout = TIMEOUT;
     for with_restart in [false, true] {
         let mut log =
             LogFixture::with("", FollowOptions { incomplete_line_timeout: Some(timeout), ..FollowOptions::default() });
@@ -329,7 +339,7 @@ fn unreadable_previous_file_is_dropped() {
         assert_eq!(log.read(), "1");
         let (reader, last_grew_at) = (stale_reader(), log.now);
         if is_current {
-            log.follower.current = Some(CurrentFile { reader, is_copy: false, last_grew_at });
+            log.follower.current = Some(CurrentFile { reader, is_copy: false, is_new: false, last_grew_at });
         } else {
             log.follower.rotated.push(RotatedFile { reader, last_grew_at });
         }
@@ -393,7 +403,7 @@ fn rewritten_file_is_read_from_start() {
 
 #[test]
 fn unterminated_last_line_is_sent_after_timeout() {
-    let timeout = Duration::from_secs(3);
+    let timeout = TIMEOUT;
     for with_restart in [false, true] {
         let mut log = LogFixture::with(
             "1\n2",
@@ -418,6 +428,81 @@ fn unterminated_last_line_is_sent_after_timeout() {
 }
 
 #[test]
+fn last_line_of_an_old_file_is_sent_at_once() {
+    let mut log = LogFixture::with("1\n2", with_timeout());
+    assert_eq!(log.read(), "1");
+    assert!(log.follower.idle_stat().is_none(), "the watcher would not notice the timeout");
+
+    make_old(&log.path);
+    log.restart();
+    assert_eq!(log.read(), "2");
+    assert!(log.follower.idle_stat().is_some());
+}
+
+#[test]
+fn line_that_grows_after_it_was_sent_is_sent_again_whole() {
+    let long = "x".repeat(2 * BLOCK_BYTES);
+
+    for (earlier, start) in [("", "a"), ("\u{feff}", "a"), ("\0\0", "a"), ("1\r\n", "a"), ("1\n", &*long)] {
+        for with_restart in [false, true] {
+            let mut log = LogFixture::with(earlier, with_timeout());
+            log.read();
+
+            let mut line = String::new();
+            for part in [start, "b"] {
+                line += part;
+                log.append(part);
+                assert_eq!(log.read(), "");
+                log.advance(TIMEOUT);
+                assert!(log.read() == line, "{earlier:?} {with_restart}");
+                if with_restart {
+                    log.restart();
+                }
+            }
+
+            log.append("c\n2\n");
+            assert!(log.read() == format!("{line}c 2"), "{earlier:?} {with_restart}");
+            log.restart();
+            assert_eq!(log.read(), "");
+        }
+    }
+}
+
+#[test]
+fn line_that_rests_within_a_character_waits_with_a_notice() {
+    let mut log = LogFixture::with("", with_timeout());
+    fs::write(&log.path, b"caf\xc3").unwrap();
+    make_old(&log.path);
+
+    assert_eq!(log.read(), "");
+    assert!(log.follower.take_incidents()[0].message.contains("file.charset"));
+
+    File::options().append(true).open(&log.path).unwrap().write_all(b"\xa9\n").unwrap();
+    assert_eq!(log.read(), "café");
+}
+
+#[test]
+fn last_line_is_sent_however_its_file_leaves_the_path() {
+    for departure in ["rename", "remove", "copytruncate"] {
+        let mut log = LogFixture::with("1\n2", with_timeout());
+        assert_eq!(log.read(), "1");
+
+        match departure {
+            "rename" => log.rename("app.log", "app.log.1"),
+            "remove" => fs::remove_file(&log.path).unwrap(),
+            _ => _ = fs::copy(&log.path, log.sibling("app.log.1")).unwrap(),
+        }
+        if departure != "remove" {
+            fs::write(&log.path, "").unwrap();
+        }
+
+        let first = log.read();
+        log.advance(TIMEOUT);
+        assert_eq!(first + &log.read(), "2", "{departure}");
+    }
+}
+
+#[test]
 fn last_line_growing_between_stat_and_read_is_not_split() {
     let options = FollowOptions { incomplete_line_timeout: Some(Duration::ZERO), ..FollowOptions::default() };
     let mut log = LogFixture::with("", options);
@@ -425,8 +510,7 @@ fn last_line_growing_between_stat_and_read_is_not_split() {
     log.append("1");
     let metadata = fs::metadata(&log.path).expect("file should exist");
     log.append("2");
-    let is_overdue = true;
-    assert!(log.follower.read_current(Some(&metadata), is_overdue, log.now).expect("read should succeed").is_empty());
+    assert!(log.follower.read_current(Some(&metadata), log.now).expect("read should succeed").is_empty());
     log.append("3\n");
     assert_eq!(log.read(), "123");
 }
@@ -473,7 +557,8 @@ fn resumes_from_java_and_version_0_1_offsets() {
         "the position should stay readable by Java"
     );
     // Java read this UTF-16 file as UTF-8 and stored a position in the middle of the line terminator.
-    let mut log = LogFixture::new("1\0\n\x002\0\n\0");
+    let options = FollowOptions { charset: Charset::Utf16 { big_endian: false }, ..FollowOptions::default() };
+    let mut log = LogFixture::with("1\0\n\x002\0\n\0", options);
     log.offset = Some(Arc::new(FieldMap::new().with("position", 3i64)));
     log.restart();
     assert_eq!(log.read(), "2");
@@ -489,13 +574,12 @@ fn non_text_file_error_names_the_format() {
         let message = ConnectError::from(error).to_string();
         assert!(message.contains("app.log") && message.contains(word), "{message}");
     }
-    let timeout = Duration::from_secs(3);
+    let timeout = TIMEOUT;
     let mut log = LogFixture::with(
         "PK\x03\x04",
         FollowOptions { incomplete_line_timeout: Some(timeout), ..FollowOptions::default() },
     );
     assert!(log.follower.read(log.now).is_err());
     log.advance(timeout);
-    assert!(log.follower.read(log.now).is_err());
     assert!(log.follower.read(log.now).is_ok(), "the file should not be retried on every poll");
 }
