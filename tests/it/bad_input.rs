@@ -252,10 +252,20 @@ async fn file_source_handles_unusable_input_files() {
     assert_fails(&node, &file_source(&node, &below_a_file).await, &["unreadable/x"]).await;
 
     let binary = path("binary");
-    fs::write(&binary, [b"a\0\xff\xfe\n".as_slice(), &[0x80; 5], b"\nend\n"].concat()).unwrap();
+    fs::write(&binary, [b"a\xff\xfe\n".as_slice(), &[0x80; 5], b"\nend\n"].concat()).unwrap();
     let name = file_source(&node, &binary).await;
+    assert_fails(&node, &name, &["binary", "file.charset", "behavior.on.invalid.bytes=escape"]).await;
+
+    let config = [
+        ("connector.class", "FileStreamSource"),
+        ("file", binary.to_str().unwrap()),
+        ("topic", &name),
+        ("value.converter", STRING),
+        ("behavior.on.invalid.bytes", "escape"),
+    ];
+    node.put_config(&name, &config).await;
     node.until("three lines arrive", async || setup.values(&name).await.len() == 3).await;
-    assert_eq!(setup.values(&name).await[2].as_deref(), Some(&b"end"[..]));
+    assert_eq!(string_values(&setup, &name).await, [r"a\xFF\xFE", &r"\x80".repeat(5), "end"]);
     node.wait_for_state(&name, Some(0), "RUNNING").await;
 
     let long = path("long");

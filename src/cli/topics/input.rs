@@ -26,10 +26,11 @@ pub(super) fn next_record(
     let Some(line) = read_line(input)? else { return Ok(None) };
     let line = match text::decode_line(&line) {
         Ok(text) => Bytes::from(text.into_owned()),
-        Err(DecodeError::InvalidUtf8 { column, .. }) => {
-            bail!("standard input {}", DecodeError::InvalidUtf8 { line: line_number as usize, column })
+        Err(error @ (DecodeError::ZeroBytes | DecodeError::Utf16Line)) if line_number == 1 => {
+            bail!("standard input {error}")
         }
-        Err(error) => bail!("standard input {error}"),
+        // A value need not be text.
+        Err(_) => line.clone(),
     };
 
     match key_separator {

@@ -95,11 +95,7 @@ async fn crlf_and_byte_order_marks_are_stripped() {
 
 #[tokio::test]
 async fn non_text_input_error_names_the_format() {
-    for (input, kind) in [
-        (&b"\xff\xfeo\0n\0e\0\n\0"[..], "UTF-16"),
-        (b"\x1f\x8b\x08\0\n", "gzip"),
-        (b"caf\xe9\n", "not valid UTF-8 at line 1 column 4"),
-    ] {
+    for (input, kind) in [(&b"\xff\xfeo\0n\0e\0\n\0"[..], "UTF-16"), (b"\x1f\x8b\x08\0\n", "gzip")] {
         let writer = BufferingWriter::default();
         let error = produce(&writer, "topic", None, &mut &input[..]).await.unwrap_err();
         assert!(format!("{error:#}").contains(kind), "{error:#}");
