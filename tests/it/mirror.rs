@@ -21,6 +21,7 @@ mod obstacles;
 mod stopped_broker;
 
 use std::ops::Range;
+use std::time::Duration;
 
 use bytes::Bytes;
 use connect_node::backend::{ProducerRecord, TopicPartition};
@@ -232,6 +233,37 @@ async fn records_offsets_and_heartbeats_reach_the_target() {
         text.contains("lag ") && text.contains("3 records") && text.contains("ByteArrayConverter")
     };
     worker.eventually("the command line shows the lag and the converter", is_described).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn defaults_copy_only_committed_records_to_a_single_broker() {
+    let flow = Flow::on_shared_broker(1).await;
+    let (id, timeout) = (unique("producer"), Duration::from_secs(60));
+    let writer = flow.source.backend().transactional_writer(&Default::default(), &id, timeout).await.unwrap();
+    writer.begin().unwrap();
+    writer.send(&flow.records(0..1)).await.unwrap();
+    writer.abort(timeout).await.unwrap();
+    flow.write(1..2).await;
+
+    let worker = flow.start_worker(&[]).await;
+    let mut flows = Vec::new();
+    for (setting, expected) in [
+        (("copy.batches.enabled", "true"), &[1][..]),
+        (("copy.batches.enabled", "false"), &[1]),
+        (("consumer.isolation.level", "read_uncommitted"), &[0, 1]),
+    ] {
+        let flow = Flow { source_alias: unique("a"), ..flow.clone() };
+        let mut config = flow.config("MirrorSourceConnector");
+        config.retain(|(name, _)| !name.ends_with("replication.factor"));
+        config.push(setting);
+
+        worker.put_config(&flow.source_alias, &config).await;
+        flows.push((flow, expected));
+    }
+
+    for (flow, expected) in flows {
+        assert_eq!(flow.wait_for_copies(&worker, 1..2).await, expected);
+    }
 }
 
 /// The slow tests in `migration` follow the whole guide on two brokers.

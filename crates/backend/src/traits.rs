@@ -548,10 +548,12 @@ pub enum SettingSource {
 /// The settings of a topic that can be read and changed, by name.
 pub type TopicSettings = BTreeMap<String, TopicSetting>;
 
-/// An access control entry for a topic with a literal name.
+/// An access control entry for topics.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TopicAcl {
     pub topic: String,
+    /// Whether the entry applies to all topics whose names start with `topic`.
+    pub is_prefix: bool,
     pub principal: String,
     pub host: String,
     pub operation: TopicOperation,
@@ -667,8 +669,8 @@ pub trait TopicAdmin: Send + Sync {
         needs_kafka("listing consumer groups")
     }
 
-    /// Returns the ACLs of all topics with literal names. The result is also empty if the brokers have no authorizer or
-    /// deny the request, because the Kafka client discards those errors.
+    /// Returns the ACLs of all topics. The result is also empty if the brokers have no authorizer or deny the request,
+    /// because the Kafka client discards those errors.
     async fn topic_acls(&self) -> Result<Vec<TopicAcl>> {
         needs_kafka("listing ACLs")
     }

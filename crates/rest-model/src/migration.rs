@@ -91,7 +91,7 @@ pub struct CheckpointView {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct MigrationProblem {
     /// `unavailable`, `undiscovered`, `copying`, `writing`, `active`, `searching`, `lost`, `retention`,
-    /// `suspended`, `untranslatable`, `target`, `selection`, `unverified` or `different`.
+    /// `suspended`, `untranslatable`, `target`, `selection`, `unverified`, `uncompared` or `different`.
     pub kind: String,
     /// Whether waiting may solve it.
     pub temporary: bool,
@@ -108,6 +108,8 @@ impl MigrationProblem {
     pub const UNAVAILABLE: &str = "unavailable";
     /// The kind for a partition that the source connector may not know yet.
     pub const UNDISCOVERED: &str = "undiscovered";
+    /// The kind for a connector that may have skipped records. Compare the partitions, and then allow skipped records.
+    pub const UNCOMPARED: &str = "uncompared";
     /// The kind for a partition that differs from its copy.
     pub const DIFFERENT: &str = "different";
 }
@@ -129,6 +131,9 @@ pub struct CutOverRequest {
     pub allow_writes: bool,
     /// Accepts a shorter retention in the target cluster, and missing old records that no moving group has yet to read.
     pub accept_less_history: bool,
+    /// Accepts that the connector may have skipped records, for example because a comparison has found none missing.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub allow_skipped_records: bool,
     /// How long to watch for writes and commits in the source cluster: 6000 by default, and at most 30000.
     pub quiet_ms: Option<u64>,
 }

@@ -187,7 +187,7 @@ impl SourceSettings {
 
         let mut settings = SourceSettings {
             cluster: ClusterSettings::read(&mut unread, tokens)?,
-            reads_committed: unread.text("isolation.level").is_some_and(|level| level == "read_committed"),
+            reads_committed: unread.text("isolation.level").is_none_or(|level| level != "read_uncommitted"),
             verifies_checksums: unread.parse("check.crcs")?.unwrap_or(true),
             rack: unread.text("client.rack").unwrap_or_default(),
             min_bytes: unread.parse("fetch.min.bytes")?.unwrap_or(1),

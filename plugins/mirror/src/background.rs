@@ -1,18 +1,14 @@
 //! Runs the periodic work of connectors and tasks.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use connect_api::{ConnectorContext, Result, async_trait};
-use connect_backend::{NewTopic, TopicAdmin};
 use futures_util::FutureExt;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tracing::Instrument;
 
-use crate::clients::{Cluster, in_cluster};
-use crate::settings::{INTERVAL_SECONDS, Settings};
+use crate::settings::INTERVAL_SECONDS;
 
 /// The first and the longest delay before failed work is repeated.
 const RETRY_DELAY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
@@ -130,52 +126,4 @@ pub fn summarize(problems: &[String]) -> Option<String> {
         [only] => Some(only.clone()),
         [first, rest @ ..] => Some(format!("{first} (and {} more)", rest.len())),
     }
-}
-
-/// One of MirrorMaker's own topics, which are compacted and have one partition.
-pub struct InternalTopic {
-    pub admin: Arc<dyn TopicAdmin>,
-    pub cluster_alias: String,
-    pub name: String,
-    /// The name and the value of the setting for the replication factor.
-    pub replication_factor: (&'static str, i16),
-}
-
-impl InternalTopic {
-    /// `setting` is the one for the replication factor.
-    pub fn new(settings: &Settings, cluster: Cluster, name: String, setting: &'static str) -> Result<InternalTopic> {
-        Ok(InternalTopic {
-            admin: settings.clients().admin(cluster)?.admin(),
-            cluster_alias: settings.alias(cluster).to_owned(),
-            name,
-            replication_factor: (setting, settings.parsed.short(setting)),
-        })
-    }
-
-    pub fn new_topic(&self) -> NewTopic {
-        let config = BTreeMap::from([("cleanup.policy".to_owned(), "compact".to_owned())]);
-
-        NewTopic { name: self.name.clone(), partitions: 1, replication_factor: self.replication_factor.1, config }
-    }
-
-    /// Creates the topic unless it exists, and returns the problem if that fails.
-    pub async fn ensure(&self) -> Option<String> {
-        let (topic, (setting, _)) = (self.new_topic(), self.replication_factor);
-        let ensured = async {
-            // This request fails sooner than the others, and says why the brokers are unreachable.
-            self.admin.cluster_id().await?;
-            match self.admin.find_topics(std::slice::from_ref(&self.name)).await?.is_empty() {
-                true => self.admin.create_topic(&topic).await,
-                false => Ok(()),
-            }
-        };
-        ensured.await.err().map(|error| creation_problem(&self.cluster_alias, error, setting))
-    }
-}
-
-/// Describes why a topic could not be created. `setting` is the one for its replication factor.
-pub fn creation_problem(cluster_alias: &str, error: connect_backend::BackendError, setting: &str) -> String {
-    let has_too_few_brokers = matches!(error, connect_backend::BackendError::TooFewBrokers(_));
-    let error = in_cluster(cluster_alias)(error);
-    if has_too_few_brokers { format!("{setting} is too high for {error}") } else { error.to_string() }
 }

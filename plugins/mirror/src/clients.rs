@@ -38,6 +38,7 @@ impl Cluster {
 }
 
 const OFFSET_RESET: &str = "auto.offset.reset";
+const ISOLATION_LEVEL: &str = "isolation.level";
 
 /// The settings of one client, under their Java names and without prefixes.
 pub struct ClientProps {
@@ -88,10 +89,11 @@ impl ClientProps {
         ClusterPin::of(self.props.get(BOOTSTRAP_SERVERS).map_or("", String::as_str))
     }
 
+    /// Unlike Kafka's, the default is `read_committed`, because a copy of an aborted record would look committed.
     pub(crate) fn isolation(&self) -> Isolation {
-        match self.props.get("isolation.level") {
-            Some(level) if level.trim().eq_ignore_ascii_case("read_committed") => Isolation::ReadCommitted,
-            _ => Isolation::ReadUncommitted,
+        match self.props.get(ISOLATION_LEVEL) {
+            Some(level) if level.trim().eq_ignore_ascii_case("read_uncommitted") => Isolation::ReadUncommitted,
+            _ => Isolation::ReadCommitted,
         }
     }
 
@@ -109,6 +111,15 @@ impl ClientProps {
         }
         problems.first().map_or(Ok(translated), |problem| Err(error(&problem.name, &problem.reason)))
     }
+}
+
+/// Returns the setting that gives the source connector from Kafka's JARs the default isolation level of the built-in
+/// one, unless its configuration has a level.
+pub fn default_isolation(connector: &Props) -> Option<(String, String)> {
+    let consumer = ClientProps::new(connector, Cluster::Source, ClientKind::Consumer);
+
+    (!consumer.props.contains_key(ISOLATION_LEVEL))
+        .then(|| (format!("source.consumer.{ISOLATION_LEVEL}"), "read_committed".to_owned()))
 }
 
 /// Opens the clients of a connector or task. None of them connects before its first request.
@@ -218,6 +229,20 @@ mod tests {
     use connect_api::testing::props;
 
     use super::*;
+
+    #[test]
+    fn aborted_records_are_read_only_on_request() {
+        for (setting, level, expected) in [
+            ("target.consumer.isolation.level", "read_uncommitted", Isolation::ReadCommitted),
+            ("source.consumer.isolation.level", "read_uncommitted", Isolation::ReadUncommitted),
+            ("consumer.isolation.level", " READ_UNCOMMITTED", Isolation::ReadUncommitted),
+        ] {
+            let connector = props([(setting, level)]);
+
+            assert_eq!(ClientProps::new(&connector, Cluster::Source, ClientKind::Consumer).isolation(), expected);
+            assert_eq!(default_isolation(&connector).is_some(), expected == Isolation::ReadCommitted);
+        }
+    }
 
     #[test]
     fn specific_prefixes_win_and_clusters_are_kept_apart() {

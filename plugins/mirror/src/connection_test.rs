@@ -15,9 +15,10 @@ use connect_config::client_settings::is_security;
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::{StreamExt, stream};
 
-use crate::background::{CONCURRENT_REQUESTS, InternalTopic, summarize};
+use crate::background::{CONCURRENT_REQUESTS, summarize};
 use crate::clients::{BOOTSTRAP_SERVERS, Cluster};
 use crate::connector::{DISABLED, Kind};
+use crate::creation::InternalTopic;
 use crate::heartbeat::heartbeats_topic;
 use crate::link::Link;
 use crate::settings::Settings;
@@ -164,7 +165,7 @@ impl<'a> Checks<'a> {
     /// Checks that one of MirrorMaker's own topics exists or can be created.
     async fn check_internal_topic(&self, cluster: Cluster, topic: &InternalTopic) {
         let Some(link) = self.link(cluster, ClientKind::Admin) else { return };
-        let (subject, name) = ("internal topics", &topic.name);
+        let (subject, name) = ("internal topics", &topic.wanted.topic.name);
 
         let lookup = link.admin.find_topics(std::slice::from_ref(name));
         let Some(found) = self.require(subject, link, lookup).await else { return };
@@ -172,9 +173,10 @@ impl<'a> Checks<'a> {
             return self.test.passed(subject, format!("topic {name} exists in {}", link.name));
         }
 
-        match with_timeout(link.admin.dry_run_create_topic(&topic.new_topic())).await {
+        let is_dry_run = true;
+        match with_timeout(topic.wanted.clone().create(&*link.admin, is_dry_run)).await {
             Ok(()) => self.test.passed(subject, format!("topic {name} can be created in {}", link.name)),
-            Err(error) => self.report_creation_errors(subject, link, vec![error], topic.replication_factor.0),
+            Err(error) => self.report_creation_errors(subject, link, vec![error], topic.setting),
         }
     }
 

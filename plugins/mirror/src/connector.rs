@@ -74,7 +74,7 @@ impl MirrorConnector {
         let mut errors: Vec<_> = ClientProps::all(props).filter_map(|client| client.translate().err()).collect();
         errors.extend(removed_settings(props));
         if self.kind == Kind::Source && is("exactly.once.support", "required") && !reads_committed(props) {
-            let reason = "set source.consumer.isolation.level=read_committed, or aborted records would be copied too";
+            let reason = "remove isolation.level=read_uncommitted, with which aborted records would be copied too";
             errors.push(error("exactly.once.support", reason));
         }
         if self.kind == Kind::Checkpoint && !is("enabled", "false") {
@@ -143,7 +143,7 @@ impl Connector for MirrorConnector {
                 let (job, items) = watch_work(discovery, settings.interval("refresh.topics"), context);
 
                 jobs.extend(source::lost_copies::watch(&settings, health.clone())?);
-                jobs.extend(source::retention::watch(&settings, items.clone(), health)?);
+                jobs.push(source::retention::watch(&settings, items.clone(), health)?);
                 (job, items)
             }
             Kind::Checkpoint => {

@@ -1,4 +1,5 @@
-//! Defines the settings of the three connectors, with the names, types and defaults of Kafka 4.3.
+//! Defines the settings of the three connectors, with the names and types of Kafka 4.3. So are the defaults, unless a
+//! description says otherwise.
 
 use std::sync::LazyLock;
 
@@ -58,6 +59,10 @@ fn key(name: &str, setting_type: Type, default: impl ToString, documentation: &s
     ConfigKey::new(name, setting_type, Low, documentation).default_value(default)
 }
 
+fn optional(name: &str, setting_type: Type, documentation: &str) -> ConfigKey {
+    ConfigKey::new(name, setting_type, Low, documentation).optional()
+}
+
 fn important(mut key: ConfigKey) -> ConfigKey {
     key.importance = High;
     key
@@ -93,9 +98,12 @@ fn class(name: &str, built_in: &'static [&'static str], documentation: &str) -> 
     key(name, Type::Class, built_in[0], documentation).validator(is_built_in)
 }
 
-fn replication_factor(name: &str, setting_type: Type, default: i16, topics: &str) -> ConfigKey {
-    let documentation = format!("The replication factor of {topics}. -1 selects the brokers' default.");
-    key(name, setting_type, default, &documentation).validator(Validator::between(-1, i16::MAX))
+fn replication_factor(name: &str, topic: &str) -> ConfigKey {
+    let documentation = format!(
+        "The replication factor of {topic}. -1 selects the brokers' default. Unlike a value that you set, the default \
+         is lowered to the number of brokers."
+    );
+    key(name, Type::Short, 3, &documentation).validator(Validator::between(-1, i16::MAX))
 }
 
 fn common() -> Vec<ConfigKey> {
@@ -163,20 +171,33 @@ fn topics() -> Vec<ConfigKey> {
 }
 
 fn source() -> Vec<ConfigKey> {
-    let mut keys =
-        vec![
+    let mut keys = vec![
         patterns("config.properties.exclude", EXCLUDED_TOPIC_SETTINGS, "The topic settings not to copy."),
         class(
             "config.property.filter.class",
             &["org.apache.kafka.connect.mirror.DefaultConfigPropertyFilter"],
             "Selects the topic settings.",
         ),
-        key("use.defaults.from", Type::String, "target", "The cluster whose defaults apply to the remote topics. With \
-                                                          source, they also get the values that their source topics \
-                                                          inherit from the brokers.")
-            .validator(Validator::one_of(&["source", "target"])),
-        replication_factor("replication.factor", Type::Int, 2, "new remote topics"),
-        replication_factor("offset-syncs.topic.replication.factor", Type::Short, 3, "the offset syncs topic"),
+        optional(
+            "use.defaults.from",
+            Type::String,
+            "The cluster whose defaults apply to the remote topics. Without it, the target's apply, except where they \
+             would keep fewer records than the source topic does. Kafka's default is target.",
+        )
+        .validator(Validator::one_of_or_absent(&["source", "target"])),
+        optional(
+            "replication.factor",
+            Type::Int,
+            "The replication factor of new remote topics. -1 selects the brokers' default. Without it, each gets that \
+             of its source topic, as far as the target has brokers. Kafka's default is 2.",
+        )
+        .validator(Validator::new("between -1 and 32767", |_, value| match value {
+            Some(ParsedValue::Int(factor)) if !(-1..=i32::from(i16::MAX)).contains(factor) => {
+                Err("must be between -1 and 32767".to_owned())
+            }
+            _ => Ok(()),
+        })),
+        replication_factor("offset-syncs.topic.replication.factor", "the offset syncs topic"),
         key("offset.lag.max", Type::Long, 100, "How many records of a partition are copied between offset syncs."),
         key("emit.offset-syncs.enabled", Type::Boolean, true, "Whether to write offset syncs, which checkpoints need."),
         key(
@@ -199,12 +220,6 @@ fn source() -> Vec<ConfigKey> {
             true,
             "Whether to copy whole record batches without decompressing them, if nothing changes the records.",
         ),
-        key(
-            "check.retention.enabled",
-            Type::Boolean,
-            true,
-            "Whether the connector is at risk while a remote topic keeps less than its source.",
-        ),
     ];
     keys.extend(periodic("refresh.topics", true, 600, "look for new topics and partitions"));
     keys.extend(periodic("sync.topic.configs", true, 600, "update the settings of the remote topics"));
@@ -217,7 +232,7 @@ fn checkpoint() -> Vec<ConfigKey> {
         patterns("groups", ".*", "The consumer groups whose offsets to translate, as names or regular expressions."),
         patterns("groups.exclude", "console-consumer-.*,connect-.*,__.*", "The groups to skip, despite `groups`."),
         class("group.filter.class", &["org.apache.kafka.connect.mirror.DefaultGroupFilter"], "Selects the groups."),
-        replication_factor("checkpoints.topic.replication.factor", Type::Short, 3, "the checkpoints topic"),
+        replication_factor("checkpoints.topic.replication.factor", "the checkpoints topic"),
     ];
     keys.extend(periodic("refresh.groups", true, 600, "look for new groups"));
     keys.extend(periodic("emit.checkpoints", true, 60, "write checkpoints"));
@@ -231,8 +246,7 @@ fn checkpoint() -> Vec<ConfigKey> {
 }
 
 fn heartbeat() -> Vec<ConfigKey> {
-    let mut keys =
-        vec![replication_factor("heartbeats.topic.replication.factor", Type::Short, 3, "the heartbeats topic")];
+    let mut keys = vec![replication_factor("heartbeats.topic.replication.factor", "the heartbeats topic")];
     keys.extend(periodic("emit.heartbeats", true, 1, "write a heartbeat"));
     keys
 }

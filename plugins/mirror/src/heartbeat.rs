@@ -5,8 +5,9 @@ use std::time::Duration;
 use connect_api::{HealthReporter, Props, Result, SourceRecord, SourceTask, SourceTaskContext, async_trait};
 use tokio::time::Instant;
 
-use crate::background::{Discovery, InternalTopic, Work};
+use crate::background::{Discovery, Work};
 use crate::clients::Cluster;
+use crate::creation::InternalTopic;
 use crate::policy::{HEARTBEATS_TOPIC, ReplicationPolicy};
 use crate::settings::Settings;
 use crate::{definition, formats, now_ms, offsets};

@@ -15,6 +15,7 @@ mod checkpoint;
 pub mod clients;
 mod connection_test;
 mod connector;
+mod creation;
 pub mod dedicated;
 mod definition;
 mod filter;

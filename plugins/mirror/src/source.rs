@@ -1,22 +1,26 @@
 //! Implements the source connector, which copies topics.
 //!
-//! The connector finds the topics and creates their remote topics (`topics`), and keeps their settings and ACLs up to
-//! date (`sync`). It skips the topics that would circle between clusters (`cycles`), and warns of remote topics that
-//! keep less than their sources (`retention`) or have lost records (`lost_copies`).
+//! The connector finds the topics and creates their remote topics (`topics`, `replicas`), and keeps their settings
+//! (`sync`) and `acls` up to date. It skips the topics that would circle between clusters (`cycles`), and warns of
+//! remote topics that keep less than their sources (`retention`) or have lost records (`lost_copies`).
 //!
 //! Each `task` copies its `partition`s. It tracks the acknowledgements and the lag (`progress`), writes offset syncs
-//! (`sync_writer`), and watches both clusters for deleted and recreated topics (`monitor`). It learns of rejected
-//! records through its `gate`, and retries the partitions that it cannot copy (`suspensions`). If
-//! nothing changes the records, it copies whole `batches` instead of returning records to the worker.
+//! (`sync_writer`), and watches both clusters for deleted and recreated topics (`monitor`), and the source for
+//! `open_transactions`. It learns of rejected records through its `gate`, and retries the partitions that it cannot
+//! copy (`suspensions`). If nothing changes the records, it copies whole `batches` instead of returning them to the
+//! worker.
 
+mod acls;
 mod batches;
 pub(crate) mod cycles;
 mod gate;
 mod lookup;
 pub(crate) mod lost_copies;
 mod monitor;
+mod open_transactions;
 mod partition;
 mod progress;
+pub(crate) mod replicas;
 pub(crate) mod retention;
 mod suspensions;
 mod sync;
@@ -29,7 +33,7 @@ mod topics;
 
 pub use batches::{BATCHES_SETTING, BatchHost, BatchSetup};
 pub use gate::Gate;
-pub use sync::start_sync_jobs;
+pub use sync::{leave_out_rejected, start_sync_jobs};
 pub use target::Worker;
 pub use task::MirrorSourceTask;
 pub use topics::{Replication, TopicDiscovery, Topics, offset_syncs_topic};

@@ -6,6 +6,7 @@ use connect_api::{FieldMap, Props, Result};
 use connect_backend::TopicRules;
 use connect_config::client_settings::client_settings;
 use connect_config::{ClientKind, WorkerConfig};
+use connect_mirror::clients::default_isolation;
 use connect_mirror::{Gate, MirrorSourceTask, SOURCE_CONNECTOR, WORKER_TOPICS, Worker};
 use connect_pipeline::PartitionGate;
 use futures_util::future::BoxFuture;
@@ -28,7 +29,14 @@ fn internal_topics(worker: &WorkerConfig, connector: &Props) -> Vec<String> {
 
 /// Returns the entries that the worker adds to the settings with which it starts a connector.
 pub fn worker_settings(worker: &WorkerConfig, plugin: &InstalledPlugin, connector: &Props) -> Props {
-    is_source(plugin).then(|| worker_topics_entry(worker, connector)).into_iter().collect()
+    if &*plugin.class != SOURCE_CONNECTOR {
+        return Props::new();
+    }
+
+    match is_built_in(plugin) {
+        true => Props::from([worker_topics_entry(worker, connector)]),
+        false => default_isolation(connector).into_iter().collect(),
+    }
 }
 
 /// Completes the settings of a source connector, so that a migration selects the same topics as the connector.

@@ -97,7 +97,15 @@ async fn second_cluster_with_longer_retention_and_a_damaged_record() {
 
     let worker = flow.start_worker(&[]).await;
     let refresh = ("refresh.topics.interval.seconds", "1");
-    flow.put(&worker, "Source", &[refresh]).await;
+    flow.put(&worker, "Source", &[refresh, ("sync.topic.configs.enabled", "false")]).await;
+    flow.wait_for_copies(&worker, 0..2).await;
+
+    let (admin, remote) = (flow.target.backend().admin(), flow.remote_topic());
+    let keeps_all =
+        async || admin.describe_topic(&remote).await.unwrap().unwrap().setting("retention.ms") == Some("-1");
+    assert!(keeps_all().await);
+
+    admin.set_topic_setting(&remote, "retention.ms", "86400000").await.unwrap();
     wait_for_health(&worker, "at_risk", "keeps less than its source: retention.ms").await;
 
     worker.call_ok("PUT", "/connectors/Source/stop").await;
@@ -106,15 +114,11 @@ async fn second_cluster_with_longer_retention_and_a_damaged_record() {
     flow.write(1236..1238).await;
     damage(&source, &flow.topic, b"1234", b"9234");
 
-    flow.put(&worker, "Source", &[refresh, ("tasks.max", "1"), ("use.defaults.from", "source")]).await;
+    flow.put(&worker, "Source", &[refresh, ("tasks.max", "1")]).await;
     worker.call_ok("PUT", "/connectors/Source/resume").await;
     wait_for_health(&worker, "stalled", &format!("offset 1 of {}-0 are damaged", flow.topic)).await;
     assert_eq!(flow.wait_for_copies(&worker, 1237..1238).await, [0, 1, 1235, 1237]);
 
-    let admin = flow.target.backend().admin();
-    let remote = flow.remote_topic();
-    let keeps_all =
-        async || admin.describe_topic(&remote).await.unwrap().unwrap().setting("retention.ms") == Some("-1");
     worker.eventually("the remote topic has the retention of the source brokers", keeps_all).await;
 }
 

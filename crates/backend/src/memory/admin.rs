@@ -209,6 +209,19 @@ impl TopicAdmin for MemoryAdmin {
         self.request("altering a topic setting", operation).await
     }
 
+    async fn change_topic_settings(&self, name: &str, changes: &BTreeMap<String, Option<String>>) -> Result<()> {
+        let operation = |state: &mut State| {
+            let Some(topic) = state.topics.get_mut(name) else {
+                return Some(Err(BackendError::Rejected(format!("topic {name} does not exist"))));
+            };
+
+            topic.config.retain(|setting, _| !changes.contains_key(setting));
+            topic.config.extend(changes.iter().filter_map(|(setting, value)| Some((setting.clone(), value.clone()?))));
+            Some(Ok(()))
+        };
+        self.request("altering topic settings", operation).await
+    }
+
     async fn topic_settings(&self, names: &[String]) -> Result<BTreeMap<String, Result<TopicSettings>>> {
         let describe = |state: &State, name: &str| {
             let missing = || BackendError::UnknownPartition(format!("topic {name} does not exist"));

@@ -32,9 +32,13 @@ pub struct CutOverArguments {
     /// Keep trying while waiting may help, for example until the groups have stopped. Without a duration, for 10m.
     #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "10m", value_parser = parse_duration)]
     wait: Option<Duration>,
-    /// First compare every record with its copy. This reads the selected topics in both clusters.
+    /// First compare every record with its copy. This reads the selected topics in both clusters. It is implied if the
+    /// connector may have skipped records.
     #[arg(long)]
     compare: bool,
+    /// Move without a comparison although the connector may have skipped records, as with errors.tolerance=all.
+    #[arg(long, conflicts_with = "compare")]
+    allow_skipped_records: bool,
     /// Move the consumers although producers still write to the source cluster. The mirror must then keep running.
     #[arg(long)]
     allow_writes: bool,
@@ -77,6 +81,7 @@ pub fn run_cut_over(arguments: &CutOverArguments, open_file: OpenFile, console: 
         arguments,
         console,
         progress: console.progress("checking both clusters"),
+        allows_skipped_records: arguments.allow_skipped_records,
         refreshed_topics: BTreeSet::new(),
         changed_groups: BTreeSet::new(),
     };
@@ -95,6 +100,8 @@ struct Driver<'a> {
     arguments: &'a CutOverArguments,
     console: &'a Console,
     progress: Progress,
+    /// Whether the user has accepted skipped records, or a comparison precedes the commit.
+    allows_skipped_records: bool,
     /// The topics for which the source connector has been asked to look.
     refreshed_topics: BTreeSet<String>,
     /// The groups that any of the attempts has changed.
@@ -103,9 +110,16 @@ struct Driver<'a> {
 
 impl Driver<'_> {
     fn run(&mut self) -> Result<Report> {
-        let CutOverArguments { dry_run, compare, .. } = *self.arguments;
+        let CutOverArguments { dry_run, mut compare, .. } = *self.arguments;
 
         let mut outcome = self.attempt_until_safe(dry_run || compare)?;
+        if outcome.status.problems.iter().any(|problem| problem.kind == MigrationProblem::UNCOMPARED) {
+            self.allows_skipped_records = true;
+            outcome = self.attempt_until_safe(true)?;
+            // A comparison that the user did not ask for would only delay the report of other problems.
+            compare |= outcome.safe;
+        }
+
         let mut comparison = None;
         if compare && can_compare(&outcome.status) {
             let partitions = self.compare_all(&outcome.status)?;
@@ -137,6 +151,7 @@ impl Driver<'_> {
             allow_other_topics: arguments.allow_other_topics,
             allow_writes: arguments.allow_writes,
             accept_less_history: arguments.accept_less_history,
+            allow_skipped_records: self.allows_skipped_records,
             quiet_ms: arguments.quiet_period,
         };
 

@@ -19,6 +19,7 @@ enum Program {
 struct Script {
     /// The problems of each attempt. Later attempts have none.
     problems: VecDeque<MigrationProblem>,
+    may_skip_records: bool,
     missing_records: u64,
     calls: Vec<&'static str>,
 }
@@ -61,7 +62,11 @@ impl MirrorFlow for ScriptedFlow {
     fn cut_over(&mut self, request: &CutOverRequest, is_dry_run: bool) -> Result<CutOverResponse> {
         self.0.borrow_mut().calls.push(if is_dry_run { "check" } else { "cut over" });
 
-        let status = self.status(&request.groups)?;
+        let mut status = self.status(&request.groups)?;
+        if self.0.borrow().may_skip_records && !request.allow_skipped_records {
+            status.problems.push(MigrationProblem { kind: MigrationProblem::UNCOMPARED.into(), ..Default::default() });
+        }
+
         let safe = status.problems.is_empty();
         Ok(CutOverResponse {
             safe,
@@ -157,4 +162,20 @@ fn offsets_are_committed_only_after_a_clean_comparison() {
     assert_eq!(report["safe"], false);
     assert_eq!(report["comparison"][0]["missing"], 2);
     assert_eq!(report["status"]["problems"][0]["kind"], "different");
+}
+
+#[test]
+fn records_are_compared_if_the_connector_may_have_skipped_some() {
+    for (line, missing_records, problems, succeeds, expected) in [
+        ("cutover", 1, &[][..], false, "cut over, check, compare, compare"),
+        ("cutover", 0, &[], true, "cut over, check, compare, compare, cut over"),
+        ("cutover --dry-run", 1, &[], false, "check, check, compare, compare"),
+        ("cutover", 0, &["active", "active"], false, "cut over, check"),
+        ("cutover --allow-skipped-records", 1, &[], true, "cut over"),
+    ] {
+        let (is_ok, calls, _) =
+            run(line, Script { may_skip_records: true, missing_records, ..with_problems(problems) });
+
+        assert_eq!((is_ok, &*calls), (succeeds, expected), "{line}");
+    }
 }

@@ -6,8 +6,9 @@ use connect_api::{Result, async_trait};
 use connect_backend::Backend;
 use futures_util::future::join_all;
 
-use crate::background::{CONCURRENT_REQUESTS, Discovery, InternalTopic, Work};
+use crate::background::{CONCURRENT_REQUESTS, Discovery, Work};
 use crate::clients::{Cluster, in_cluster};
+use crate::creation::InternalTopic;
 use crate::filter::Filter;
 use crate::settings::Settings;
 

@@ -1,13 +1,13 @@
 //! Checks what the source connector needs: its topics, their remote topics and the offset syncs topic.
 
 use connect_api::Result;
-use connect_backend::NewTopic;
 use connect_config::ClientKind;
 use futures_util::FutureExt;
 
 use super::{CHECKED_ITEMS_MAX, Checks, Permission, send_all};
 use crate::background::summarize;
 use crate::clients::{BOOTSTRAP_SERVERS, Cluster};
+use crate::creation::WantedTopic;
 use crate::link::Link;
 use crate::source::{Replication, Topics, offset_syncs_topic};
 
@@ -86,6 +86,9 @@ async fn check_remote_topics(
     let request = source.admin.topic_settings(&names);
     let Some(described) = checks.require(TOPICS, source, request).await else { return };
 
+    let request = replication.replication_factors(&names);
+    let Some(factors) = checks.require(TOPICS, source, request).await else { return };
+
     let (mut remote_topics, mut errors) = (Vec::new(), Vec::new());
     for (topic, settings) in described {
         let partitions = topics.get(&topic).copied().unwrap_or(1);
@@ -93,23 +96,22 @@ async fn check_remote_topics(
             errors.push(error);
             Default::default()
         });
-        remote_topics.push(replication.new_remote_topic(&topic, partitions, &remote_settings));
+        remote_topics.push(replication.new_remote_topic(&topic, partitions, factors[&topic], &remote_settings));
     }
     checks.report_errors(TOPICS, source, &errors, "grant the login DescribeConfigs on the topics");
 
     check_creation(checks, replication, &remote_topics, target).await;
 }
 
-async fn check_creation(checks: &Checks<'_>, replication: &Replication, topics: &[NewTopic], target: &Link) {
+async fn check_creation(checks: &Checks<'_>, replication: &Replication, topics: &[WantedTopic], target: &Link) {
     let is_dry_run = true;
-    let requests =
-        topics.iter().map(|topic| replication.create_remote_topic(topic.clone(), is_dry_run).boxed()).collect();
+    let requests = topics.iter().map(|topic| topic.clone().create(&*replication.target, is_dry_run).boxed()).collect();
 
     let (mut errors, mut doubts) = (Vec::new(), Vec::new());
-    for (topic, result) in topics.iter().zip(send_all(requests).await) {
+    for (wanted, result) in topics.iter().zip(send_all(requests).await) {
         let Err(error) = result else { continue };
 
-        match replication.is_creation_optional(topic.name.clone(), &error).await {
+        match replication.is_creation_optional(wanted.topic.name.clone(), &error).await {
             true => doubts.push(error.to_string()),
             false => errors.push(error),
         }

@@ -32,7 +32,6 @@ fn invalid_settings_are_reported_under_their_full_names() {
         (Kind::Source, "replication.policy.separator", &"-".repeat(250)),
         (Kind::Source, "topics.blacklist", "private"),
         (Kind::Source, "topics", "("),
-        (Kind::Source, "exactly.once.support", "required"),
         (Kind::Source, "source.cluster.bootstrap.servers", "no-port:x"),
         (Kind::Checkpoint, "group.filter.class", "x.Filter"),
         (Kind::Checkpoint, "topics.exclude", "("),
@@ -43,7 +42,10 @@ fn invalid_settings_are_reported_under_their_full_names() {
     }
     let isolation = "source.consumer.isolation.level";
     assert_eq!(rejected(Kind::Source, [("source.cluster.bootstrap.servers", "a:1"), (isolation, "x")]), [isolation]);
-    assert!(rejected(Kind::Source, [("exactly.once.support", "required"), (isolation, "read_committed")]).is_empty());
+
+    let exactly_once = ("exactly.once.support", "required");
+    assert!(rejected(Kind::Source, [exactly_once]).is_empty());
+    assert_eq!(rejected(Kind::Source, [exactly_once, (isolation, "read_uncommitted")]), [exactly_once.0]);
 }
 
 #[test]
@@ -110,6 +112,27 @@ async fn selected_partitions_are_assigned_in_turn() {
 
     let mut disabled = start(Kind::Source, config(&source, &target, [("enabled", "false")])).await;
     assert!(assignments(&mut disabled, 3).await.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn remote_topic_keeps_as_much_as_its_source_before_a_task_gets_it() {
+    for (setting, expected) in [
+        (("check.retention.enabled", "false"), "-1"),
+        (("config.properties.exclude", "retention.*"), "1000"),
+        (("sync.topic.configs.enabled", "false"), "1000"),
+    ] {
+        let (source, target) = (TestCluster::new(), TestCluster::new());
+        source.create("t", 1).await;
+        target.create("a.t", 1).await;
+        target.backend.admin().set_topic_setting("a.t", "retention.ms", "1000").await.unwrap();
+
+        let offsets = ConnectorRequests::new(&MemoryOffsets::default()).context().offset_storage_reader();
+        let settings = Settings::parse(&definition::SOURCE, config(&source, &target, [setting])).unwrap();
+        let work = source::TopicDiscovery::new(&settings, offsets).unwrap().discover().await.unwrap();
+
+        let remote = target.backend.admin().describe_topic("a.t").await.unwrap().unwrap();
+        assert_eq!((&*work.items[0], remote.setting("retention.ms")), ("t-0", Some(expected)), "{setting:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

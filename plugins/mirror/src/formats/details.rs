@@ -15,8 +15,12 @@ pub const DETAILS_HEADER: &str = "mirror";
 const VERSION: u8 = 1;
 /// What follows the topic in the key of a record that is not an offset sync. No topic has such a name, so other readers
 /// never use the record.
-const SUFFIXES: [(SyncKind, &str); 3] =
-    [(SyncKind::Position, ":position"), (SyncKind::Suspension, ":suspended"), (SyncKind::Loss, ":lost")];
+const SUFFIXES: [(SyncKind, &str); 4] = [
+    (SyncKind::Position, ":position"),
+    (SyncKind::Suspension, ":suspended"),
+    (SyncKind::Loss, ":lost"),
+    (SyncKind::Skip, ":skipped"),
+];
 
 // The flags of an offset sync.
 const IS_FIRST: u8 = 1;
@@ -140,6 +144,8 @@ pub enum SyncKind {
     Suspension,
     /// The target has lost copies of the `run` offsets before `upstream`. A run of 0 means that they were copied again.
     Loss,
+    /// The record at `upstream` could not be written, and `errors.tolerance=all` has skipped it.
+    Skip,
 }
 
 /// A record of the offset syncs topic.

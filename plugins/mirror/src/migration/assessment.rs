@@ -45,7 +45,27 @@ pub fn status(survey: &Survey, policy: &ReplicationPolicy) -> MigrationStatus {
     let ahead = survey.groups.iter().filter(|(_, group)| group.offsets.iter().any(|facts| facts.lead() > 0));
     let moved_groups = ahead.map(|(name, _)| name.clone()).collect();
 
-    assess(survey, policy, &CutOverRequest { moved_groups, allow_other_topics: true, ..Default::default() }).status
+    let request =
+        CutOverRequest { moved_groups, allow_other_topics: true, allow_skipped_records: true, ..Default::default() };
+
+    let mut status = assess(survey, policy, &request).status;
+    status.warnings.extend(reason_for_skips(survey));
+    status
+}
+
+/// Returns why the copies may lack records in the middle of a partition, where no other check looks.
+fn reason_for_skips(survey: &Survey) -> Option<String> {
+    let has_skips = |facts: &PartitionFacts| matches!(facts, PartitionFacts::Copied(it, _) if it.progress.has_skips);
+    let topics = survey.topics.iter().filter(|(_, partitions)| partitions.iter().any(has_skips));
+    let topics: Vec<&String> = topics.map(|(topic, _)| topic).collect();
+
+    if !topics.is_empty() {
+        return Some(format!("the connector has skipped records of {}", list(topics)));
+    }
+
+    (survey.tolerates_errors && !survey.topics.is_empty()).then(|| {
+        format!("with errors.tolerance=all, the connector may have skipped records of {}", list(survey.topics.keys()))
+    })
 }
 
 pub fn assess(survey: &Survey, policy: &ReplicationPolicy, request: &CutOverRequest) -> Assessment {
@@ -87,6 +107,10 @@ impl<'a> Assessor<'a> {
             self.check_writes();
         }
 
+        if !self.request.allow_skipped_records {
+            self.check_skips();
+        }
+
         self.check_omissions();
         self.warn_of_leftovers();
 
@@ -108,13 +132,33 @@ impl<'a> Assessor<'a> {
                 "with emit.offset-syncs.enabled=false, only --compare finds copies that the target has lost".to_owned(),
             );
         }
+        if !survey.held_back.is_empty() {
+            self.warn(format!(
+                "an open transaction in cluster {source} holds back the last records of {}",
+                list(&survey.held_back)
+            ));
+        }
         if survey.copies_aborted_records {
             self.warn(
                 "the records of aborted transactions are copied as ordinary records; if producers use transactions, \
-                 copy with source.consumer.isolation.level=read_committed"
+                 remove isolation.level=read_uncommitted and copy the topics again"
                     .to_owned(),
             );
         }
+    }
+
+    fn check_skips(&mut self) {
+        let Some(reason) = reason_for_skips(self.survey) else { return };
+
+        let (kind, remedy) = match self.survey.keeps_content {
+            true => (Kind::Uncompared, "compare the records first, as `connect-node cutover` does"),
+            false => (
+                Kind::Unverified,
+                "its transformations or converters prevent a comparison, so check its log and its dead letters, and \
+                 pass --allow-skipped-records",
+            ),
+        };
+        self.findings.add(Subject::Flow, kind, format!("{reason}; {remedy}"));
     }
 
     fn check_omissions(&mut self) {

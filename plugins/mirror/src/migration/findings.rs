@@ -19,8 +19,10 @@ pub enum Kind {
     Retention,
     /// A group's state in the target cluster is in the way.
     Target,
-    /// The members of a group cannot be listed.
+    /// The members of a group cannot be listed, or records that may have been skipped cannot be compared.
     Unverified,
+    /// Records may have been skipped, which only a comparison can rule out.
+    Uncompared,
     Active,
     Writing,
     Undiscovered,
@@ -39,6 +41,7 @@ impl Kind {
             Kind::Retention => "retention",
             Kind::Target => "target",
             Kind::Unverified => "unverified",
+            Kind::Uncompared => MigrationProblem::UNCOMPARED,
             Kind::Active => "active",
             Kind::Writing => "writing",
             Kind::Undiscovered => MigrationProblem::UNDISCOVERED,

@@ -14,7 +14,7 @@ use crate::definition;
 use crate::filter::{Filter, Patterns};
 use crate::link::Link;
 use crate::policy::ReplicationPolicy;
-use crate::settings::Settings;
+use crate::settings::{Settings, tolerates_errors};
 use crate::source::Replication;
 
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -36,6 +36,8 @@ pub struct Flow {
     pub hidden_groups: BTreeSet<String>,
     /// Whether a copy has the key, the value and the headers of its record.
     pub keeps_content: bool,
+    /// Whether the connector skips the records that it cannot copy.
+    pub tolerates_errors: bool,
     pub has_offset_syncs: bool,
 }
 
@@ -68,6 +70,7 @@ impl Flow {
             group_filter: grouping.group_filter()?,
             hidden_groups: BTreeSet::new(),
             keeps_content: copying.passes_bytes_through(),
+            tolerates_errors: tolerates_errors(source),
             has_offset_syncs: copying.parsed.bool("emit.offset-syncs.enabled"),
         })
     }
@@ -119,6 +122,10 @@ impl Side {
             )));
         }
         Ok(())
+    }
+
+    pub fn cluster(&self) -> &dyn Backend {
+        &*self.consumer.backend
     }
 
     pub fn reader(&self) -> Result<Box<dyn RecordReader>> {

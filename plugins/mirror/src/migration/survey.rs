@@ -24,6 +24,11 @@ pub struct Survey {
     /// The topics whose remote topics have more partitions.
     pub widened_topics: Vec<String>,
     pub copies_aborted_records: bool,
+    /// The partitions whose last records cannot be copied before a transaction ends.
+    pub held_back: BTreeSet<TopicPartition>,
+    pub tolerates_errors: bool,
+    /// Whether the records can be compared with their copies.
+    pub keeps_content: bool,
     pub has_offset_syncs: bool,
     /// A status does not sample the records for this.
     pub topics_with_schema_ids: Result<BTreeSet<String>>,
@@ -114,6 +119,7 @@ impl Migration {
         ids.retain(|id| id.partition < remote_count(&id.topic));
         let (mut replicas, mut unknown) = self.replicas(&ids, search_time).await?;
         self.check_restarts(&mut replicas).await?;
+        let held_back = self.flow.held_back(&replicas).await?;
         let histories = self.check_histories(&replicas, search_time).await?;
 
         let mut facts = |id: TopicPartition| match replicas.get(&id) {
@@ -135,6 +141,9 @@ impl Migration {
             omissions: selection.omissions.clone(),
             widened_topics: widened_topics.map(|(topic, _)| topic.clone()).collect(),
             copies_aborted_records: self.flow.source.isolation == Isolation::ReadUncommitted,
+            held_back,
+            tolerates_errors: self.flow.tolerates_errors,
+            keeps_content: self.flow.keeps_content,
             has_offset_syncs: self.flow.has_offset_syncs,
             topics_with_schema_ids: Ok(BTreeSet::new()),
             activity: Activity::default(),
@@ -227,6 +236,19 @@ fn positions(group: &SourceGroup, selection: &Selection, replicas: &Replicas) ->
 }
 
 impl Flow {
+    /// Returns the partitions that the source task cannot read to their end, because of an open transaction.
+    async fn held_back(&self, replicas: &Replicas) -> Result<BTreeSet<TopicPartition>> {
+        let behind = replicas.iter().filter(|(_, replica)| replica.progress.uncopied > 0);
+        let ids: Vec<TopicPartition> = behind.map(|(id, _)| id.clone()).collect();
+        if ids.is_empty() {
+            return Ok(BTreeSet::new());
+        }
+
+        let readable_ends = self.source.end_offsets(&ids, self.source.isolation).await?;
+        let held_back = ids.into_iter().zip(readable_ends).filter(|(id, end)| *end < replicas[id].progress.source.end);
+        Ok(held_back.map(|(id, _)| id).collect())
+    }
+
     /// Returns the selected groups as the target cluster has them, in order.
     async fn target_groups(&self, selection: &Selection) -> Result<Vec<TargetGroup>> {
         let listed = self.target.list_groups().await?;

@@ -69,9 +69,7 @@ impl Fixture {
     }
 
     fn migration(&self) -> Migration {
-        let settings = [("source.consumer.isolation.level", "read_committed")];
-
-        Migration::new(&config(&self.source, &self.target, settings), None).unwrap()
+        Migration::new(&config(&self.source, &self.target, []), None).unwrap()
     }
 }
 

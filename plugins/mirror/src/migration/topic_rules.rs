@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 
 use connect_api::{ConnectError, Result};
 use connect_backend::{SettingSource, TopicAdmin, TopicSettings};
-use futures_util::future::try_join_all;
 
-use super::flow::{Flow, REQUEST_TIMEOUT, Side};
-use crate::background::CONCURRENT_REQUESTS;
+use super::flow::{Flow, Side};
 use crate::clients::in_cluster;
+use crate::source::replicas::count_replicas;
 use crate::source::retention;
 
 /// The settings that describe the brokers of one cluster, and so are expected to differ.
@@ -35,7 +34,6 @@ pub struct TopicRules {
 /// A topic in one of the clusters.
 struct Description {
     settings: TopicSettings,
-    /// The lowest among its partitions, because a reassignment adds replicas for a while.
     replication_factor: Option<usize>,
 }
 
@@ -110,21 +108,10 @@ impl Flow {
 async fn describe(admin: &dyn TopicAdmin, side: &Side, topics: &[String]) -> Result<Vec<Description>> {
     let settings = settings(admin, &side.alias, topics).await?;
 
-    let mut factors = Vec::new();
-    for topics in topics.chunks(CONCURRENT_REQUESTS) {
-        let requests: Vec<_> = topics.iter().map(|topic| replication_factor(side, topic)).collect();
-        factors.extend(try_join_all(requests).await?);
-    }
+    let factors = count_replicas(side.cluster(), topics).await.map_err(in_cluster(&side.alias))?;
 
     let described = settings.into_iter().zip(factors);
     Ok(described.map(|(settings, replication_factor)| Description { settings, replication_factor }).collect())
-}
-
-async fn replication_factor(side: &Side, topic: &str) -> Result<Option<usize>> {
-    let mut reader = side.reader()?;
-    let partitions = reader.partition_leaders(topic, None, REQUEST_TIMEOUT).await.map_err(in_cluster(&side.alias))?;
-
-    Ok(partitions.iter().map(|partition| partition.replicas.len()).min())
 }
 
 /// Returns the settings of each topic, in order.

@@ -9,8 +9,10 @@ use connect_api::{HealthReporter, Result, TopicPartition};
 use connect_backend::{BackendError, Isolation, RecordReader, TopicAdmin};
 use connect_config::ClientKind;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::lookup::{Lookup, Presence};
+use super::open_transactions::OpenTransactions;
 use super::progress::SharedProgress;
 use super::target::Target;
 use crate::background::{Job, summarize};
@@ -20,6 +22,7 @@ use crate::now_ms;
 use crate::settings::Settings;
 
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+const TRANSACTION_CONDITION: &str = "open transaction";
 
 /// The result of the last lookup in the source cluster.
 type SourceTopics = std::result::Result<Lookup, String>;
@@ -48,6 +51,8 @@ impl Monitor {
             admin,
             // The records that an open transaction holds back are part of the lag.
             reader: consumer.reader(Isolation::ReadUncommitted)?,
+            task_reader: consumer.reader(consumer.isolation)?,
+            open_transactions: OpenTransactions::default(),
             starts_at_end: consumer.starts_at_end(),
             asks_each_leader: false,
             progress: progress.clone(),
@@ -59,6 +64,11 @@ impl Monitor {
                     health.confirm_caught_up(CHECK_INTERVAL);
                 }
                 health.set_backlog(progress.backlog());
+
+                match checks.open_transactions.condition(&progress.ids, &progress.policy.source_alias, Instant::now()) {
+                    Some(condition) => health.set(TRANSACTION_CONDITION, condition),
+                    None => health.clear(TRANSACTION_CONDITION),
+                }
 
                 tokio::time::sleep(CHECK_INTERVAL).await;
             }
@@ -104,6 +114,9 @@ pub fn topic_names(progress: &SharedProgress) -> Vec<String> {
 struct SourceChecks {
     admin: Arc<dyn TopicAdmin>,
     reader: Box<dyn RecordReader>,
+    /// Has the task's isolation level, so its end offsets say how far the task can read.
+    task_reader: Box<dyn RecordReader>,
+    open_transactions: OpenTransactions,
     /// Whether a partition without a stored offset is read from its end.
     starts_at_end: bool,
     /// Whether some leader failed in the last check. One that does not respond fails the request for all partitions.
@@ -125,6 +138,7 @@ impl SourceChecks {
         let lookup = lookup?;
         let exists = |id: &TopicPartition| matches!(lookup.presence(&id.topic, id.partition), Presence::Found(_));
         let indexes: Vec<usize> = (0..progress.ids.len()).filter(|index| exists(&progress.ids[*index])).collect();
+        self.open_transactions.retain(&indexes);
 
         if self.asks_each_leader || self.update_lag(&indexes).await.is_err() {
             let updated = self.update_lag_by_leader(&indexes).await;
@@ -147,18 +161,22 @@ impl SourceChecks {
         let ends = ends.await?;
 
         let mut unstarted = Vec::new();
-        for (&index, end) in indexes.iter().zip(ends) {
+        for (&index, &end) in indexes.iter().zip(&ends) {
             let mut progress = self.progress.lock();
             progress.set_end(index, Some(end), now_ms());
             unstarted.extend(progress.unread(index).is_none().then_some(index));
         }
-        if unstarted.is_empty() {
-            return Ok(());
+        if !unstarted.is_empty() {
+            self.update_starts(unstarted).await?;
         }
 
+        self.find_open_transactions(indexes, &ends).await
+    }
+
+    async fn update_starts(&mut self, unstarted: Vec<usize>) -> connect_backend::Result<()> {
         let ids = self.ids(&unstarted);
         let starts = match self.starts_at_end {
-            true => self.reader.end_offsets(&ids, REQUEST_TIMEOUT),
+            true => self.task_reader.end_offsets(&ids, REQUEST_TIMEOUT),
             false => self.reader.beginning_offsets(&ids, REQUEST_TIMEOUT),
         };
         let starts = starts.await?;
@@ -169,6 +187,33 @@ impl SourceChecks {
             if progress.unread(index).is_none() {
                 progress.set_position(index, Some(start));
             }
+        }
+        Ok(())
+    }
+
+    /// Looks for open transactions in the partitions that have a lag. `ends` are their high watermarks.
+    async fn find_open_transactions(&mut self, indexes: &[usize], ends: &[i64]) -> connect_backend::Result<()> {
+        let mut lagging = Vec::new();
+        let mut lagging_ends = Vec::new();
+        for (&index, &end) in indexes.iter().zip(ends) {
+            match self.progress.lock().unread(index) {
+                Some(0) => self.open_transactions.set(index, None, Instant::now()),
+                _ => {
+                    lagging.push(index);
+                    lagging_ends.push(end);
+                }
+            }
+        }
+        if lagging.is_empty() {
+            return Ok(());
+        }
+
+        let ids = self.ids(&lagging);
+        let readable_ends = self.task_reader.end_offsets(&ids, REQUEST_TIMEOUT);
+        let readable_ends = readable_ends.await?;
+
+        for ((index, end), readable_end) in lagging.into_iter().zip(lagging_ends).zip(readable_ends) {
+            self.open_transactions.set(index, (0..end).contains(&readable_end).then_some(readable_end), Instant::now());
         }
         Ok(())
     }

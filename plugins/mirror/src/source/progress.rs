@@ -3,7 +3,7 @@
 //! Records are tracked in *runs* of consecutive offsets from one partition, so the cost per record is a few additions.
 //! A task that copies whole batches has no runs in flight: its position moves only when a batch is stored.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -11,7 +11,7 @@ use connect_api::{Acknowledgements, Backlog, Metric, PluginMetrics, RecordMetada
 use connect_backend::ConsumerRecord;
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::formats::{OffsetSync, SyncKind, SyncRecord, TopicIds};
+use crate::formats::{OffsetSync, SyncDetails, SyncKind, SyncRecord, TopicIds};
 use crate::now_ms;
 use crate::policy::ReplicationPolicy;
 use crate::translation::{Reports, Sampler};
@@ -84,6 +84,8 @@ pub struct Progress {
     /// The offset syncs to write, each after the index of its partition.
     pub syncs: VecDeque<(usize, SyncRecord)>,
     reports: Reports,
+    /// Whether the offset syncs topic is told about skipped records.
+    pub records_skips: bool,
     pub data_losses: u64,
 }
 
@@ -223,6 +225,7 @@ impl Progress {
     ) {
         let contains = |run: &Run, number: u64| number.wrapping_sub(run.first_number) < u64::from(run.length);
         let mut index = 0;
+        let mut last_skips = BTreeMap::new();
         self.reports.begin_next();
         for (number, metadata) in records {
             if !self.runs.get(index).is_some_and(|run| contains(run, number)) {
@@ -232,13 +235,16 @@ impl Progress {
             let state = &mut self.partitions[run.partition];
             run.unacknowledged -= 1;
             state.in_flight -= 1;
-            let Some(metadata) = metadata else { continue };
+            let upstream = run.first_offset + (number - run.first_number) as i64;
+            let Some(metadata) = metadata else {
+                last_skips.insert(run.partition, (upstream, run.ids));
+                continue;
+            };
             state.stored += 1;
             state.latency_ms = (run.timestamp >= 0).then(|| now_ms - run.timestamp);
             // An offset in another partition, where a transformation has sent the record, would be mistranslated.
             let is_usable = metadata.partition == ids[run.partition].partition && metadata.offset >= 0;
             let Some(spacing) = self.sync_spacing.filter(|_| is_usable) else { continue };
-            let upstream = run.first_offset + (number - run.first_number) as i64;
             let copy = OffsetSync { upstream, downstream: metadata.offset };
             let is_due = state.sampler.add(copy, run.ids, &mut self.reports, spacing);
             if is_due && self.syncs.len() < QUEUED_SYNCS_MAX {
@@ -246,6 +252,14 @@ impl Progress {
             }
         }
         while self.runs.pop_front_if(|run| run.unacknowledged == 0).is_some() {}
+
+        if self.records_skips && self.syncs.len() < QUEUED_SYNCS_MAX {
+            self.syncs.extend(last_skips.into_iter().map(|(partition, (upstream, ids))| {
+                let (sync, details) =
+                    (OffsetSync { upstream, downstream: 0 }, SyncDetails { ids, ..Default::default() });
+                (partition, SyncRecord { sync, details: Some(details), kind: SyncKind::Skip })
+            }));
+        }
     }
 }
 
@@ -268,7 +282,16 @@ impl SharedProgress {
     ) -> Self {
         let partitions = ids.iter().map(|_| PartitionProgress::default()).collect();
         let (runs, syncs, reports) = Default::default();
-        let progress = Progress { partitions, runs, next_number: 0, sync_spacing, syncs, reports, data_losses: 0 };
+        let progress = Progress {
+            partitions,
+            runs,
+            next_number: 0,
+            sync_spacing,
+            syncs,
+            reports,
+            records_skips: false,
+            data_losses: 0,
+        };
         SharedProgress { ids, policy, reports_all, progress: Mutex::new(progress) }
     }
 

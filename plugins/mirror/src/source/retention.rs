@@ -1,4 +1,4 @@
-//! Warns of remote topics that keep less than their source topics. That happens if the brokers' defaults differ.
+//! Finds the settings because of which remote topics keep less than their source topics, and reports those that remain.
 
 use std::time::Duration;
 
@@ -12,7 +12,11 @@ use super::topics::Replication;
 use crate::background::{Job, summarize};
 use crate::settings::Settings;
 
+/// The settings without which a remote topic could lose records.
+pub const SETTINGS: [&str; 3] = ["cleanup.policy", "retention.ms", "retention.bytes"];
+
 const CONDITION: &str = "retention";
+const ACCEPTED_CONDITION: &str = "retention-accepted";
 const UNCHECKED_CONDITION: &str = "retention-unchecked";
 const UNCHECKED_MESSAGE: &str = "the retention of some remote topics cannot be compared with their source topics; \
     check that they exist, and that the logins of both clusters have the ACL DescribeConfigs on the topics";
@@ -28,6 +32,24 @@ const FIRST_RECHECK_DELAY: Duration = Duration::from_secs(1);
 
 /// Describes the first setting because of which a remote topic deletes records that its source keeps.
 pub fn shortfall(source: &TopicSettings, remote: &TopicSettings) -> Option<String> {
+    shorter_setting(source, remote).map(|name| difference(name, source, remote))
+}
+
+/// Returns the settings whose values a remote topic must take from its source, to keep at least as much.
+pub fn shorter_settings(source: &TopicSettings, mut remote: TopicSettings) -> Vec<&'static str> {
+    let mut names = Vec::new();
+
+    // Another cleanup policy can make a limit take effect.
+    while let Some(name) = shorter_setting(source, &remote).filter(|name| !names.contains(name)) {
+        let Some(setting) = source.get(name) else { break };
+
+        remote.insert(name.to_owned(), setting.clone());
+        names.push(name);
+    }
+    names
+}
+
+fn shorter_setting(source: &TopicSettings, remote: &TopicSettings) -> Option<&'static str> {
     let has_policy = |settings, policy| value(settings, "cleanup.policy").unwrap_or("delete").contains(policy);
     let limit = |settings, name| {
         let limit = value(settings, name).and_then(|text| text.parse::<u64>().ok());
@@ -36,15 +58,16 @@ pub fn shortfall(source: &TopicSettings, remote: &TopicSettings) -> Option<Strin
 
     let shorter =
         ["retention.ms", "retention.bytes"].into_iter().find(|name| limit(remote, name) < limit(source, name));
-    let name = match shorter {
-        Some(name) if has_policy(source, "delete") => name,
-        Some(_) => "cleanup.policy",
-        None if has_policy(remote, "compact") && !has_policy(source, "compact") => "cleanup.policy",
-        None => return None,
-    };
+    match shorter {
+        Some(name) if has_policy(source, "delete") => Some(name),
+        Some(_) => Some("cleanup.policy"),
+        None => (has_policy(remote, "compact") && !has_policy(source, "compact")).then_some("cleanup.policy"),
+    }
+}
 
+fn difference(name: &str, source: &TopicSettings, remote: &TopicSettings) -> String {
     let [remote, source] = [remote, source].map(|settings| value(settings, name).unwrap_or("unknown"));
-    Some(format!("{name} is {remote} instead of {source}"))
+    format!("{name} is {remote} instead of {source}")
 }
 
 fn value<'a>(settings: &'a TopicSettings, name: &str) -> Option<&'a str> {
@@ -56,15 +79,11 @@ pub fn watch(
     settings: &Settings,
     mut partitions: Receiver<Option<Vec<String>>>,
     health: HealthReporter,
-) -> Result<Option<Job>> {
-    if !settings.parsed.bool("check.retention.enabled") {
-        return Ok(None);
-    }
-
+) -> Result<Job> {
     let replication = Replication::new(settings)?;
     let interval = settings.interval("refresh.topics").map_or(INTERVAL, |refresh| refresh.min(INTERVAL));
 
-    Ok(Some(Job::spawn(async move {
+    Ok(Job::spawn(async move {
         let mut delay = interval;
         let mut incomplete_since = None;
 
@@ -98,7 +117,7 @@ pub fn watch(
                 Outcome::Incomplete => backoff,
             };
         }
-    })))
+    }))
 }
 
 /// Returns the topics of partitions such as `orders-0`, which are sorted by topic.
@@ -120,6 +139,7 @@ enum Outcome {
 async fn check(replication: &Replication, topics: &[String], health: &HealthReporter) -> Outcome {
     let mut compared_count = 0;
     let mut shortfalls = Vec::new();
+    let mut accepted = Vec::new();
 
     for topics in topics.chunks(TOPICS_PER_ROUND) {
         let Ok(pairs) = describe_pairs(replication, topics).await else { return Outcome::Incomplete };
@@ -128,10 +148,17 @@ async fn check(replication: &Replication, topics: &[String], health: &HealthRepo
             let Ok((source, remote)) = described else { continue };
             compared_count += 1;
 
-            if let Some(found) = shortfall(&source, &remote) {
-                shortfalls.push(format!("remote topic {topic} keeps less than its source: {found}"));
-            }
+            let Some(name) = shorter_setting(&source, &remote) else { continue };
+            let is_accepted = replication.settings_filter.leaves_to_target(name, &source);
+            let found =
+                format!("remote topic {topic} keeps less than its source: {}", difference(name, &source, &remote));
+            if is_accepted { accepted.push(found) } else { shortfalls.push(found) }
         }
+    }
+
+    match summarize(&accepted) {
+        Some(summary) => health.set(ACCEPTED_CONDITION, Condition::info(summary)),
+        None => health.clear(ACCEPTED_CONDITION),
     }
 
     let Some(summary) = summarize(&shortfalls) else {
@@ -140,15 +167,16 @@ async fn check(replication: &Replication, topics: &[String], health: &HealthRepo
     };
 
     let message = format!(
-        "{summary}; set use.defaults.from=source, or set it on both topics, or accept this with \
-         check.retention.enabled=false"
+        "{summary}; change it on the remote topic, or let the connector do that with sync.topic.configs.enabled and \
+         the ACL AlterConfigs, or accept it by adding the setting to config.properties.exclude"
     );
-    health.set(CONDITION, Condition::warning(message).with_setting("use.defaults.from"));
+    health.set(CONDITION, Condition::warning(message).with_setting("config.properties.exclude"));
     Outcome::Shortfall
 }
 
 #[cfg(test)]
 mod tests {
+    use connect_api::Severity;
     use connect_backend::{SettingSource, TopicSetting};
 
     use super::*;
@@ -200,6 +228,26 @@ mod tests {
         target.backend.admin().set_topic_setting("a.t-1", "retention.bytes", "-1").await.unwrap();
         tokio::time::sleep(Duration::from_secs(2)).await;
         assert_eq!(conditions(&health), [""; 0]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn shorter_retention_that_the_user_asked_for_is_only_a_note() {
+        let (source, target) = (TestCluster::new(), TestCluster::new());
+        source.create("t", 1).await;
+        target.create("a.t", 1).await;
+        target.backend.admin().set_topic_setting("a.t", "retention.ms", "100").await.unwrap();
+
+        for (setting, expected) in [
+            (("use.defaults.from", "target"), Severity::Info),
+            (("config.properties.exclude", "retention.ms"), Severity::Info),
+            (("sync.topic.configs.enabled", "false"), Severity::Warning),
+        ] {
+            let settings = Settings::parse(&SOURCE, config(&source, &target, [setting])).unwrap();
+            let health = HealthReporter::default();
+            check(&Replication::new(&settings).unwrap(), &["t".to_owned()], &health).await;
+
+            assert_eq!(health.report().conditions[0].0.severity, expected, "{setting:?}");
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,16 +1,17 @@
-//! Copies the settings and ACLs of the source topics to their remote topics.
+//! Copies the settings of the source topics to their remote topics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use connect_api::{ConnectError, Result};
-use connect_backend::{BackendError, SettingSource, TopicAcl, TopicOperation, TopicSetting, TopicSettings};
+use connect_backend::{BackendError, SettingSource, TopicSetting, TopicSettings};
 
+use super::acls::sync_acls;
+use super::retention;
 use super::topics::Replication;
 use crate::background::{Job, summarize};
 use crate::clients::in_cluster;
 use crate::filter::Patterns;
-use crate::policy::ReplicationPolicy;
 use crate::settings::{Settings, patterns};
 
 /// How many topics have their settings compared at a time.
@@ -20,14 +21,6 @@ pub(super) const TOPICS_PER_ROUND: usize = 200;
 /// could reject records that the source topic accepted earlier.
 const TIMESTAMP_LIMITS: [(&str, i64); 2] =
     [("message.timestamp.before.max.ms", i64::MAX), ("message.timestamp.after.max.ms", 3_600_000)];
-
-/// The settings without which a remote topic could lose records. They are never left out.
-const ESSENTIAL_SETTINGS: [&str; 3] = ["cleanup.policy", "retention.ms", "retention.bytes"];
-
-/// The topic name of an ACL that applies to all topics.
-const ALL_TOPICS: &str = "*";
-/// The principal of an ACL that applies to everyone.
-const ALL_USERS: &str = "User:*";
 
 /// Starts the jobs that are enabled.
 pub fn start_sync_jobs(settings: &Settings) -> Result<Vec<Job>> {
@@ -45,24 +38,47 @@ pub fn start_sync_jobs(settings: &Settings) -> Result<Vec<Job>> {
 /// Decides which settings a remote topic takes from its source topic.
 pub struct SettingsFilter {
     excluded: Patterns,
-    uses_source_defaults: bool,
+    defaults: Defaults,
+}
+
+/// What a remote topic gets for a setting that its source topic inherits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Defaults {
+    Source,
+    Target,
+    /// The target's default, but never a retention below the source's.
+    LongerRetention,
 }
 
 impl SettingsFilter {
     pub fn new(settings: &Settings) -> Result<Self> {
         Ok(SettingsFilter {
             excluded: patterns(&settings.parsed, "config.properties.exclude")?,
-            uses_source_defaults: settings.parsed.string("use.defaults.from") == "source",
+            defaults: match settings.parsed.opt_string("use.defaults.from") {
+                Some("source") => Defaults::Source,
+                Some(_) => Defaults::Target,
+                None => Defaults::LongerRetention,
+            },
         })
+    }
+
+    /// Returns whether the user has asked for the target's value of this setting.
+    pub fn leaves_to_target(&self, name: &str, source: &TopicSettings) -> bool {
+        let is_inherited = source.get(name).is_some_and(is_inherited);
+
+        self.excluded.matches(name) || self.defaults == Defaults::Target && is_inherited
     }
 
     /// Returns the settings that follow the source topic, each with its value, or `None` for the target's default.
     fn wanted<'a>(&'a self, source: &'a TopicSettings) -> impl Iterator<Item = (&'a String, Option<&'a String>)> {
         source.iter().filter(|(name, _)| !self.excluded.matches(name)).filter_map(|(name, setting)| {
-            let value = match setting.source {
-                SettingSource::StaticBroker if !self.uses_source_defaults => return None,
-                SettingSource::Default if !self.uses_source_defaults => None,
-                _ => Some(&setting.value),
+            let value = match (self.defaults, setting.source) {
+                (Defaults::Source, _) | (_, SettingSource::Topic | SettingSource::DynamicBroker) => {
+                    Some(&setting.value)
+                }
+                (Defaults::LongerRetention, _) if retention::SETTINGS.contains(&name.as_str()) => return None,
+                (_, SettingSource::StaticBroker) => return None,
+                (_, SettingSource::Default) => None,
             };
 
             // A user may have raised a timestamp limit on the remote topic, so it is not reset either.
@@ -91,8 +107,21 @@ impl SettingsFilter {
             }
         }
 
+        if self.defaults == Defaults::LongerRetention {
+            let mut changed = remote.clone();
+            changed.extend(source.clone().into_iter().filter(|(name, _)| changes.contains_key(name)));
+
+            let raised = retention::shorter_settings(source, changed).into_iter();
+            let raised = raised.filter(|name| !self.excluded.matches(name));
+            changes.extend(raised.map(|name| (name.to_owned(), Some(source[name].value.clone()))));
+        }
+
         changes
     }
+}
+
+fn is_inherited(setting: &TopicSetting) -> bool {
+    matches!(setting.source, SettingSource::StaticBroker | SettingSource::Default)
 }
 
 fn is_strict_timestamp_limit(name: &str, value: &str) -> bool {
@@ -103,13 +132,13 @@ fn is_strict_timestamp_limit(name: &str, value: &str) -> bool {
 
 /// Removes the setting that a rejection names, so that the request can be repeated without it. Brokers of another
 /// version may not know a setting, or allow a different range. Returns `false` if nothing can be left out.
-pub(super) fn leave_out_rejected<V>(topic: &str, settings: &mut BTreeMap<String, V>, error: &BackendError) -> bool {
+pub fn leave_out_rejected<V>(topic: &str, settings: &mut BTreeMap<String, V>, error: &BackendError) -> bool {
     let BackendError::Rejected(reason) = error else { return false };
 
     let words = reason.split(|c: char| !c.is_alphanumeric() && !"._-".contains(c));
     let mut words = words.map(|word| word.trim_end_matches('.'));
     let Some(name) = words.find(|word| settings.contains_key(*word)) else { return false };
-    if ESSENTIAL_SETTINGS.contains(&name) {
+    if retention::SETTINGS.contains(&name) {
         return false;
     }
 
@@ -152,19 +181,29 @@ pub(super) async fn describe_pairs(
 }
 
 async fn sync_settings(replication: Arc<Replication>) -> Result<()> {
-    let mut problems = Vec::new();
+    sync_topics(&replication, &copied_topics(&replication).await?).await
+}
 
-    for topics in copied_topics(&replication).await?.chunks(TOPICS_PER_ROUND) {
-        for (remote, described) in describe_pairs(&replication, topics).await? {
+/// Updates the remote topics of these source topics. The error is retriable if that of any topic is.
+pub(super) async fn sync_topics(replication: &Replication, topics: &[String]) -> Result<()> {
+    let mut errors = Vec::new();
+
+    for topics in topics.chunks(TOPICS_PER_ROUND) {
+        for (remote, described) in describe_pairs(replication, topics).await? {
             let updated = match described {
-                Ok(pair) => update_settings(&replication, &remote, &pair).await,
+                Ok(pair) => update_settings(replication, &remote, &pair).await,
                 Err(error) => Err(error),
             };
-            problems.extend(updated.err().map(|error| error.to_string()));
+            errors.extend(updated.err());
         }
     }
 
-    summarize(&problems).map_or(Ok(()), |problem| Err(ConnectError::fatal(problem)))
+    let problems: Vec<String> = errors.iter().map(ToString::to_string).collect();
+    match summarize(&problems) {
+        Some(problem) if errors.iter().any(ConnectError::is_retriable) => Err(ConnectError::retriable(problem)),
+        Some(problem) => Err(ConnectError::fatal(problem)),
+        None => Ok(()),
+    }
 }
 
 async fn update_settings(replication: &Replication, topic: &str, (source, remote): &SettingsPair) -> Result<()> {
@@ -182,76 +221,6 @@ async fn update_settings(replication: &Replication, topic: &str, (source, remote
     }
 
     Ok(())
-}
-
-async fn sync_acls(replication: Arc<Replication>) -> Result<()> {
-    let Replication { source, target, policy, .. } = &*replication;
-    let mut acls = source.topic_acls().await.map_err(in_cluster(&policy.source_alias))?;
-    if acls.is_empty() {
-        return Ok(());
-    }
-    let source_id = source.cluster_id().await.map_err(in_cluster(&policy.source_alias))?;
-    if source_id == target.cluster_id().await.map_err(in_cluster(&policy.target_alias))? {
-        remove_own_copies(policy, &mut acls);
-    }
-    let topics = source.list_topics().await.map_err(in_cluster(&policy.source_alias))?;
-    let mut missing = remote_acls(policy, acls, |topic| replication.copies(topic), |topic| topics.contains_key(topic));
-    if missing.is_empty() {
-        return Ok(());
-    }
-    for acl in target.topic_acls().await.map_err(in_cluster(&policy.target_alias))? {
-        missing.remove(&acl);
-    }
-    target.create_topic_acls(&Vec::from_iter(missing)).await.map_err(in_cluster(&policy.target_alias))
-}
-
-/// Removes the ACLs that an earlier round created, if both clusters are the same. Each round would copy them again.
-fn remove_own_copies(policy: &ReplicationPolicy, acls: &mut Vec<TopicAcl>) {
-    let copy = |acl: &TopicAcl| Some(policy.remote_topic(&acl.topic)).filter(|remote| *remote != acl.topic);
-    let remote_topics: BTreeSet<String> = acls.iter().filter_map(copy).collect();
-    acls.retain(|acl| !remote_topics.contains(&acl.topic));
-}
-
-/// Returns the ACLs for the target cluster. They allow access only to remote topics: under the identity policy, an ACL
-/// for all topics, or for a topic that the source does not have, would expose the target's own topics.
-fn remote_acls(
-    policy: &ReplicationPolicy,
-    acls: Vec<TopicAcl>,
-    is_selected: impl Fn(&str) -> bool,
-    exists: impl Fn(&str) -> bool,
-) -> BTreeSet<TopicAcl> {
-    let (wildcards, mut named): (Vec<_>, Vec<_>) = acls.into_iter().partition(|acl| acl.topic == ALL_TOPICS);
-    named.retain(|acl| is_selected(&acl.topic) && (!acl.allows || exists(&acl.topic)));
-    let mut remote: BTreeSet<TopicAcl> = named.into_iter().filter_map(|acl| remote_acl(policy, acl)).collect();
-    // A denial for all topics must also override the copied permissions. Other denials are not copied, because a source
-    // cluster may well deny changes to MirrorMaker itself.
-    let permissions: Vec<TopicAcl> = remote.iter().filter(|acl| acl.allows).cloned().collect();
-    for denial in wildcards.iter().filter(|acl| !acl.allows) {
-        let overridden = permissions.iter().filter(|permission| overrides(denial, permission));
-        remote.extend(overridden.map(|permission| TopicAcl { topic: permission.topic.clone(), ..denial.clone() }));
-    }
-    remote
-}
-
-/// Returns whether a denial takes away anything that a copied permission grants or implies.
-fn overrides(denial: &TopicAcl, permission: &TopicAcl) -> bool {
-    use TopicOperation::{All, Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read};
-    let principals = [&*denial.principal, &*permission.principal];
-    let covers_operation = match (denial.operation, permission.operation) {
-        (All, _) | (Describe, Read | Delete | Alter) | (DescribeConfigs, AlterConfigs) => true,
-        (denied, permitted) => denied == permitted,
-    };
-    covers_operation && (principals[0] == principals[1] || principals.contains(&ALL_USERS))
-}
-
-/// Returns the equivalent of an ACL for the remote topic, to which only MirrorMaker should write.
-fn remote_acl(policy: &ReplicationPolicy, acl: TopicAcl) -> Option<TopicAcl> {
-    let operation = match acl.operation {
-        TopicOperation::Write if acl.allows => return None,
-        TopicOperation::All if acl.allows => TopicOperation::Read,
-        operation => operation,
-    };
-    Some(TopicAcl { topic: policy.remote_topic(&acl.topic), operation, ..acl })
 }
 
 #[cfg(test)]
@@ -308,6 +277,35 @@ mod tests {
     }
 
     #[test]
+    fn inherited_retention_is_raised_but_never_lowered() {
+        use SettingSource::{Default, StaticBroker, Topic};
+        let retention = |values: &'static str, origin| {
+            let settings = retention::SETTINGS.into_iter().zip(values.split(' ')).map(|(name, it)| (name, it, origin));
+            topic(&settings.collect::<Vec<_>>())
+        };
+        let unset = Settings::parse(&SOURCE, props([("source.cluster.alias", "a")])).unwrap();
+        let [by_default, explicit] = [unset, settings("target")].map(|it| SettingsFilter::new(&it).unwrap());
+
+        for (source, remote, origin, expected) in [
+            ("delete -1 -1", "delete 7 100", Default, "retention.bytes=-1 retention.ms=-1"),
+            ("delete 9 100", "delete 7 -1", Topic, "retention.ms=9"),
+            ("delete 7 -1", "delete 9 -1", Topic, ""),
+            ("compact 7 -1", "delete 7 -1", Default, "cleanup.policy=compact"),
+            ("delete 9 -1", "compact 7 -1", Default, "cleanup.policy=delete retention.ms=9"),
+        ] {
+            let remote = retention(remote, origin);
+
+            for source in [retention(source, StaticBroker), retention(source, Default)] {
+                let changes = by_default.changes(&source, &remote).into_iter();
+                let changes: Vec<_> = changes.map(|(name, value)| format!("{name}={}", value.unwrap())).collect();
+
+                assert_eq!(changes.join(" "), expected);
+                assert!(explicit.changes(&source, &remote).values().all(Option::is_none));
+            }
+        }
+    }
+
+    #[test]
     fn timestamp_limits_are_only_copied_if_they_are_lenient() {
         use SettingSource::{Default, Topic};
         let [(before, _), (after, _)] = TIMESTAMP_LIMITS;
@@ -338,81 +336,5 @@ mod tests {
         }
 
         assert_eq!(settings, props([("retention.ms", "-1")]));
-    }
-
-    #[test]
-    fn remote_acls_allow_no_more_than_the_source_does() {
-        use TopicOperation::{All, Alter, Delete, Describe, Read, Write};
-        let acl = |topic: &str, principal: &str, operation, allows| TopicAcl {
-            topic: topic.into(),
-            principal: principal.into(),
-            host: "*".into(),
-            operation,
-            allows,
-        };
-        let source = vec![
-            acl("*", "User:admin", All, true),
-            acl("*", "User:admin", Delete, true),
-            acl("*", "User:banned", All, false),
-            acl("*", "User:mirror", Write, false),
-            acl("*", "User:mirror", Alter, false),
-            acl("*", "User:u", Describe, false),
-            acl("t", "User:*", Read, true),
-            acl("t", "User:owner", Alter, true),
-            acl("excluded", "User:u", Read, true),
-            acl("missing", "User:u", Read, true),
-            acl("missing", "User:v", Read, false),
-        ];
-        for is_identity in [false, true] {
-            let policy = ReplicationPolicy { is_identity, ..settings("target").policy };
-            let expected = [
-                acl(&policy.remote_topic("t"), "User:*", Read, true),
-                acl(&policy.remote_topic("t"), "User:owner", Alter, true),
-                acl(&policy.remote_topic("t"), "User:banned", All, false),
-                acl(&policy.remote_topic("t"), "User:u", Describe, false),
-                acl(&policy.remote_topic("missing"), "User:v", Read, false),
-            ];
-            let remote = remote_acls(&policy, source.clone(), |topic| topic != "excluded", |topic| topic != "missing");
-            assert_eq!(remote, BTreeSet::from(expected));
-        }
-    }
-
-    #[test]
-    fn acls_are_not_copied_again_within_one_cluster() {
-        let denial = |topic: &str| TopicAcl {
-            topic: topic.into(),
-            principal: "User:u".into(),
-            host: "*".into(),
-            operation: TopicOperation::Read,
-            allows: false,
-        };
-        for (is_identity, expected) in [(false, &["t", "a.u"][..]), (true, &["t", "a.t", "a.u"])] {
-            let mut acls = Vec::from(["t", "a.t", "a.u"].map(denial));
-            remove_own_copies(&ReplicationPolicy { is_identity, ..settings("target").policy }, &mut acls);
-            assert_eq!(Vec::from_iter(acls.iter().map(|acl| &*acl.topic)), expected);
-        }
-    }
-
-    #[test]
-    fn remote_acls_never_allow_writes() {
-        use TopicOperation::{All, Describe, Read, Write};
-        let policy = settings("target").policy;
-        let acl = |topic: &str, operation, allows| TopicAcl {
-            topic: topic.into(),
-            principal: "User:u".into(),
-            host: "*".into(),
-            operation,
-            allows,
-        };
-        for (operation, allows, expected) in [
-            (Write, true, None),
-            (All, true, Some(Read)),
-            (Describe, true, Some(Describe)),
-            (Write, false, Some(Write)),
-            (All, false, Some(All)),
-        ] {
-            let expected = expected.map(|operation| acl("a.t", operation, allows));
-            assert_eq!(remote_acl(&policy, acl("t", operation, allows)), expected);
-        }
     }
 }

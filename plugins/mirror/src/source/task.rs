@@ -15,7 +15,7 @@ use connect_api::{
     SchemaType, SourceOffset, SourcePartition, SourceRecord, SourceTask, SourceTaskContext, TopicPartition,
     async_trait,
 };
-use connect_backend::{BackendError, Isolation, ReadBatch, RecordReader, StartOffset};
+use connect_backend::{BackendError, ReadBatch, RecordReader, StartOffset};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -36,8 +36,8 @@ use crate::settings::{Settings, tolerates_errors};
 
 /// The default of `max.poll.records`. A batch of this size stays in the CPU caches on its way to the producer.
 const BATCH_RECORDS: usize = 1000;
-/// The default with `read_committed`. With exactly-once delivery, each batch costs a transaction.
-const COMMITTED_BATCH_RECORDS: usize = 10_000;
+/// The default with exactly-once delivery, where each batch costs a transaction.
+const TRANSACTIONAL_BATCH_RECORDS: usize = 10_000;
 /// The delay before the worker's producer is checked again.
 const PRODUCER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const PRODUCER_CONDITION: &str = "producer";
@@ -113,6 +113,7 @@ struct Copier {
     /// Describes the partitions that do not exist.
     missing: Option<String>,
     poll_timeout: Duration,
+    max_poll_records: usize,
     stops_on_data_loss: bool,
 }
 
@@ -129,6 +130,9 @@ impl Copier {
         let consumer = settings.clients().consumer(Cluster::Source)?;
         let mut reader = consumer.reader(consumer.isolation)?;
         reader.enable_partition_errors();
+        let is_transactional = worker.as_ref().is_some_and(|worker| worker.is_transactional);
+        let batch_records = if is_transactional { TRANSACTIONAL_BATCH_RECORDS } else { BATCH_RECORDS };
+        let max_poll_records = consumer.max_poll_records.unwrap_or(batch_records);
         let target = Arc::new(Target::new(settings, &ids, worker)?);
         let suspensions = blamed_partitions(&ids, &gate, context.health());
         let initial = if consumer.starts_at_end() { StartOffset::End } else { StartOffset::Beginning };
@@ -145,6 +149,7 @@ impl Copier {
         let sync_spacing = emits_syncs.then(|| settings.parsed.long("offset.lag.max"));
         let reports_all = !settings.has_transformations() && !tolerates_errors(&settings.props);
         let progress = Arc::new(SharedProgress::new(ids, settings.policy.clone(), sync_spacing, reports_all));
+        progress.lock().records_skips = emits_syncs && tolerates_errors(&settings.props);
         for (index, partition) in partitions.iter().enumerate() {
             progress.lock().set_position(index, partition.next);
         }
@@ -176,6 +181,7 @@ impl Copier {
             has_yielded: false,
             missing: None,
             poll_timeout: settings.poll_timeout(),
+            max_poll_records,
             stops_on_data_loss: settings.parsed.string("behavior.on.data.loss") == "fail",
         })
     }
@@ -217,11 +223,7 @@ impl Copier {
             return Ok(Vec::new());
         }
         let wait = if self.to_report.is_empty() { self.poll_timeout } else { Duration::ZERO };
-        let max_records = self.consumer.max_poll_records.unwrap_or(match self.consumer.isolation {
-            Isolation::ReadUncommitted => BATCH_RECORDS,
-            Isolation::ReadCommitted => COMMITTED_BATCH_RECORDS,
-        });
-        match self.reader.read(&mut self.batch, max_records, wait).await {
+        match self.reader.read(&mut self.batch, self.max_poll_records, wait).await {
             Ok(()) => self.take_batch(),
             Err(BackendError::UnknownPartition(_)) => {
                 self.needs_repair = true;

@@ -106,6 +106,26 @@ async fn records_keep_their_content_and_a_new_task_resumes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn open_transaction_is_named_and_its_aborted_records_are_not_copied() {
+    let (fixture, mut runner) = Fixture::copied().await;
+    let timeout = Duration::from_secs(900);
+    let writer = fixture.source.backend.transactional_writer(&Default::default(), "id", timeout).await.unwrap();
+    writer.begin().unwrap();
+    writer.send(&records(10..12)).await.unwrap();
+    fixture.source.write(&records(12..13)).await;
+
+    assert_eq!(values(&mut runner).await.unwrap(), [0; 0]);
+    let note = "an open transaction in cluster a holds back the records of t-0 from offset 10";
+    assert!(matches!(&conditions(runner.context().health())[..], [only] if only.starts_with(note)));
+    assert_eq!(metric(&runner, "kafka_connect_source_task_lag_records"), 3.0);
+
+    writer.abort(timeout).await.unwrap();
+    assert_eq!(values(&mut runner).await.unwrap(), [12]);
+    assert_eq!(conditions(runner.context().health()), [""; 0]);
+    assert_eq!(metric(&runner, "kafka_connect_source_task_lag_records"), 0.0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn retention_of_uncopied_records_is_reported() {
     let (fixture, _) = Fixture::copied().await;
     fixture.source.write(&records(10..20)).await;

@@ -1,22 +1,29 @@
 //! Finds the topics to copy, and creates their remote topics and partitions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use connect_api::{Condition, HealthReporter, OffsetStorageReader, Result, TopicPartition, async_trait};
-use connect_backend::{BackendError, NewTopic, TopicAdmin, TopicSettings};
+use connect_backend::{Backend, BackendError, NewTopic, TopicAdmin, TopicSettings};
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
 
 use super::WORKER_TOPICS;
 use super::cycles::Cycles;
-use super::sync::{SettingsFilter, leave_out_rejected};
-use crate::background::{CONCURRENT_REQUESTS, Discovery, InternalTopic, Work, creation_problem, summarize};
+use super::replicas;
+use super::sync::{SettingsFilter, sync_topics};
+use crate::background::{CONCURRENT_REQUESTS, Discovery, Work, summarize};
 use crate::clients::{Cluster, in_cluster};
+use crate::creation::{InternalTopic, WantedTopic, creation_problem};
 use crate::filter::Filter;
 use crate::offsets;
 use crate::policy::ReplicationPolicy;
 use crate::settings::Settings;
+
+/// How often, and after what delay, the settings of a new remote topic are requested again. It takes a moment to reach
+/// all brokers.
+const NEW_TOPIC_RETRIES: (usize, Duration) = (10, Duration::from_millis(200));
 
 /// Partition counts by topic.
 pub type Topics = BTreeMap<String, i32>;
@@ -29,7 +36,9 @@ pub struct Replication {
     pub settings_filter: SettingsFilter,
     /// Whether transformations may send the records to other topics than the remote ones.
     may_reroute: bool,
-    replication_factor: i16,
+    /// `None` if each remote topic follows its source topic.
+    replication_factor: Option<i16>,
+    source_cluster: Arc<dyn Backend>,
     topic_filter: Filter,
     copies_heartbeats: bool,
     /// The internal topics of the worker that runs the connector.
@@ -65,14 +74,17 @@ impl Skip {
 
 impl Replication {
     pub fn new(settings: &Settings) -> Result<Self> {
+        let source_cluster = settings.clients().admin(Cluster::Source)?;
+
         Ok(Replication {
-            source: settings.clients().admin(Cluster::Source)?.admin(),
+            source: source_cluster.admin(),
+            source_cluster,
             target: settings.clients().admin(Cluster::Target)?.admin(),
             policy: settings.policy.clone(),
             settings_filter: SettingsFilter::new(settings)?,
             may_reroute: settings.has_transformations(),
             // The definition limits the range.
-            replication_factor: settings.parsed.int("replication.factor") as i16,
+            replication_factor: settings.parsed.opt_int("replication.factor").map(|factor| factor as i16),
             topic_filter: settings.topic_filter()?,
             copies_heartbeats: settings.parsed.bool("heartbeats.replication.enabled"),
             worker_topics: settings.assigned(WORKER_TOPICS).into_iter().flatten().map(str::to_owned).collect(),
@@ -104,24 +116,27 @@ impl Replication {
         is_selected && !self.policy.is_internal(topic) && !self.policy.came_from_target(topic)
     }
 
-    pub fn new_remote_topic(&self, topic: &str, partitions: i32, settings: &TopicSettings) -> NewTopic {
-        let (name, config) = (self.policy.remote_topic(topic), self.settings_filter.for_new_topic(settings));
+    /// Returns the replication factor for the remote topic of each of these source topics.
+    pub async fn replication_factors(&self, topics: &[String]) -> connect_backend::Result<BTreeMap<String, i16>> {
+        let factors = match self.replication_factor {
+            Some(factor) => vec![factor; topics.len()],
+            None => replicas::for_remote_topics(&*self.source_cluster, &*self.target, topics).await?,
+        };
 
-        NewTopic { name, partitions, replication_factor: self.replication_factor, config }
+        Ok(topics.iter().cloned().zip(factors).collect())
     }
 
-    /// Creates a remote topic without the settings that the target cluster rejects. A dry run creates nothing.
-    pub async fn create_remote_topic(&self, mut topic: NewTopic, is_dry_run: bool) -> connect_backend::Result<()> {
-        loop {
-            let created = match is_dry_run {
-                true => self.target.dry_run_create_topic(&topic).await,
-                false => self.target.create_topic(&topic).await,
-            };
+    pub fn new_remote_topic(
+        &self,
+        topic: &str,
+        partitions: i32,
+        replication_factor: i16,
+        settings: &TopicSettings,
+    ) -> WantedTopic {
+        let (name, config) = (self.policy.remote_topic(topic), self.settings_filter.for_new_topic(settings));
+        let topic = NewTopic { name, partitions, replication_factor, config };
 
-            if !created.as_ref().is_err_and(|error| leave_out_rejected(&topic.name, &mut topic.config, error)) {
-                return created;
-            }
-        }
+        WantedTopic { topic, has_fixed_replicas: self.replication_factor.is_some() }
     }
 
     /// Returns whether records can perhaps be written although their remote topic could not be created.
@@ -185,11 +200,19 @@ pub struct TopicDiscovery {
     stored_offsets: Arc<dyn OffsetStorageReader>,
     /// The source topics at the last discovery, if there was one.
     known: Option<Topics>,
+    /// The source topics whose remote topics were created, but may still have the target's shorter retention.
+    unfinished: BTreeSet<String>,
+    syncs_settings: bool,
     health: HealthReporter,
 }
 
-/// How many partitions of a topic can be copied, and why not all of them.
-type Prepared = (i32, Option<String>);
+/// The state of a remote topic.
+enum Prepared {
+    Created,
+    Ready,
+    /// Only so many partitions can be copied, for this reason.
+    Partly(i32, String),
+}
 
 impl TopicDiscovery {
     pub fn new(settings: &Settings, stored_offsets: Arc<dyn OffsetStorageReader>) -> Result<Self> {
@@ -198,6 +221,8 @@ impl TopicDiscovery {
             offset_syncs: offset_syncs_topic(settings)?,
             stored_offsets,
             known: None,
+            unfinished: BTreeSet::new(),
+            syncs_settings: settings.interval("sync.topic.configs").is_some(),
             health: HealthReporter::default(),
         })
     }
@@ -252,42 +277,71 @@ impl TopicDiscovery {
         &self,
         topic: &str,
         partitions: i32,
+        replication_factor: i16,
         settings: Option<connect_backend::Result<TopicSettings>>,
     ) -> Prepared {
         let policy = &self.replication.policy;
         let remote = match settings {
-            Some(Ok(settings)) => self.replication.new_remote_topic(topic, partitions, &settings),
+            Some(Ok(settings)) => self.replication.new_remote_topic(topic, partitions, replication_factor, &settings),
             // With default settings, the copy of a compacted topic would lose records to retention.
-            Some(Err(error)) => return (0, Some(in_cluster(&policy.source_alias)(error).to_string())),
-            None => return (0, Some(format!("cluster {} did not describe topic {topic}", policy.source_alias))),
+            Some(Err(error)) => return Prepared::Partly(0, in_cluster(&policy.source_alias)(error).to_string()),
+            None => {
+                return Prepared::Partly(0, format!("cluster {} did not describe topic {topic}", policy.source_alias));
+            }
         };
         let is_dry_run = false;
-        let Err(error) = self.replication.create_remote_topic(remote.clone(), is_dry_run).await else {
-            tracing::info!(topic = remote.name, partitions, "created a remote topic");
-            return (partitions, None);
+        let name = remote.topic.name.clone();
+        let Err(error) = remote.create(&*self.replication.target, is_dry_run).await else {
+            tracing::info!(topic = name, partitions, "created a remote topic");
+            return Prepared::Created;
         };
-        let is_optional = self.replication.is_creation_optional(remote.name, &error).await;
+        let is_optional = self.replication.is_creation_optional(name, &error).await;
         let problem = creation_problem(&policy.target_alias, error, "replication.factor");
         if is_optional {
             tracing::warn!(topic, problem, "cannot create the remote topic; assuming that the records can be written");
-            return (partitions, None);
+            return Prepared::Ready;
         }
-        (0, Some(problem))
+        Prepared::Partly(0, problem)
     }
 
     async fn grow(&self, topic: &str, partitions: i32, existing: i32) -> Prepared {
         let Replication { target, policy, .. } = &self.replication;
         let name = policy.remote_topic(topic);
         if existing >= partitions {
-            return (partitions, None);
+            return Prepared::Ready;
         }
         match target.add_partitions(&name, partitions).await {
             Ok(()) => {
                 tracing::info!(topic = name, partitions, "added partitions to a remote topic");
-                (partitions, None)
+                Prepared::Ready
             }
-            Err(error) => (existing, Some(in_cluster(&policy.target_alias)(error).to_string())),
+            Err(error) => Prepared::Partly(existing, in_cluster(&policy.target_alias)(error).to_string()),
         }
+    }
+
+    /// Updates the settings of the unfinished remote topics, and of those of `appeared`, before they get copies. The
+    /// target's defaults show only once a topic exists. Returns the problem if the unfinished ones have to wait.
+    async fn finish_remote_topics(&mut self, appeared: Vec<String>) -> Option<String> {
+        // The job that syncs the settings reports the errors.
+        _ = sync_topics(&self.replication, &appeared).await;
+
+        let topics = Vec::from_iter(self.unfinished.iter().cloned());
+        let (mut retries, delay) = NEW_TOPIC_RETRIES;
+        while let Err(error) = sync_topics(&self.replication, &topics).await {
+            if !error.is_retriable() {
+                tracing::warn!(%error, "cannot update the settings of a new remote topic");
+                break;
+            }
+            if retries == 0 {
+                return Some(error.to_string());
+            }
+
+            retries -= 1;
+            tokio::time::sleep(delay).await;
+        }
+
+        self.unfinished.clear();
+        None
     }
 }
 
@@ -302,7 +356,7 @@ impl Discovery for TopicDiscovery {
         for topic in self.deleted_topics(&source, &target).await? {
             tracing::warn!(topic, "the source topic was deleted or is no longer visible; its remote topic is kept");
         }
-        self.known = Some(source.clone());
+        let known = self.known.replace(source.clone()).unwrap_or_default();
         let policy = &self.replication.policy;
         let mut work = Work::default();
         if !has_match {
@@ -329,17 +383,35 @@ impl Discovery for TopicDiscovery {
                 self.replication.source.topic_settings(&new_topics).await.map_err(in_cluster(&policy.source_alias))?
             }
         };
+        let factors = self.replication.replication_factors(&new_topics).await;
+        let factors = factors.map_err(in_cluster(&policy.source_alias))?;
+        let has_appeared = |topic: &&String| !known.contains_key(*topic) && existing(topic).is_some();
+        let appeared = source.keys().filter(|topic| self.syncs_settings && has_appeared(topic)).cloned().collect();
+
         let mut requests: Vec<BoxFuture<'_, Prepared>> = Vec::new();
         for (topic, &partitions) in &source {
             requests.push(match existing(topic) {
                 Some(existing) => self.grow(topic, partitions, existing).boxed(),
-                None => self.create(topic, partitions, settings.remove(topic)).boxed(),
+                None => self.create(topic, partitions, factors[topic], settings.remove(topic)).boxed(),
             });
         }
         let prepared: Vec<Prepared> = stream::iter(requests).buffered(CONCURRENT_REQUESTS).collect().await;
-        for (topic, (partitions, problem)) in source.keys().zip(prepared) {
+
+        let created = source.keys().zip(&prepared).filter(|(_, prepared)| matches!(prepared, Prepared::Created));
+        self.unfinished.extend(created.map(|(topic, _)| topic.clone()));
+        self.unfinished.retain(|topic| source.contains_key(topic));
+        work.problems.extend(self.finish_remote_topics(appeared).await);
+
+        for ((topic, &count), prepared) in source.iter().zip(prepared) {
+            let partitions = match prepared {
+                _ if self.unfinished.contains(topic) => 0,
+                Prepared::Created | Prepared::Ready => count,
+                Prepared::Partly(partitions, problem) => {
+                    work.problems.push(problem);
+                    partitions
+                }
+            };
             work.items.extend((0..partitions).map(|partition| format!("{topic}-{partition}")));
-            work.problems.extend(problem);
         }
         Ok(work)
     }

@@ -37,6 +37,8 @@ pub struct Engine {
     target_scanner: Scanner,
     /// The isolation level to assume if the offset syncs do not tell it.
     reads_committed: bool,
+    /// Whether the settings are those of the source connector. An offset sync may be older than its isolation level.
+    pub has_source_settings: bool,
     /// By source partition, as are the following.
     locators: HashMap<TopicPartition, Locator>,
     /// The partitions that may need a search.
@@ -59,6 +61,7 @@ impl Engine {
             uncommitted_scanner: Scanner::new(settings, Cluster::Source, Isolation::ReadUncommitted)?,
             target_scanner: Scanner::new(settings, Cluster::Target, Isolation::ReadCommitted)?,
             reads_committed: isolation == Isolation::ReadCommitted,
+            has_source_settings: false,
             locators: HashMap::new(),
             busy: BTreeSet::new(),
             denied_until: HashMap::new(),
@@ -294,7 +297,9 @@ impl Engine {
     async fn read(&mut self, deadline: Instant) {
         let [mut committed, mut uncommitted, mut target]: [Scans; 3] = Default::default();
         for (id, locator) in self.locators.iter_mut().filter(|(id, _)| self.busy.contains(*id)) {
-            let reads_committed = locator.history.details.map_or(self.reads_committed, |it| it.reads_committed);
+            // A tail that has only aborted records would otherwise wait for copies that the task never makes.
+            let reads_committed = self.has_source_settings && self.reads_committed
+                || locator.history.details.map_or(self.reads_committed, |it| it.reads_committed);
             let Some(search) = locator.search() else { continue };
 
             let source = if reads_committed { &mut committed } else { &mut uncommitted };

@@ -42,6 +42,8 @@ pub struct SyncHistory {
     pub suspects: Suspects,
     pub restarts: Vec<Restart>,
     pub losses: Losses,
+    /// The source offset of the last record that the source task has [skipped](SyncKind::Skip), and its topics.
+    pub last_skip: Option<(i64, TopicIds)>,
     pub is_suspended: bool,
     /// Changes whenever conclusions from the earlier anchors may no longer hold.
     pub generation: u64,
@@ -55,6 +57,7 @@ impl SyncHistory {
             (SyncKind::Suspension, _) => self.is_suspended = true,
             (SyncKind::Loss, Some(details)) => self.losses.add_record(sync, details),
             (SyncKind::Loss, None) => {}
+            (SyncKind::Skip, _) => self.last_skip = Some((sync.upstream, details.unwrap_or_default().ids)),
         }
     }
 
@@ -121,7 +124,12 @@ impl SyncHistory {
     fn update_restarts(&mut self, last: Option<OffsetSync>, sync: OffsetSync, details: SyncDetails) {
         let is_comparable = !details.is_transformed && !self.is_transformed();
         if let Some(OffsetSync { upstream, downstream }) = last.filter(|_| details.is_first && is_comparable) {
-            self.restarts.push(Restart { upstream, downstream, resumed_at: sync.upstream });
+            self.restarts.push(Restart {
+                upstream,
+                downstream,
+                resumed_at: sync.upstream,
+                next_downstream: sync.downstream,
+            });
         }
 
         // A record that is copied again does not need its old copy.
@@ -183,6 +191,7 @@ impl SyncHistory {
     pub fn clear(&mut self) {
         *self = SyncHistory {
             losses: std::mem::take(&mut self.losses),
+            last_skip: self.last_skip,
             is_suspended: self.is_suspended,
             generation: self.generation + 1,
             ..SyncHistory::default()

@@ -475,6 +475,10 @@ impl Locator {
             uncopied: uncopied.unsigned_abs(),
             foreign: self.barrier().filter(|(_, reason)| *reason == Reason::ForeignRecords).map(|(offset, _)| offset),
             lost_before: self.history.losses.current().filter(|loss| loss.affects(self.logs)).map(|loss| loss.end),
+            has_skips: self
+                .history
+                .last_skip
+                .is_some_and(|(offset, ids)| offset >= source.start && !ids.contradict(self.logs.ids())),
             restarts: if self.uses_syncs() { self.history.restarts.clone() } else { Vec::new() },
             is_suspended: self.history.is_suspended,
         }

@@ -123,6 +123,8 @@ pub struct CopyProgress {
     pub foreign: Option<i64>,
     /// The source offset before which the target has lost copies that it had acknowledged.
     pub lost_before: Option<i64>,
+    /// Whether the source task is known to have skipped a record that the source may still have.
+    pub has_skips: bool,
     /// The last few restarts of the source task.
     pub restarts: Vec<Restart>,
     /// Whether the source task has suspended the partition, and has copied nothing since.
@@ -136,4 +138,6 @@ pub struct Restart {
     pub downstream: i64,
     /// The source offset of the first copy after the restart.
     pub resumed_at: i64,
+    /// The remote offset of that copy.
+    pub next_downstream: i64,
 }

@@ -25,14 +25,17 @@ pub struct Translator {
 }
 
 impl Translator {
-    /// Takes the configuration of the flow's source or checkpoint connector. Connects only when it is first used.
+    /// Takes the configuration of the flow's source connector. Connects only when it is first used.
     pub fn new(props: &Props) -> Result<Translator> {
         let settings = Settings::parse(&definition::CHECKPOINT, props.clone())?;
         let clients = settings.clients();
         let (cluster, topic) = settings.offset_syncs_topic();
 
+        let mut engine = Engine::new(&settings)?;
+        engine.has_source_settings = true;
+
         Ok(Translator {
-            engine: Engine::new(&settings)?,
+            engine,
             offset_syncs: TopicReader::new(&clients.consumer(cluster)?, topic)?,
             offset_syncs_alias: settings.alias(cluster).to_owned(),
             checkpoints: TopicReader::new(&clients.consumer(Cluster::Target)?, settings.policy.checkpoints_topic())?,

@@ -3,10 +3,10 @@ use std::time::Duration;
 use connect_api::HealthReporter;
 use connect_api::testing::{MemoryOffsets, SourceRunner};
 
-use super::cut_over::all;
+use super::cut_over::{all, assert_rejection};
 use super::*;
 use crate::definition::SOURCE;
-use crate::formats::TopicIds;
+use crate::formats::{SyncKind, SyncRecord, TopicIds};
 use crate::settings::Settings;
 use crate::source::{ASSIGNED_PARTITIONS, MirrorSourceTask, lost_copies};
 use crate::testing::conditions;
@@ -167,4 +167,68 @@ async fn suspended_partition_is_a_lasting_problem_until_it_is_copied() {
 
     fixture.copy_with_syncs(&mut Sampler::default(), 20..25, 10).await;
     assert_eq!(fixture.migration().status(&[]).await.topics[0].state, "copying");
+}
+
+#[tokio::test(start_paused = true)]
+async fn connector_that_tolerates_errors_needs_a_comparison() {
+    let fixture = Fixture::with_group().await;
+    let allowed = CutOverRequest { allow_skipped_records: true, ..all() };
+
+    for (transforms, kind) in [("", "uncompared"), ("mask", "unverified")] {
+        let settings = [("errors.tolerance", "all"), ("transforms", transforms)];
+        let mut migration = Migration::new(&config(&fixture.source, &fixture.target, settings), None).unwrap();
+
+        assert_rejection(&migration.cut_over(&all(), false).await, kind, "may have skipped records of t");
+        assert!(migration.cut_over(&allowed, true).await.safe);
+
+        let status = migration.status(&[]).await;
+        assert!(status.problems.is_empty() && status.warnings.iter().any(|it| it.contains("errors.tolerance=all")));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn record_that_was_skipped_under_earlier_settings_needs_a_comparison_until_it_expires() {
+    let fixture = Fixture::with_group().await;
+    let sync = OffsetSync { upstream: 20, downstream: 0 };
+    let skip = SyncRecord { sync, details: None, kind: SyncKind::Skip };
+    fixture.source.write(&[skip.encode(&partition(), &SYNCS.into())]).await;
+    fixture.assert_rejected(&all(), "uncompared", "has skipped records of t").await;
+
+    fixture.source.hooks().truncate_before("t", 0, 21);
+    fixture.assert_safe(&all()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn offset_that_was_moved_past_a_record_needs_a_comparison() {
+    for resumed_at in [50, 51] {
+        let fixture = Fixture::empty().await;
+        fixture.write(0..100).await;
+        commit(&fixture.source, "g", "t", 30).await;
+        fixture.copy_with_syncs(&mut Sampler::default(), 0..50, 0).await;
+        fixture.copy_with_syncs(&mut Sampler::default(), resumed_at..100, 50).await;
+
+        match resumed_at {
+            50 => drop(fixture.assert_safe(&all()).await),
+            _ => fixture.assert_rejected(&all(), "uncompared", "has skipped records of t").await,
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn transaction_after_copies_with_read_uncommitted_delays_the_move_only_while_it_is_open() {
+    let fixture = Fixture::empty().await;
+    fixture.write(0..10).await;
+    fixture.copy_with_syncs(&mut Sampler::default(), 0..10, 0).await;
+
+    let timeout = Duration::from_secs(900);
+    let writer = fixture.source.backend.transactional_writer(&Default::default(), "app", timeout).await.unwrap();
+    writer.begin().unwrap();
+    writer.send(&[fixture.record("t", 10)]).await.unwrap();
+
+    let status = fixture.migration().status(&[]).await;
+    assert_eq!(status.topics[0].state, "copying");
+    assert!(status.warnings.iter().any(|it| it.ends_with("holds back the last records of t-0")), "{status:#?}");
+
+    writer.abort(timeout).await.unwrap();
+    assert_eq!(fixture.migration().status(&[]).await.topics[0].state, "complete");
 }

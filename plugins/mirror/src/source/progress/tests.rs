@@ -65,6 +65,18 @@ fn acknowledgements_find_their_records_across_gaps_and_partitions() {
 }
 
 #[test]
+fn last_skipped_record_of_each_partition_is_recorded() {
+    let progress = progress(false);
+    progress.lock().records_skips = true;
+    add(&progress, 0, 5..8);
+    add(&progress, 1, [70]);
+
+    progress.left_out(&[0, 1, 3]);
+    assert!(progress.lock().syncs.iter().all(|(_, record)| record.kind == SyncKind::Skip));
+    assert_eq!(take_syncs(&progress), [(0, 6, 0), (1, 70, 0)]);
+}
+
+#[test]
 fn lag_includes_records_until_they_are_stored() {
     let progress = progress(true);
     assert!(lag(&progress, 0).is_empty());

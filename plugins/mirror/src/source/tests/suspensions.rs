@@ -21,7 +21,7 @@ impl Fixture {
             is_transactional: false,
             compresses: false,
         });
-        let settings = [(ASSIGNED_PARTITIONS, "t-0,u-0"), ("source.consumer.isolation.level", "read_committed")];
+        let settings = [(ASSIGNED_PARTITIONS, "t-0,u-0")];
         let config = config(&self.source, &self.target, settings);
 
         (SourceRunner::start(task, config, &self.offsets).await.unwrap(), gate)

@@ -10,7 +10,10 @@ use rdkafka::bindings::rd_kafka_AclPermissionType_t::{
     RD_KAFKA_ACL_PERMISSION_TYPE_ALLOW as ALLOW, RD_KAFKA_ACL_PERMISSION_TYPE_ANY as ANY_PERMISSION,
     RD_KAFKA_ACL_PERMISSION_TYPE_DENY as DENY,
 };
-use rdkafka::bindings::rd_kafka_ResourcePatternType_t::RD_KAFKA_RESOURCE_PATTERN_LITERAL as LITERAL;
+use rdkafka::bindings::rd_kafka_ResourcePatternType_t::{
+    RD_KAFKA_RESOURCE_PATTERN_ANY as ANY_PATTERN, RD_KAFKA_RESOURCE_PATTERN_LITERAL as LITERAL,
+    RD_KAFKA_RESOURCE_PATTERN_PREFIXED as PREFIXED,
+};
 use rdkafka::bindings::rd_kafka_ResourceType_t::RD_KAFKA_RESOURCE_TOPIC as TOPIC;
 
 use super::{
@@ -31,7 +34,7 @@ const OPERATIONS: [(TopicOperation, Acl); 9] = [
 ];
 
 impl Client {
-    /// Returns the ACLs of topics with literal names, except for operations that do not apply to topics.
+    /// Returns the ACLs of topics, except for operations that do not apply to topics.
     pub(in crate::kafka) async fn topic_acls(&self, timeout: Duration) -> Result<Vec<TopicAcl>> {
         let op = Op::RD_KAFKA_ADMIN_OP_DESCRIBEACLS;
         let pending = PendingRequest::start(self, op, "listing ACLs".into(), timeout, |options, queue| {
@@ -41,7 +44,7 @@ impl Client {
                 let filter = rd::rd_kafka_AclBindingFilter_new(
                     TOPIC,
                     any,
-                    LITERAL,
+                    ANY_PATTERN,
                     any,
                     any,
                     Acl::RD_KAFKA_ACL_OPERATION_ANY,
@@ -65,6 +68,7 @@ impl Client {
                 let native_operation = rd::rd_kafka_AclBinding_operation(*acl);
                 Some(TopicAcl {
                     topic: copy_c_string(rd::rd_kafka_AclBinding_name(*acl)),
+                    is_prefix: rd::rd_kafka_AclBinding_resource_pattern_type(*acl) == PREFIXED,
                     principal: copy_c_string(rd::rd_kafka_AclBinding_principal(*acl)),
                     host: copy_c_string(rd::rd_kafka_AclBinding_host(*acl)),
                     operation: OPERATIONS.iter().find(|(_, native)| *native == native_operation)?.0,
@@ -114,7 +118,7 @@ fn new_binding(acl: &TopicAcl) -> Result<Owned<rd::rd_kafka_AclBinding_t>> {
         rd::rd_kafka_AclBinding_new(
             TOPIC,
             topic.as_ptr(),
-            LITERAL,
+            if acl.is_prefix { PREFIXED } else { LITERAL },
             principal.as_ptr(),
             host.as_ptr(),
             operation.map_or(Acl::RD_KAFKA_ACL_OPERATION_UNKNOWN, |(_, native)| *native),
