@@ -14,7 +14,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
-use connect_api::sink::Offsets;
 use futures_util::FutureExt;
 use serde::Serialize;
 use tokio::runtime::Runtime;
@@ -28,6 +27,7 @@ use connect_commands::{Connection, Table, UsageError};
 use connect_config::WorkerConfig;
 use connect_pipeline::DeadLetterHeaders;
 use connect_rest_model::DeadLetter;
+use connect_storage::replays::Unreplayed;
 use output::{DeadLetterText, escape_for_terminal, format_time};
 pub(super) use output::{escape_bytes, json_line};
 use subject::Subject;
@@ -201,12 +201,12 @@ impl QueueSummary {
 
     /// Counts a record unless its headers name another connector. `next_offsets` holds the offsets at which the next
     /// replay starts.
-    fn count(&mut self, partition: &TopicPartition, record: &ConsumerRecord, next_offsets: &Offsets) {
+    fn count(&mut self, partition: &TopicPartition, record: &ConsumerRecord, unreplayed: &Unreplayed) {
         if !DeadLetterHeaders::parse(&record.headers).may_belong_to(&self.connector) {
             return;
         }
         self.records += 1;
-        self.not_replayed += u64::from(next_offsets.get(partition).is_none_or(|next| record.offset >= *next));
+        self.not_replayed += u64::from(unreplayed.contains(partition.partition, record));
         self.newest = self.newest.max(Some(record.timestamp).filter(|time| *time >= 0));
     }
 }
@@ -219,16 +219,15 @@ async fn list(cluster: &ClusterReader) -> Result<Vec<QueueSummary>> {
     }
     let mut all = Vec::new();
     for (topic, queues) in by_topic {
-        let mut summaries: Vec<(QueueSummary, Offsets)> = Vec::new();
+        let mut summaries: Vec<(QueueSummary, Unreplayed)> = Vec::new();
         let reader = cluster.for_queue(&queues[0]).await;
         let ranges = reader.offset_ranges(&topic).await?.unwrap_or_default();
         for queue in &queues {
-            let partitions = ranges.iter().map(|range| &range.partition);
-            let replayed = cluster.for_queue(queue).await.replay_offsets(&queue.connector, partitions).await?;
-            summaries.push((QueueSummary::new(queue), replayed));
+            let (_, unreplayed) = cluster.for_queue(queue).await.unreplayed(&queue.connector, &ranges).await?;
+            summaries.push((QueueSummary::new(queue), unreplayed));
         }
         let count = |partition: &TopicPartition, record: &ConsumerRecord| -> Result<bool> {
-            summaries.iter_mut().for_each(|(summary, next_offsets)| summary.count(partition, record, next_offsets));
+            summaries.iter_mut().for_each(|(summary, unreplayed)| summary.count(partition, record, unreplayed));
             Ok(true)
         };
         reader.read(&ranges, count).await?;
@@ -383,7 +382,7 @@ mod tests {
                 value: None,
                 headers: sender.map(|sender| (name, Some(sender.into()))).into_iter().collect(),
             };
-            summary.count(&partition, &record, &Offsets::from([(partition.clone(), 5)]));
+            summary.count(&partition, &record, &Unreplayed { starts: [(0, 5)].into(), left_out: Vec::new() });
         }
         assert_eq!((summary.records, summary.not_replayed, summary.newest), (3, 2, Some(50)));
     }

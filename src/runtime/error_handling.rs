@@ -25,6 +25,7 @@ use connect_rest_model::ConnectorTaskId;
 
 /// The setting that names the dead letter queue.
 const DLQ_TOPIC: &str = "errors.deadletterqueue.topic.name";
+const CONTEXT_HEADERS: &str = "errors.deadletterqueue.context.headers.enable";
 
 /// The setting that decides whether a record is skipped when its retries have timed out.
 const RETRIABLE_TOLERANCE: &str = "errors.retriable.tolerance";
@@ -87,7 +88,8 @@ pub fn for_source(
     skipped: Arc<SkippedRecords>,
 ) -> Result<(ErrorHandling, Option<SourceDeadLetterQueue>)> {
     let settings = error_settings(&parsed);
-    let queue = queue_admin.map(|admin| source_queue(deps, dead_letter_settings(&parsed, id), connector, admin));
+    let queue =
+        queue_admin.map(|admin| source_queue(deps, dead_letter_settings(&parsed, connector, id), connector, admin));
     let queue = queue.transpose()?;
     let classes = reported_classes(&settings, queue.is_some(), deps, connector);
     Ok((ErrorHandling { settings, classes, queue: None, replay: None, isolation: None, metrics, skipped }, queue))
@@ -104,7 +106,8 @@ pub fn for_sink(
     skipped: Arc<SkippedRecords>,
 ) -> Result<ErrorHandling> {
     let settings = error_settings(&parsed);
-    let open_queue = |clients| sink_queue(deps, dead_letter_settings(&parsed, id), connector, clients, make_reader);
+    let open_queue =
+        |clients| sink_queue(deps, dead_letter_settings(&parsed, connector, id), connector, clients, make_reader);
     let queue = queue_clients.map(open_queue).transpose()?.map(Box::new);
     let classes = reported_classes(&settings, queue.is_some(), deps, connector);
     Ok(ErrorHandling { settings, classes, queue, replay: None, isolation: None, metrics, skipped })
@@ -151,11 +154,14 @@ fn source_queue(
     Ok(SourceDeadLetterQueue::new(settings, clients::open_topic_admin(deps, connector, admin)?, converter))
 }
 
-fn dead_letter_settings(parsed: &ParsedConfig, id: &ConnectorTaskId) -> DeadLetterSettings {
+fn dead_letter_settings(parsed: &ParsedConfig, connector: &Props, id: &ConnectorTaskId) -> DeadLetterSettings {
+    // The definition reports Kafka's default, which is false.
+    let is_unset = connector.get(CONTEXT_HEADERS).is_none_or(|value| value.trim().is_empty());
+
     DeadLetterSettings {
         topic: parsed.string(DLQ_TOPIC).into(),
         replication_factor: parsed.short("errors.deadletterqueue.topic.replication.factor"),
-        context_headers_enabled: parsed.bool("errors.deadletterqueue.context.headers.enable"),
+        context_headers_enabled: is_unset || parsed.bool(CONTEXT_HEADERS),
         connector: id.connector.clone(),
         task: id.task,
         redact: |connector, text| hide_for(connector, text).into_owned(),

@@ -37,8 +37,7 @@ pub const DLQ_TOPIC_SETTING: &str = "errors.deadletterqueue.topic.name";
 
 /// Connector settings that are overridden during a replay. A record that fails again does not block the others, and
 /// returns to the queue with its original position in the headers.
-pub const REPLAY_OVERRIDES: [(&str, &str); 3] =
-    [("tasks.max", "1"), ("errors.tolerance", "all"), ("errors.deadletterqueue.context.headers.enable", "true")];
+pub const REPLAY_OVERRIDES: [(&str, &str); 2] = [("tasks.max", "1"), ("errors.tolerance", "all")];
 
 /// Rejects a sink that would take the replayed records for repetitions, and skip them.
 pub(crate) fn check_accepts_old_records(registry: &Registry, config: &Props) -> Result<(), String> {

@@ -5,13 +5,14 @@ mod counts;
 mod pages;
 mod replays;
 mod sample;
+mod selection;
 mod view;
 
 use connect_api::sink::Offsets;
 use connect_api::{Props, TopicPartition};
 
 use super::context::RequestContext;
-use super::errors::{connector_not_found, group_read_error, topic_error};
+use super::errors::{connector_not_found, group_read_error, offset_read_error, topic_error};
 use super::outage::read_from_kafka;
 use super::reading::{OffsetRange, partition_ranges, partitions_of};
 use super::{HerderError, HerderResult};
@@ -19,16 +20,16 @@ use crate::runtime::clients;
 use crate::runtime::connector_logins::{has_separate_queue, is_producer_login};
 use crate::runtime::replay::DLQ_TOPIC_SETTING;
 use causes::Causes;
-use connect_backend::{Backend, BackendError, ClientSettings, Isolation, RecordReader};
+use connect_backend::{Backend, BackendError, ClientSettings, ConsumerRecord, Isolation, RecordReader};
 use connect_pipeline::DeadLetterHeaders;
 use connect_rest_model::DeadLetterSummary;
 use connect_storage::records::non_null_settings;
-use connect_storage::replays::{backed_up_positions, replay_group, stored_positions};
+use connect_storage::replays::{Unreplayed, backed_up_positions, progress_in, replay_group, stored_positions};
 use connect_storage::sink_positions::{GroupClients, PositionError};
 pub use counts::DeadLetterCounts;
 pub use pages::{DeadLetterQuery, PAGE_RECORDS_MAX};
 pub(super) use replays::require_started;
-use sample::{Counter, SAMPLE_OFFSETS_MAX};
+use sample::{Counter, SAMPLE_OFFSETS_MAX, Total};
 pub use view::{content_of, dead_letter};
 
 /// Where a connector's dead letters are.
@@ -47,35 +48,89 @@ struct OpenQueue {
     reader: Box<dyn RecordReader>,
     /// Empty if the topic does not exist yet.
     ranges: Vec<OffsetRange>,
-    /// The parts of `ranges` that have not been replayed.
-    pending: Vec<OffsetRange>,
+    unreplayed: Unreplayed,
+}
+
+/// Returns the part of each range in which no record has been replayed or left out.
+fn unvisited(ranges: &[OffsetRange], unreplayed: &Unreplayed) -> Vec<OffsetRange> {
+    let start = |range: &OffsetRange| unreplayed.starts.get(&range.partition.partition).copied().unwrap_or(0);
+
+    ranges.iter().map(|range| range.clone().starting_at(start(range))).collect()
+}
+
+/// Returns the part of each range from its first record that has not been replayed.
+pub fn from_first_unreplayed(ranges: &[OffsetRange], unreplayed: &Unreplayed) -> Vec<OffsetRange> {
+    let widen = |range: OffsetRange| match unreplayed.left_out_offsets(range.partition.partition) {
+        Some(left_out) => OffsetRange { from: left_out.start, ..range },
+        None => range,
+    };
+
+    unvisited(ranges, unreplayed).into_iter().map(widen).collect()
+}
+
+/// Returns the ranges that include the records which replays have left out.
+fn left_out_ranges(ranges: &[OffsetRange], unreplayed: &Unreplayed) -> Vec<OffsetRange> {
+    let left_out = |range: &OffsetRange| {
+        let offsets = unreplayed.left_out_offsets(range.partition.partition)?;
+        Some(OffsetRange { from: offsets.start, to: offsets.end, ..range.clone() })
+    };
+
+    ranges.iter().filter_map(left_out).collect()
 }
 
 impl RequestContext {
     /// Summarizes the queue. Without `with_messages`, causes are told apart only by their stage and classes.
     pub(super) async fn dead_letter_summary(&self, name: &str, with_messages: bool) -> HerderResult<DeadLetterSummary> {
-        let OpenQueue { connector, topic, mut reader, ranges, pending, .. } = self.open_queue(name).await?;
-        let (mut all, mut not_replayed) = (Counter::new(&ranges), Counter::new(&pending));
+        let OpenQueue { connector, topic, mut reader, ranges, unreplayed, .. } = self.open_queue(name).await?;
+        let (mut all, mut not_replayed) = (Counter::new(&ranges), Counter::new(&unvisited(&ranges, &unreplayed)));
         let mut causes = Causes::new(with_messages);
         let read = sample::read(&mut *reader, &ranges, SAMPLE_OFFSETS_MAX, |partition, record| {
             let headers = DeadLetterHeaders::parse(&record.headers);
             if headers.may_belong_to(name) {
                 all.add(partition, record.offset);
-                causes.add(&headers, record.timestamp, not_replayed.add(partition, record.offset));
+                not_replayed.add(partition, record.offset);
+                causes.add(&headers, record.timestamp, unreplayed.contains(partition.partition, record));
             }
         });
         let sample = self.read_topic(&topic, Box::pin(read)).await?;
+        let left_out = self.count_left_out(&mut *reader, name, &ranges, &unreplayed, |_| true).await?;
         let causes = causes.into_sorted();
         Ok(DeadLetterSummary {
             connector,
             topic,
             records: all.total(&sample),
-            not_replayed: not_replayed.total(&sample),
+            not_replayed: not_replayed.total(&sample) + left_out.records,
+            left_out: left_out.records,
             newest: causes.iter().filter_map(|cause| cause.newest).max(),
             estimated: !all.is_exact(&sample),
             causes,
             replay: self.latest_replay(name).await?,
         })
+    }
+
+    /// Counts the records that replays have left out, and that `is_counted` accepts.
+    async fn count_left_out(
+        &self,
+        reader: &mut dyn RecordReader,
+        connector: &str,
+        ranges: &[OffsetRange],
+        unreplayed: &Unreplayed,
+        mut is_counted: impl FnMut((&TopicPartition, &ConsumerRecord)) -> bool + Send,
+    ) -> HerderResult<Total> {
+        let ranges = left_out_ranges(ranges, unreplayed);
+        let Some(first) = ranges.first() else { return Ok(Total { records: 0, is_exact: true }) };
+
+        // They are the older records, so the newest of a long range may include none of them.
+        let mut counter = Counter::new(&ranges);
+        let read = sample::read_oldest(reader, &ranges, SAMPLE_OFFSETS_MAX, |partition, record| {
+            let is_own = DeadLetterHeaders::parse(&record.headers).may_belong_to(connector);
+            if is_own && unreplayed.is_left_out(partition.partition, record) && is_counted((partition, record)) {
+                counter.add(partition, record.offset);
+            }
+        });
+        let sample = self.read_topic(&first.partition.topic, Box::pin(read)).await?;
+
+        Ok(Total { records: counter.total(&sample), is_exact: counter.is_exact(&sample) })
     }
 
     async fn find_queue(&self, connector: &str) -> HerderResult<Queue> {
@@ -105,8 +160,10 @@ impl RequestContext {
             self.read_topic(&topic, backend.admin().find_topics(std::slice::from_ref(&topic))).await?.remove(&topic);
         let partitions = partitions_of(&topic, found.map_or(0, |found| found.partitions)).collect();
         let ranges = self.read_topic(&topic, Box::pin(partition_ranges(&mut *reader, partitions))).await?;
-        let pending = read_from_kafka(&self.deps, Box::pin(self.not_replayed(&connector, &settings, &ranges))).await?;
-        Ok(OpenQueue { connector, topic, topic_id: found.map_or(0, |found| found.id), reader, ranges, pending })
+        let topic_id = found.map_or(0, |found| found.id);
+        let unreplayed = Box::pin(self.not_replayed(&connector, &settings, topic_id, &ranges));
+        let unreplayed = read_from_kafka(&self.deps, unreplayed).await?;
+        Ok(OpenQueue { connector, topic, topic_id, reader, ranges, unreplayed })
     }
 
     /// Opens a reader for the dead letter queue of a connector with these settings.
@@ -135,13 +192,14 @@ impl RequestContext {
         reader.map_err(|error| topic_error(&error, "cannot create a consumer"))
     }
 
-    /// Returns the part of each range of a queue that the connector has not replayed.
+    /// Returns the records in the ranges of a queue that the connector has not replayed.
     async fn not_replayed(
         &self,
         connector: &str,
         settings: &Props,
+        topic_id: u128,
         ranges: &[OffsetRange],
-    ) -> HerderResult<Vec<OffsetRange>> {
+    ) -> HerderResult<Unreplayed> {
         let filled = ranges.iter().filter(|range| range.from < range.to).map(|range| range.partition.clone());
         let filled: Vec<_> = filled.collect();
         let clients = self.replay_clients(connector, settings)?;
@@ -150,12 +208,17 @@ impl RequestContext {
             Err(error) if !error.is_retriable() => Offsets::new(),
             positions => positions.map_err(|error| group_read_error(&error, &replay_group(connector)))?,
         };
-        let skip_replayed = |range: &OffsetRange| {
-            // A position beyond the end belongs to a deleted topic of the same name.
-            let position = positions.get(&range.partition).filter(|position| **position <= range.to);
-            range.clone().starting_at(position.copied().unwrap_or(0))
+        let latest = match positions.keys().next() {
+            Some(first) => progress_in(&*self.stores.offsets, connector, &first.topic, topic_id).await,
+            None => Ok(None),
         };
-        Ok(ranges.iter().map(skip_replayed).collect())
+        let latest = latest.map_err(|error| offset_read_error(&error))?;
+
+        let mut unreplayed = Unreplayed::default();
+        for OffsetRange { partition, from, to } in ranges {
+            unreplayed.add(partition.partition, *from..*to, positions.get(partition).copied(), latest.as_ref());
+        }
+        Ok(unreplayed)
     }
 
     async fn replay_positions(

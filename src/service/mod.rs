@@ -49,6 +49,7 @@ mod sink_clients;
 mod sink_positions;
 mod sink_records;
 mod tap;
+mod task_progress;
 #[cfg(test)]
 mod tests;
 mod topic_access;
@@ -75,7 +76,7 @@ pub use api::{ConnectorChange, DryRun, ManagementApi, OffsetChangeResult, Offset
 pub(crate) use cluster::INDIRECT_PROBES_MAX;
 use context::RequestContext;
 pub use copies::verification::VerificationAction;
-pub use dead_letters::{DeadLetterQuery, PAGE_RECORDS_MAX, content_of, dead_letter};
+pub use dead_letters::{DeadLetterQuery, PAGE_RECORDS_MAX, content_of, dead_letter, from_first_unreplayed};
 use executor::RequestExecutor;
 pub use executor::{REQUEST_QUEUE, REQUEST_TIMEOUT};
 pub use health::OverviewRequest;

@@ -37,6 +37,7 @@ const QUERIES: &[(&str, AnswerFn)] = &[
     query::<connect_health::logs::LogQuery>(),
     query::<super::rebalance::ReadFreshCpu>(),
     query::<super::tap::TapQuery>(),
+    query::<super::task_progress::ReadTaskProgress>(),
     query::<super::copies::verification::JobQuery>(),
     query::<super::copies::verification::CommitQuery>(),
     query::<super::copies::progress::PublishQuery>(),

@@ -30,6 +30,7 @@ mod group;
 mod plugin;
 mod preview;
 mod requested;
+mod summary;
 #[cfg(test)]
 mod tests;
 
@@ -70,6 +71,7 @@ use connect_storage::topic_log::CheckedWriteError;
 use requested::RequestedOffsets;
 
 pub(super) use effect::ChangeEffect;
+pub(super) use preview::BeyondEnd;
 
 /// How long to wait for the last tasks of a stopped connector to exit.
 const TASKS_STOP_TIMEOUT: Duration = Duration::from_secs(15);
@@ -138,7 +140,7 @@ impl RequestContext {
         let entry = self.begin_entry().await?;
         for _ in 0..ATTEMPTS_MAX {
             if let Some(result) = self.try_change_offsets(connector, to, effect).await? {
-                entry.record(connector, Action::OffsetsChanged, &change_summary(to)).await;
+                entry.record(connector, Action::OffsetsChanged, &summary::describe(to)).await;
                 return Ok(result);
             }
         }
@@ -357,14 +359,6 @@ async fn await_open_transactions(target: &TargetConnector) -> HerderResult<()> {
 }
 
 /// Describes an offset change for the history.
-fn change_summary(to: &OffsetTarget) -> String {
-    match to {
-        OffsetTarget::Offsets(changes) => format!("changed offsets: {}", serde_json::json!(changes)),
-        OffsetTarget::Beginning => "removed all offsets".to_owned(),
-        OffsetTarget::Savepoint(name) => format!("restored the offsets of savepoint {name}"),
-    }
-}
-
 /// Returns the error for a change that was interrupted. It warns that some offsets may have changed. A retry would only
 /// report that the connector is not stopped.
 fn concurrent_change_error(connector: &str) -> HerderError {

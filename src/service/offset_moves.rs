@@ -26,7 +26,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::errors::checked_write_error;
-use super::offset_changes::ChangeEffect;
+use super::offset_changes::{BeyondEnd, ChangeEffect};
 use super::writes::{require_connector, state_action};
 use super::{Author, HerderError, HerderResult, LogPosition, OffsetTarget, RequestContext};
 use crate::runtime::wall_clock::wall_clock_ms;
@@ -103,7 +103,7 @@ impl RequestContext {
             }
         };
 
-        let preview = self.preview(name, &change).await?;
+        let preview = self.preview(name, &change, BeyondEnd::Reject).await?;
         Ok((change, preview.offsets))
     }
 

@@ -361,7 +361,9 @@ impl ManagementApi for ConnectService {
     }
 
     fn preview_offsets(&self, connector: String, to: OffsetTarget) -> Pending<'_, OffsetsPreview> {
-        self.run(Needs::KAFKA, move |context| async move { context.preview(&connector, &to).await })
+        self.run(Needs::KAFKA, move |context| async move {
+            context.preview(&connector, &to, super::offset_changes::BeyondEnd::Accept).await
+        })
     }
 
     fn stop_and_move_offsets(

@@ -58,7 +58,7 @@ impl RequestContext {
         let request_offset = self
             .append_restart_request(&name, RestartRequest { include_tasks: false, only_failed: false, task })
             .await?;
-        entry.record(&name, Action::Restarted, &restart_summary(std::slice::from_ref(&unit))).await;
+        entry.record(&name, Action::Restarted, &self.restart_summary(&name, std::slice::from_ref(&unit))).await;
         let progress = |statuses: &StatusState| match exists(&self.stores.config.snapshot()) {
             Ok(()) => progress_of(&unit, statuses, request_offset),
             // The connector or task was deleted in the meantime.
@@ -103,7 +103,7 @@ impl RequestContext {
         let request_offset = self.append_restart_request(&name, request).await?;
         // Scripts that restart failed tasks every minute must not fill the history.
         if !units.is_empty() {
-            entry.record(&name, Action::Restarted, &restart_summary(&units)).await;
+            entry.record(&name, Action::Restarted, &self.restart_summary(&name, &units)).await;
         }
         let has_started = |unit: &UnitId, statuses: &StatusState| {
             statuses.unit(unit).is_none_or(|status| holder_has_read(&status.ownership, request_offset))
@@ -111,6 +111,19 @@ impl RequestContext {
         let deadline = Instant::now() + RESTART_ACK_TIMEOUT;
         self.await_statuses(deadline, |statuses| units.iter().all(|unit| has_started(unit, statuses))).await;
         Ok(planned)
+    }
+
+    /// Describes a restart of these units for the history.
+    fn restart_summary(&self, connector: &str, units: &[UnitId]) -> String {
+        if self.stores.config.snapshot().target_state(connector) == TargetState::Stopped {
+            return "requested a restart, but the connector stays stopped".to_owned();
+        }
+
+        let name = |unit: &UnitId| match unit {
+            UnitId::Connector(_) => "the connector".to_owned(),
+            UnitId::Task(_, task) => format!("task {task}"),
+        };
+        format!("restarted {}", units.iter().map(name).collect::<Vec<_>>().join(", "))
     }
 
     /// Appends a restart request to the config topic and returns its offset.
@@ -172,15 +185,6 @@ impl RequestContext {
         };
         timeout_at(deadline, wait).await.unwrap_or_else(|_| self.stores.status.snapshot())
     }
-}
-
-/// Describes a restart of these units for the history.
-fn restart_summary(units: &[UnitId]) -> String {
-    let name = |unit: &UnitId| match unit {
-        UnitId::Connector(_) => "the connector".to_owned(),
-        UnitId::Task(_, task) => format!("task {task}"),
-    };
-    format!("restarted {}", units.iter().map(name).collect::<Vec<_>>().join(", "))
 }
 
 /// The progress of a unit's restart.

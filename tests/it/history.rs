@@ -123,8 +123,8 @@ async fn change_and_roll_back(one: &str, other: &str) {
     assert_eq!(get(one, "/connectors/a/offsets").await, offsets);
 
     expect(204, one, "DELETE", "/connectors/a", None).await;
-    let offsets_line = format!("changed offsets: {}", offsets["offsets"]);
-    history.extend(["stopped", &offsets_line, "3 rolled back to version 1", "deleted"]);
+    let offsets_line = "changed offsets: filename=/nonexistent to position=7";
+    history.extend(["stopped", offsets_line, "3 rolled back to version 1", "deleted"]);
     await_history(other, "a", &history).await;
     let plan = expect(200, other, "POST", "/connectors/a/rollback?dryRun=true", None).await;
     assert_eq!(plan["missing_secrets"], json!(["database.password", "database.url"]));

@@ -2,6 +2,7 @@
 
 mod dead_letters;
 mod offsets;
+mod rollbacks;
 mod topics;
 
 use std::process::Stdio;

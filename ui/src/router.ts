@@ -8,7 +8,6 @@ export { type ConnectorTab, href, type Route } from './routes';
 
 const fragment = createStore('');
 let unsavedViews = 0;
-let unfinishedActions = 0;
 
 export function startRouter(): void {
   fragment.set(location.hash);
@@ -21,7 +20,7 @@ export function startRouter(): void {
     fragment.set(location.hash);
   });
   addEventListener('beforeunload', (event) => {
-    if (unsavedViews > 0 || unfinishedActions > 0) event.preventDefault();
+    if (unsavedViews > 0) event.preventDefault();
   });
 }
 
@@ -70,12 +69,6 @@ export function useLeaveGuard(dirty: boolean): void {
       unsavedViews--;
     };
   }, [dirty]);
-}
-
-/** Asks for confirmation before the page is closed, until an action that has several steps has ended. */
-export function keepPageOpen<T>(action: Promise<T>): Promise<T> {
-  unfinishedActions++;
-  return action.finally(() => unfinishedActions--);
 }
 
 export function useTitle(title: string): void {

@@ -154,6 +154,9 @@ struct Outcome {
     resources: Option<String>,
     #[serde(skip)]
     drops_resources: bool,
+    /// Whether the action is a restart, which leaves this connector stopped.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    stays_stopped: bool,
 }
 
 pub(crate) fn run(action: Action, arguments: &Arguments, console: &Console) -> Result<()> {
@@ -210,6 +213,9 @@ fn execute(action: Action, selection: &Selection, timeout: Duration, console: &C
         console.json(&outcomes)?;
     } else {
         console.lines(summary(action, &outcomes).map(Line::from).as_slice())?;
+        for Outcome { name, .. } in outcomes.iter().filter(|it| it.done && it.stays_stopped) {
+            console.line(format!("{name} stays stopped; `resume` starts it."))?;
+        }
         console.lines(&settled.as_ref().map(trouble).unwrap_or_default())?;
     }
     note_copies(console, outcomes.iter().filter(|it| it.done), "Deleted");
@@ -239,8 +245,13 @@ fn plan(client: &Client, console: &Console, action: Action, patterns: &[String])
     }
 
     let statuses = wait::read_statuses(client, &names)?;
-    let outcome =
-        |name: String| Some(Outcome { tasks: action.tasks(statuses.get(&name))?, name, ..Outcome::default() });
+    let outcome = |name: String| {
+        let status = statuses.get(&name);
+        let is_stopped = status.is_some_and(|status| status.connector.state == "STOPPED");
+        let stays_stopped = is_stopped && matches!(action, Action::Restart { .. });
+
+        Some(Outcome { tasks: action.tasks(status)?, name, stays_stopped, ..Outcome::default() })
+    };
     Ok(names.into_iter().filter_map(outcome).chain(ended).collect())
 }
 
@@ -370,7 +381,7 @@ fn subject(outcomes: &[&Outcome]) -> String {
 
 /// Says what was done, unless every request failed.
 fn summary(action: Action, outcomes: &[Outcome]) -> Option<String> {
-    let done: Vec<&Outcome> = outcomes.iter().filter(|outcome| outcome.done).collect();
+    let done: Vec<&Outcome> = outcomes.iter().filter(|outcome| outcome.done && !outcome.stays_stopped).collect();
     if done.is_empty() {
         return outcomes.is_empty().then(|| "Nothing has failed, so nothing was restarted.".to_owned());
     }

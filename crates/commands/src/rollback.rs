@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use connect_client::{Client, Request};
-use connect_rest_model::{ConnectorStatus, NOTE_HEADER, RollbackRequest, RollbackResponse};
+use connect_rest_model::{ConnectorStatus, NOTE_HEADER, RollbackDeadLetters, RollbackRequest, RollbackResponse};
 use serde::Serialize;
 
 use crate::format::{parse_duration, plural};
@@ -30,6 +30,9 @@ pub struct Arguments {
     /// current configuration lacks.
     #[arg(long = "secret", value_name = "SETTING=FILE")]
     secrets: Vec<String>,
+    /// Replay the dead letters once the restored version runs. The connector then keeps its present dead letter queue.
+    #[arg(long)]
+    replay: bool,
     /// The reason, for the history.
     #[arg(long, value_name = "TEXT")]
     note: Option<String>,
@@ -58,7 +61,8 @@ struct Report<'a> {
 
 pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
     let client = arguments.connection.client()?;
-    let body = RollbackRequest { version: arguments.to, secrets: read_secrets(&arguments.secrets)? };
+    let secrets = read_secrets(&arguments.secrets)?;
+    let body = RollbackRequest { version: arguments.to, secrets, replay: arguments.replay };
     let progress = console.progress("Validating the earlier version");
     let name = cluster::select_one(&client, &arguments.connector)?;
     let mut request = Request::post(&["connectors", &name, "rollback"]);
@@ -72,6 +76,9 @@ pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
         console.json(&Report { rollback: &plan, status: None })?;
     } else if arguments.dry_run {
         console.lines(&plan_lines(&plan))?;
+    }
+    if let Some(letters) = plan.dead_letters.as_ref().filter(|it| it.loses_queue && !arguments.replay) {
+        console.warn(lost_queue_warning(plan.restored_version, letters));
     }
     if !plan.missing_secrets.is_empty() {
         let (version, settings) = (plan.restored_version, plan.missing_secrets.join(", "));
@@ -116,9 +123,26 @@ fn finish(client: &Client, console: &Console, arguments: &Arguments, done: &Roll
         console.json(&Report { rollback: done, status })?;
     } else {
         console.line(format!("{saved}{}", status.map(task_summary).unwrap_or_default()))?;
+        if let Some(letters) = &done.dead_letters {
+            let (count, name) = (plural(letters.records as usize, "dead letter"), &done.name);
+            console.line(format!("Replaying {count}; `dlq replay {name} --status` shows the progress."))?;
+        }
         console.lines(&trouble)?;
     }
     if trouble.is_empty() { Ok(()) } else { Err(ProblemsFound.into()) }
+}
+
+fn lost_queue_warning(version: u64, letters: &RollbackDeadLetters) -> String {
+    let remedy = match &letters.replay_obstacle {
+        Some(obstacle) => format!("they cannot be replayed now: {obstacle}"),
+        None => "--replay keeps the queue and replays them".to_owned(),
+    };
+
+    format!(
+        "version {version} does not have the queue {}, so the connector would no longer show its {}; {remedy}",
+        letters.topic,
+        plural(letters.records as usize, "dead letter")
+    )
 }
 
 fn task_summary(status: &ConnectorStatus) -> String {

@@ -12,6 +12,7 @@ use connect_rest_model::{
 use crate::cause::{NO_MESSAGE, grouping_key, shorten};
 use crate::facts::{ConnectorFacts, LatestRejections, StallFacts, UnitFacts, UsageGap};
 use crate::probation::{FailedRun, run_to_outlast};
+use crate::problems::is_idle_since_change;
 use crate::remedy::{Fix, Symptoms, find_fix, find_stall_fix};
 use crate::{headline, reports, round_rate};
 
@@ -51,6 +52,8 @@ pub struct Assessment {
     pub(crate) fix: Fix,
     /// The record at which the first failed task failed.
     pub(crate) record: Option<FailedRecord>,
+    /// Whether the connector has delivered no record since its last change.
+    pub(crate) is_unproven: bool,
 }
 
 /// The health of one unit.
@@ -166,8 +169,11 @@ pub fn assess(facts: &ConnectorFacts, criteria: Criteria) -> Assessment {
         backlog,
         conditions,
     };
+    let idle_times = || facts.tasks.iter().map(|task| task.usage.as_ref()?.idle_since_ms);
+    let is_unproven = summary.changed.as_ref().is_some_and(|change| is_idle_since_change(idle_times(), change.time_ms));
     Assessment {
         summary,
+        is_unproven,
         key,
         affected_tasks: affected().filter(|(unit, _)| unit.task.is_some()).count() as u32,
         next_restart_ms: affected().filter_map(|(unit, _)| unit.status.as_ref()?.restart.as_ref()?.next_at_ms).min(),

@@ -141,6 +141,9 @@ pub struct TaskUsage {
     /// How long the task has moved no records, if nothing shows that it works.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub quiet_ms: Option<u64>,
+    /// When this run of the task started, if it has delivered no record since.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub idle_since_ms: Option<i64>,
     /// How long a sink has confirmed none of the records that it accepted, if that has lasted for several flushes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unconfirmed_ms: Option<u64>,

@@ -34,7 +34,7 @@ pub use facts::{
     ConnectorFacts, FailureFacts, FlushFailure, LatestRejections, StallFacts, TaskUsage, UnitFacts, UsageGap, WaitStage,
 };
 pub use overview::{RowTracker, summarize};
-pub use problems::offer_rollback;
+pub use problems::{is_idle_since_change, offer_rollback};
 pub use remedy::{Settings, is_rejected_login};
 pub use reports::{CONDITIONS_MAX, PluginReport};
 pub use statuses::{TOPICS_MAX, health_from_status, overview_from_statuses, subscribed_topics};

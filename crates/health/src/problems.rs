@@ -37,7 +37,7 @@ fn describe(mut group: Vec<&Assessment>) -> Option<Problem> {
         }
         _ => first.reason.clone().unwrap_or_default(),
     };
-    let change = summaries().filter_map(preceding_change).min_by_key(|preceding| preceding.change.time_ms);
+    let change = group.iter().copied().filter_map(preceding_change).min_by_key(|preceding| preceding.change.time_ms);
     let fix = &group.first()?.fix;
     // A rollback does not repair a table.
     let change = change.filter(|_| !matches!(fix, Fix::RepairTable | Fix::CopyTables(_)));
@@ -110,10 +110,23 @@ pub fn offer_rollback(problem: &mut Problem, version: u64) {
     (problem.action, problem.rollback_version) = (SuggestedAction::ShowChange, Some(version));
 }
 
-fn preceding_change(summary: &ConnectorSummary) -> Option<PrecedingChange> {
+/// Returns whether tasks that have been idle since these times have delivered nothing since a change. That is unknown for
+/// a task that has restarted much later.
+pub fn is_idle_since_change(idle_since_ms: impl Iterator<Item = Option<i64>>, change_ms: i64) -> bool {
+    let mut times = idle_since_ms.peekable();
+
+    times.peek().is_some() && times.all(|since| since.is_some_and(|since| since <= change_ms + CHANGE_WINDOW_MS))
+}
+
+fn preceding_change(Assessment { summary, fix, is_unproven, .. }: &Assessment) -> Option<PrecedingChange> {
+    // The first record after a change can arrive at any time.
+    let rejects_records =
+        matches!(fix, Fix::SkipRecord) || matches!(summary.health, Health::DeadLetters | Health::DroppingRecords);
+    let window_ms = if *is_unproven && rejects_records { i64::MAX } else { CHANGE_WINDOW_MS };
+
     let change = summary.changed.as_ref()?;
     let delay_ms = summary.since_ms?.saturating_sub(change.time_ms);
-    (-CLOCK_SKEW_MS..=CHANGE_WINDOW_MS)
+    (-CLOCK_SKEW_MS..=window_ms)
         .contains(&delay_ms)
         .then(|| PrecedingChange { connector: summary.name.clone(), change: change.clone() })
 }

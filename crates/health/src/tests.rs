@@ -359,6 +359,21 @@ fn rejected_records_are_dead_letters_only_with_a_queue() {
 }
 
 #[test]
+fn old_change_is_suspected_if_the_first_record_after_it_fails() {
+    let mut facts = connector("c", &[failed("failed in convert: the value of feed-0 at offset 2: Invalid JSON")]);
+    let time_ms = NOW_MS - 3_600_000;
+    facts.connector_type = ConnectorType::Sink;
+    facts.change = Some(serde_json::from_value(json!({"version": 2, "user": "ann", "time_ms": time_ms})).unwrap());
+
+    for (idle_since_ms, is_suspected) in [(Some(time_ms + 1000), true), (Some(NOW_MS - 2000), false), (None, false)] {
+        usage(&mut facts, 0).idle_since_ms = idle_since_ms;
+        let problems = crate::problems::group_problems(&[assess(&facts, CRITERIA)]);
+
+        assert_eq!(problems[0].change.is_some(), is_suspected, "{idle_since_ms:?}");
+    }
+}
+
+#[test]
 fn bad_record_is_located_and_can_be_skipped() {
     let mut facts = connector("c", &[failed("failed in convert: the value of feed-0 at offset 2: Invalid JSON")]);
     facts.connector_type = ConnectorType::Sink;

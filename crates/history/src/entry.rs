@@ -121,6 +121,9 @@ pub struct Entry {
     /// Whether the replaced configuration was not running, or had a failure or a stall.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub replaced_broken: bool,
+    /// Whether the replaced configuration was running, but had delivered no record.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replaced_unproven: bool,
 }
 
 impl Entry {

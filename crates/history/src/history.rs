@@ -361,8 +361,8 @@ impl History {
         self.index.lock().last_version(connector, state)
     }
 
-    /// Returns the latest version that was running when it was replaced, up to the change at `time`. The outer `None`
-    /// means that the entry of that change has not been read.
+    /// Returns the latest version that delivered records before the change at `time`, or else the latest that ran. The
+    /// outer `None` means that the entry of that change has not been read.
     pub fn last_version_that_ran(&self, connector: &str, time: i64) -> Option<Option<u64>> {
         self.index.lock().last_version_that_ran(connector, time)
     }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use connect_storage::ClusterState;
 
 use crate::entry::{COPY_ACTION, WRITE_TEST};
+use crate::rollback::best_replaced_version;
 use crate::{Entry, Version};
 
 /// The memory for entries with configurations. Beyond it, the oldest ones are evicted.
@@ -232,18 +233,17 @@ impl Index {
         last.map_or(0, |version| version.number.saturating_sub(is_current(version.time).into()))
     }
 
-    /// Returns the latest version that was running when it was replaced, up to the change at `time`. The outer `None`
-    /// means that the index has no entry for that change.
+    /// Returns the [best version to go back to](best_replaced_version) from the change at `time`. The outer `None` means
+    /// that the index has no entry for that change.
     pub fn last_version_that_ran(&self, connector: &str, time: i64) -> Option<Option<u64>> {
         let changes = self.configs.entries(connector).rev().map(|(_, entry)| entry).filter(|entry| !entry.is_copy());
         let mut changes = changes.skip_while(|entry| entry.after.is_none_or(|after| after.time != time)).peekable();
         changes.peek()?;
 
         // The versions before a creation belong to an earlier connector of the same name.
-        let mut replaced = changes.map_while(|entry| Some((entry.after.and(entry.before)?, entry)));
-        let ran = replaced.find(|(_, entry)| Entry::decode(&entry.json).is_some_and(|entry| !entry.replaced_broken));
+        let replacements = changes.take_while(|entry| entry.after.and(entry.before).is_some());
 
-        Some(ran.map(|(version, _)| version.number))
+        Some(best_replaced_version(replacements.filter_map(|entry| Entry::decode(&entry.json))))
     }
 
     /// Returns whether old entries are missing because of the memory limits.

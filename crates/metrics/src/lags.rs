@@ -97,10 +97,8 @@ impl Lags {
         self.lock().remove(partition);
     }
 
-    /// Returns the partitions in which the task has a position.
-    pub(super) fn consumed(&self) -> Vec<TopicPartition> {
-        let lags = self.lock();
-        lags.iter().filter(|(_, offsets)| offsets.position.is_some()).map(|(partition, _)| partition.clone()).collect()
+    pub(super) fn positions(&self) -> Vec<(TopicPartition, i64)> {
+        self.lock().iter().filter_map(|(partition, offsets)| Some((partition.clone(), offsets.position?))).collect()
     }
 
     pub(super) fn refresh(

@@ -339,7 +339,12 @@ impl TaskMetrics {
     /// Returns the partitions that the sink reads, or `None` if it is not running. In that case its lag is measured
     /// from its committed offsets.
     pub fn consumed_partitions(&self) -> Option<Vec<TopicPartition>> {
-        self.is_running().then(|| self.lags.consumed())
+        self.is_running().then(|| self.lags.positions().into_iter().map(|(partition, _)| partition).collect())
+    }
+
+    /// Returns the offsets that a sink would commit if it stopped now. A failed task commits nothing.
+    pub fn positions(&self) -> Vec<(TopicPartition, i64)> {
+        if self.state() == TaskState::Failed { Vec::new() } else { self.lags.positions() }
     }
 
     /// Updates the lag with offsets from the brokers. `resume_at` is where a task that is not running would resume. An

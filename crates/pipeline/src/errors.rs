@@ -26,7 +26,7 @@ use connect_api::sink::ErrantRecord;
 use connect_api::{SourceRecord, TopicPartition};
 use tokio::time::Instant;
 
-pub use self::dead_letter::DeadLetterHeaders;
+pub use self::dead_letter::{DeadLetterHeaders, Origin};
 use self::failed_step::FailedStep;
 pub(super) use self::fault::Fault;
 pub use self::fault::is_outage;
@@ -385,10 +385,12 @@ impl ErrorHandling {
         self.metrics.count_dead_letter();
         self.replay.iter().for_each(|replay| replay.mark_rejected(partition, record.offset));
         // A replayed record that fails again keeps its original topic, partition and offset.
-        let restored = self.replay.as_ref().map(|replay| replay.restore(partition, record));
-        let (partition, record) =
-            restored.as_ref().map_or((partition, record), |(partition, record)| (partition, record));
-        queue.send(record, |settings| dead_letter::sink_context_headers(settings, failed, partition, record.offset))
+        let (origin, restored) = match &self.replay {
+            Some(replay) => (replay.origin(partition, record), Some(replay.restore(partition, record).1)),
+            None => (Origin { partition: partition.clone(), offset: record.offset, is_queue_position: false }, None),
+        };
+        let record = restored.as_ref().unwrap_or(record);
+        queue.send(record, |settings| dead_letter::sink_context_headers(settings, failed, &origin))
     }
 }
 

@@ -14,11 +14,11 @@ use connect_api::sink::Offsets;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
-use super::errors::DeadLetterHeaders;
+use super::errors::{DeadLetterHeaders, Origin};
 use super::failure::Failure;
 use super::phase::Phase;
 use connect_backend::{CommittedOffsets, ConsumerRecord, ReadBatch};
-use connect_storage::replays::ReplayCounts;
+use connect_storage::replays::{QueueSpan, ReplayCounts};
 
 /// The maximum number of records remembered for deduplication (about 40 MB).
 const SEEN_MAX: usize = 1_000_000;
@@ -41,6 +41,8 @@ pub struct Replay {
     pub topic: Option<String>,
     /// Records with an earlier timestamp are skipped.
     since: Option<i64>,
+    /// If this is set, the records outside these spans are skipped.
+    spans: Option<Vec<QueueSpan>>,
     bounds: Mutex<ReplayBounds>,
     /// The partitions that still have records for the task's `put`.
     remaining: watch::Sender<BTreeSet<TopicPartition>>,
@@ -126,13 +128,31 @@ impl Replay {
         let remaining = watch::channel(ends.keys().cloned().collect()).0;
         let bounds = Mutex::new(ReplayBounds { ends, read: Offsets::new() });
         let (seen, outcomes) = Default::default();
-        Replay { queue, connector, group, group_offsets: None, topic, since: None, bounds, remaining, seen, outcomes }
+        Replay {
+            queue,
+            connector,
+            group,
+            group_offsets: None,
+            topic,
+            since: None,
+            spans: None,
+            bounds,
+            remaining,
+            seen,
+            outcomes,
+        }
     }
 
     /// Skips the records whose timestamp is before `since`.
     #[must_use]
     pub fn since(self, since: Option<i64>) -> Self {
         Replay { since, ..self }
+    }
+
+    /// Skips the records outside these spans, if there are any.
+    #[must_use]
+    pub fn within(self, spans: Option<Vec<QueueSpan>>) -> Self {
+        Replay { spans, ..self }
     }
 
     /// Makes the task commit through this handle.
@@ -205,22 +225,23 @@ impl Replay {
         }
     }
 
-    /// Removes duplicates, records of other connectors and records before [`Replay::since`]. Fails if the original
-    /// topic of a record is unknown, because many sinks choose their table or file by the topic.
+    /// Removes duplicates, records of other connectors and records that are not selected. Fails if the original topic
+    /// of a record is unknown, because many sinks choose their table or file by the topic.
     pub(super) fn filter_records(&self, read: &mut ReadBatch) -> Result<(), Failure> {
         let ReadBatch { partitions, records, .. } = read;
         let (mut seen, mut outcomes) = (self.seen.lock(), self.outcomes.lock());
         let mut without_origin = None;
         records.retain(|record| {
             let dead_letter = DeadLetterHeaders::parse(&record.headers);
-            if !dead_letter.may_belong_to(&self.connector) || self.since.is_some_and(|since| record.timestamp < since) {
+            let partition = &partitions[record.partition_index as usize];
+            if !dead_letter.may_belong_to(&self.connector) || !self.selects(partition, record) {
                 return false;
             }
-            let position = (partitions[record.partition_index as usize].partition, record.offset);
-            if self.topic.is_none() && dead_letter.origin().is_none() {
+            let position = (partition.partition, record.offset);
+            if self.topic.is_none() && dead_letter.replay_origin().is_none() {
                 without_origin.get_or_insert(position);
             }
-            let is_first = is_first_copy(&mut seen, &dead_letter, record, position);
+            let is_first = is_first_copy(&mut seen, &self.origin(partition, record), record, position);
             outcomes.add(position, if is_first { Outcome::Delivered } else { Outcome::Duplicate });
             is_first
         });
@@ -233,6 +254,23 @@ impl Replay {
         Err(Failure::from_message(Phase::Consume, message))
     }
 
+    fn selects(&self, partition: &TopicPartition, record: &ConsumerRecord) -> bool {
+        let contains = |span: &QueueSpan| span.contains(partition.partition, record);
+
+        self.since.is_none_or(|since| record.timestamp >= since)
+            && self.spans.as_ref().is_none_or(|spans| spans.iter().any(contains))
+    }
+
+    /// Returns the position with which the sink sees a dead letter.
+    pub(super) fn origin(&self, queue_partition: &TopicPartition, record: &ConsumerRecord) -> Origin {
+        DeadLetterHeaders::parse(&record.headers).replay_origin().unwrap_or_else(|| {
+            let topic = self.topic.as_deref().unwrap_or(&queue_partition.topic);
+            let partition = TopicPartition::new(topic, queue_partition.partition);
+
+            Origin { partition, offset: record.offset, is_queue_position: true }
+        })
+    }
+
     /// Returns the original partition and the original record.
     pub(super) fn restore(
         &self,
@@ -240,10 +278,7 @@ impl Replay {
         record: &ConsumerRecord,
     ) -> (TopicPartition, ConsumerRecord) {
         let dead_letter = DeadLetterHeaders::parse(&record.headers);
-        let (origin, offset) = dead_letter.origin().unwrap_or_else(|| {
-            let topic = self.topic.as_deref().unwrap_or(&queue_partition.topic);
-            (TopicPartition::new(topic, queue_partition.partition), record.offset)
-        });
+        let Origin { partition: origin, offset, .. } = self.origin(queue_partition, record);
         let restored = ConsumerRecord {
             partition_index: record.partition_index,
             offset,
@@ -261,13 +296,12 @@ impl Replay {
 /// the first. The hash includes the content, because a recreated topic has different records at the same offsets.
 fn is_first_copy(
     seen: &mut HashMap<u64, (i32, i64)>,
-    dead_letter: &DeadLetterHeaders<'_>,
+    origin: &Origin,
     record: &ConsumerRecord,
     position: (i32, i64),
 ) -> bool {
-    let Some(origin) = dead_letter.origin() else { return true };
     let mut hasher = DefaultHasher::new();
-    (origin, record.timestamp, &record.key, &record.value).hash(&mut hasher);
+    (&origin.partition, origin.offset, record.timestamp, &record.key, &record.value).hash(&mut hasher);
     if seen.len() >= SEEN_MAX {
         seen.clear();
     }

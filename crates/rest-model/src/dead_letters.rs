@@ -17,7 +17,10 @@ pub struct DeadLetterSummary {
     pub records: u64,
     /// How many of them have not been replayed yet.
     pub not_replayed: u64,
-    /// The latest timestamp among them. A sink's dead letter has the timestamp of the original record.
+    /// How many of those a replay has left out, because it selected only later ones.
+    #[serde(default)]
+    pub left_out: u64,
+    /// The latest timestamp of a record. A sink's dead letter has the timestamp of the original record.
     pub newest: Option<i64>,
     /// Whether the queue was too long to be read in full. The totals are then extrapolated from its newest records, and
     /// the causes count only those.
@@ -90,9 +93,12 @@ pub struct DeadLetter {
     pub message: Option<String>,
     /// The error with its causes. It requires the `records` grant.
     pub trace: Option<String>,
-    /// Whether a replay has passed this record.
+    /// Whether a replay has delivered this record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replayed: Option<bool>,
+    /// Set if a replay has left this record out, and it has not been replayed since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub left_out: bool,
     /// The key, if the content was requested.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub key: Option<Option<RecordData>>,
@@ -148,6 +154,9 @@ pub struct ReplayRequest {
     /// Skip the records with an earlier timestamp.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<i64>,
+    /// Select only the records that earlier replays have left out. It excludes `from`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub left_out: bool,
     /// The original topic of records that have no context headers. It defaults to the connector's topic, if the
     /// connector lists only one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -162,8 +171,7 @@ pub struct ReplayResponse {
     pub topic: String,
     /// The number of selected records.
     pub records: u64,
-    /// The number of records that have not been replayed yet and are not selected. They stay in the queue, but count as
-    /// replayed afterwards.
+    /// The number of records that have not been replayed yet and are not selected. They are left for a later replay.
     pub left_out: u64,
     /// Whether the queue was too long to be read in full, so that the numbers are extrapolated.
     pub estimated: bool,

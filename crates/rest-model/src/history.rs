@@ -114,6 +114,10 @@ pub struct RollbackRequest {
     /// secrets.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub secrets: BTreeMap<String, String>,
+    /// Replay the dead letters once the restored version runs. The connector then keeps its present dead letter queue. If
+    /// no replay is possible, the request fails and changes nothing.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replay: bool,
 }
 
 /// Omits the values of the secrets.
@@ -122,6 +126,7 @@ impl std::fmt::Debug for RollbackRequest {
         f.debug_struct("RollbackRequest")
             .field("version", &self.version)
             .field("secrets", &self.secrets.keys())
+            .field("replay", &self.replay)
             .finish()
     }
 }
@@ -147,5 +152,24 @@ pub struct RollbackResponse {
     /// The settings that the request must supply in `secrets`. If there are any, a dry run has not validated the
     /// configuration, and the real request fails with 400.
     pub missing_secrets: Vec<String>,
+    /// What becomes of the dead letters that have not been replayed. It is omitted if there are none, and by a rollback
+    /// that is neither a dry run nor replays them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dead_letters: Option<RollbackDeadLetters>,
     pub message: String,
+}
+
+/// The dead letters of a connector that is rolled back.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct RollbackDeadLetters {
+    /// The queue's topic.
+    pub topic: String,
+    /// The number of records that have not been replayed.
+    pub records: u64,
+    /// Whether the restored version has no queue or another one. Without `replay`, the records then stay in `topic`, but
+    /// the connector no longer shows or replays them.
+    pub loses_queue: bool,
+    /// Why a request with `replay` would fail.
+    pub replay_obstacle: Option<String>,
 }

@@ -53,7 +53,7 @@ pub use health::{
 };
 pub use history::{
     APPLY_SET_BYTES_MAX, APPLY_SET_HEADER, ChangeInfo, HistoryEntry, HistoryPage, NOTE_BYTES_MAX, NOTE_HEADER,
-    RollbackRequest, RollbackResponse, SettingChange,
+    RollbackDeadLetters, RollbackRequest, RollbackResponse, SettingChange,
 };
 pub use migration::{
     CheckpointView, ComparisonProgress, ComparisonRequest, CutOverRequest, CutOverResponse, GroupMigration,

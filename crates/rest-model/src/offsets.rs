@@ -52,14 +52,15 @@ pub struct OffsetsPreview {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct PartitionPreview {
     pub partition: Box<RawValue>,
-    /// The current offset.
+    /// The current offset. For a running or paused sink, it is the task's position, which may not be committed yet.
     pub from: Option<Box<RawValue>>,
     /// The offset after the change.
     pub to: Option<Box<RawValue>>,
-    /// The number of offsets that a sink would read again. Absent for sources.
+    /// The number of offsets that a sink would read again. Absent for sources, and if a task does not report its
+    /// position.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub read_again: Option<u64>,
-    /// The number of offsets that a sink would skip. Absent for sources.
+    /// The number of offsets that a sink would skip. Absent in the same cases.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub left_out: Option<u64>,
 }

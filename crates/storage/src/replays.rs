@@ -6,6 +6,8 @@
 //! The worker that runs the replay never writes to the config topic, where it could overwrite a concurrent pause. It
 //! stores its progress like a [savepoint](super::savepoints), as the offset of a pseudo-connector.
 
+mod unreplayed;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +22,7 @@ use super::offset_store::{OffsetError, OffsetStore};
 use super::records::FORMAT_VERSION;
 use super::sink_positions::{GroupClients, PositionError, SinkOffsets};
 use connect_backend::{Backend, ConsumerRecord};
+pub use unreplayed::{QueueSpan, Unreplayed};
 
 const REQUEST_HEADER: &str = "replay";
 const PROGRESS_FIELD: &str = "progress";
@@ -46,6 +49,13 @@ pub struct RequestedReplay {
     /// The number of selected records.
     pub records: u64,
     pub is_cancelled: bool,
+    /// The records before `ends` that had not been replayed at the time of the request. Without it, the records before
+    /// the positions count as replayed, and no others.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unreplayed: Option<Vec<QueueSpan>>,
+    /// Whether the records outside `unreplayed` are skipped.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skips_replayed: bool,
 }
 
 /// A request in the config topic.
@@ -204,6 +214,20 @@ pub async fn stored_positions(
     let is_same = found.get(queue).is_some_and(|topic| topic.id != 0 && queue_id(topic.id) == latest.request.queue_id);
 
     Ok(if is_same { latest.request.qualify(&latest.positions) } else { Offsets::new() })
+}
+
+/// Returns the progress of the connector's latest replay, if it was in this queue. The id of a topic is 0 if it is unknown.
+pub async fn progress_in(
+    store: &dyn OffsetStore,
+    connector: &str,
+    queue: &str,
+    topic_id: u128,
+) -> Result<Option<ReplayProgress>, OffsetError> {
+    let is_same = |request: &RequestedReplay| {
+        request.queue == queue && (topic_id == 0 || [topic_id, 0].map(queue_id).contains(&request.queue_id))
+    };
+
+    Ok(progress(store, connector).await?.filter(|latest| is_same(&latest.request)))
 }
 
 fn pseudo_connector_name(connector: &str) -> String {

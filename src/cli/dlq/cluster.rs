@@ -21,7 +21,7 @@ use connect_storage::ClusterState;
 use connect_storage::fold::fold;
 use connect_storage::offset_store::TopicOffsetStore;
 use connect_storage::records::{RawConfig, non_null_settings};
-use connect_storage::replays::{backed_up_positions, replay_group};
+use connect_storage::replays::{Unreplayed, backed_up_positions, progress_in, replay_group};
 use connect_storage::sink_positions::GroupClients;
 
 /// The connector settings that this command needs and resolves: the location of the queue and the input topics. The
@@ -201,6 +201,25 @@ impl ClusterReader {
             known.extend(expired);
         }
         Ok(known)
+    }
+
+    /// Returns the [offsets at which the next replay starts](Self::replay_offsets) in the ranges of a queue, and the
+    /// records that have not been replayed.
+    pub async fn unreplayed(&self, connector: &str, ranges: &[OffsetRange]) -> Result<(Offsets, Unreplayed)> {
+        let positions = self.replay_offsets(connector, ranges.iter().map(|range| &range.partition)).await?;
+
+        let mut latest = None;
+        if let Some(topic) = positions.keys().next().map(|partition| partition.topic.to_string()) {
+            let found = self.clients.backend.admin().find_topics(std::slice::from_ref(&topic)).await?;
+            let topic_id = found.get(&topic).map_or(0, |found| found.id);
+            latest = progress_in(self.offset_store().await?, connector, &topic, topic_id).await?;
+        }
+
+        let mut unreplayed = Unreplayed::default();
+        for OffsetRange { partition, from, to } in ranges {
+            unreplayed.add(partition.partition, *from..*to, positions.get(partition).copied(), latest.as_ref());
+        }
+        Ok((positions, unreplayed))
     }
 
     async fn offset_store(&self) -> Result<&TopicOffsetStore> {

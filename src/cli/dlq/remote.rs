@@ -126,7 +126,12 @@ fn replay(client: &Client, console: &Console, options: &ReplayArguments) -> Resu
         let status = client.fetch(&if remote.cancel { Request::delete(&path) } else { Request::get(&path) })?;
         return print_status(console, &status, remote.json);
     }
-    let body = ReplayRequest { from: remote.from, since: remote.since, topic: options.topic.clone() };
+    let body = ReplayRequest {
+        from: remote.from,
+        since: remote.since,
+        left_out: remote.left_out,
+        topic: options.topic.clone(),
+    };
     let request = |is_dry_run: bool| {
         let _progress = console.progress("Selecting the records");
         let request = Request::post(&path).json(&body);
@@ -147,7 +152,7 @@ fn replay(client: &Client, console: &Console, options: &ReplayArguments) -> Resu
     let response = request(false)?;
     let Some(mut status) = response.replay.clone() else {
         let topic = &response.topic;
-        let nothing = format!("nothing to do: all records of connector {name} in {topic} have already been replayed");
+        let nothing = format!("nothing to do: no selected record of connector {name} in {topic} waits for a replay");
         return Ok(if remote.json { console.json(&response) } else { console.line(nothing) }?);
     };
     if !remote.no_wait {
@@ -160,7 +165,7 @@ fn replay(client: &Client, console: &Console, options: &ReplayArguments) -> Resu
         console.line(describe(&status))?
     }
     if result.left_out > 0 && status.state == ReplayState::Completed {
-        console.note(format!("Skipped {}; --from 0 selects them again.", plural(result.left_out as usize, "record")));
+        console.note(format!("Left out {}, which --left-out selects.", plural(result.left_out as usize, "record")));
     }
     match status.state {
         ReplayState::Failed | ReplayState::Cancelled => bail!(
@@ -177,7 +182,7 @@ fn selection(ReplayResponse { topic, records, left_out, estimated, .. }: &Replay
     let selected = format!("{about}{} from {topic}", plural(*records as usize, "record"));
     match left_out {
         0 => selected,
-        _ => format!("{selected}, and count {about}{} as replayed", plural(*left_out as usize, "earlier record")),
+        _ => format!("{selected}, and leave out {about}{}", plural(*left_out as usize, "earlier record")),
     }
 }
 

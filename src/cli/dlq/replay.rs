@@ -18,8 +18,7 @@ use crate::cli::standalone;
 use crate::node::Node;
 use crate::plugins::Registry;
 use crate::runtime::replay::{REPLAY_OVERRIDES, check_accepts_old_records};
-use crate::service::reading::OffsetRange;
-use crate::service::{ConnectService, ManagementApi};
+use crate::service::{ConnectService, ManagementApi, from_first_unreplayed};
 use connect_backend::{ConsumerRecord, TopicPartition};
 use connect_commands::ProblemsFound;
 use connect_config::WorkerConfig;
@@ -28,7 +27,7 @@ use connect_config::worker::rest::{Authentication, RestConfig};
 use connect_config::worker::{Listener, RestListener, Scheme};
 use connect_pipeline::{DeadLetterHeaders, Replay, TopicSubscription};
 use connect_storage::records::RawConfig;
-use connect_storage::replays::replay_group;
+use connect_storage::replays::{Unreplayed, replay_group};
 
 /// Minimum time that the connector gets at shutdown to flush buffered records. If `task.shutdown.graceful.timeout.ms`
 /// is longer, it applies instead.
@@ -45,8 +44,7 @@ pub struct Arguments {
     pub subject: Subject,
     /// The original topic of records whose headers do not name one. Unlike in `dlq show`, this is not the queue.
     ///
-    /// Records lack these headers if the connector ran without errors.deadletterqueue.context.headers.enable. They are
-    /// replayed with the partition and offset that they have in the queue.
+    /// Kafka Connect and release 0.6.0 omit these headers by default. Such records are replayed with the partition and offset that they have in the queue.
     #[arg(long)]
     pub topic: Option<String>,
     #[command(flatten)]
@@ -57,13 +55,16 @@ pub struct Arguments {
 #[derive(Debug, Default, PartialEq, clap::Args)]
 #[command(next_help_heading = "With --url")]
 pub struct RemoteOptions {
-    /// Skip the records whose timestamp is before this time, such as 10m (ago) or 14:02. They then count as
-    /// replayed.
+    /// Skip the records whose timestamp is before this time, such as 10m (ago) or 14:02. They are left for a later
+    /// replay.
     #[arg(long, value_name = "TIME", value_parser = connect_commands::format::parse_time)]
     pub since: Option<i64>,
     /// Start at this offset of the queue, even if the records have been replayed before.
     #[arg(long, value_name = "OFFSET")]
     pub from: Option<i64>,
+    /// Replay only the records that earlier replays have left out.
+    #[arg(long, conflicts_with = "from")]
+    pub left_out: bool,
     /// Only count the records that would be replayed.
     #[arg(long, group = "action")]
     pub dry_run: bool,
@@ -76,7 +77,7 @@ pub struct RemoteOptions {
     /// Cancel the replay that is in progress.
     #[arg(long, group = "action")]
     pub cancel: bool,
-    /// Do not ask for confirmation if records are skipped.
+    /// Do not ask for confirmation if records are left out.
     #[arg(long, short)]
     pub yes: bool,
     /// Print JSON.
@@ -88,6 +89,8 @@ pub struct RemoteOptions {
 #[derive(Debug, Default, PartialEq, Eq)]
 struct PendingRecords {
     records: u64,
+    /// The number of further records before the replay group's offsets, which only a worker can replay.
+    left_out: u64,
     /// The offset after the last such record in each partition.
     ends: Offsets,
     /// The first record without headers that give its original position.
@@ -102,7 +105,7 @@ impl PendingRecords {
         }
         self.records += 1;
         self.ends.insert(partition.clone(), record.offset + 1);
-        if dead_letter.origin().is_none() {
+        if dead_letter.replay_origin().is_none() {
             self.first_without_origin.get_or_insert_with(|| (partition.clone(), record.offset));
         }
     }
@@ -110,21 +113,24 @@ impl PendingRecords {
     async fn in_queue(
         cluster: &ClusterReader,
         DeadLetterQueue { connector, topic, .. }: &DeadLetterQueue,
-    ) -> Result<PendingRecords> {
+    ) -> Result<(PendingRecords, Unreplayed)> {
         let ranges = cluster.offset_ranges(topic).await?.unwrap_or_default();
-        let next_offsets = cluster.replay_offsets(connector, ranges.iter().map(|range| &range.partition)).await?;
-        let skip_replayed = |range: OffsetRange| match next_offsets.get(&range.partition) {
-            Some(next) => range.starting_at(*next),
-            None => range,
-        };
-        let ranges: Vec<_> = ranges.into_iter().map(skip_replayed).collect();
+        let (next_offsets, unreplayed) = cluster.unreplayed(connector, &ranges).await?;
+        let ranges = from_first_unreplayed(&ranges, &unreplayed);
         let mut pending = PendingRecords::default();
         let count = |partition: &TopicPartition, record: &ConsumerRecord| -> Result<bool> {
-            pending.count(connector, partition, record);
+            let is_passed = Some(&record.offset) < next_offsets.get(partition);
+            match unreplayed.contains(partition.partition, record) {
+                true if is_passed => {
+                    pending.left_out += u64::from(DeadLetterHeaders::parse(&record.headers).may_belong_to(connector));
+                }
+                true => pending.count(connector, partition, record),
+                false => {}
+            }
             Ok(true)
         };
         cluster.read(&ranges, count).await?;
-        Ok(pending)
+        Ok((pending, unreplayed))
     }
 }
 
@@ -137,11 +143,15 @@ pub fn run(runtime: &Runtime, cluster: &ClusterReader, registry: Registry, argum
         .with_context(|| format!("cannot replay to connector {connector} because it is not a sink"))?;
     check_accepts_old_records(&registry, settings).map_err(anyhow::Error::msg)?;
 
-    let PendingRecords { records, ends, first_without_origin } =
+    let (PendingRecords { records, left_out, ends, first_without_origin }, unreplayed) =
         block_on(runtime, PendingRecords::in_queue(cluster, &queue))?;
+    if left_out > 0 {
+        print_line(&format!("records that earlier replays have left out, and that need --url: {left_out}"))?;
+    }
     if records == 0 {
+        let others = if left_out > 0 { " other" } else { "" };
         return print_line(&format!(
-            "nothing to do: all records of connector {connector} in {topic} have already been replayed"
+            "nothing to do: all{others} records of connector {connector} in {topic} have already been replayed"
         ));
     }
     match (&arguments.topic, first_without_origin) {
@@ -153,14 +163,14 @@ pub fn run(runtime: &Runtime, cluster: &ClusterReader, registry: Registry, argum
         }
         (None, Some((partition, offset))) => bail!(
             "nothing was replayed: the record at offset {offset} of {partition} has no header with its original \
-             topic. If all such records came from one topic, specify it with --topic. Set \
-             errors.deadletterqueue.context.headers.enable=true to add the headers to future records"
+             topic. If all such records came from one topic, specify it with --topic"
         ),
         (None, None) => {}
     }
     let group = replay_group(connector);
     let replay = Replay::new(topic.clone(), connector.clone(), group, arguments.topic.clone(), ends.clone());
-    let replay = Arc::new(replay);
+    let spans = unreplayed.spans(&ends.iter().map(|(partition, end)| (partition.partition, *end)).collect());
+    let replay = Arc::new(replay.within(Some(spans)));
     let node = Node::start_replay(replay_worker_config(&cluster.config), replay.clone(), registry)?;
     let delivered = block_on(runtime, deliver(&node, &replay, replay_connector_config(connector, config)));
     node.shut_down();
@@ -184,7 +194,7 @@ pub fn run(runtime: &Runtime, cluster: &ClusterReader, registry: Registry, argum
         )?;
     }
 
-    let new_records = block_on(runtime, PendingRecords::in_queue(cluster, &queue))?.records;
+    let new_records = block_on(runtime, PendingRecords::in_queue(cluster, &queue))?.0.records;
     if new_records > 0 {
         print_line(&format!("new records in the queue, including any that failed again: {new_records}"))?;
     }
@@ -298,6 +308,7 @@ mod tests {
         }
         let expected = PendingRecords {
             records: 3,
+            left_out: 0,
             ends: [(partition.clone(), 6)].into(),
             first_without_origin: Some((partition, 4)),
         };

@@ -31,7 +31,6 @@ pub(super) fn connectors(directory: &Path) -> [(&'static str, Config); 2] {
         ("errors.tolerance", "all"),
         ("errors.deadletterqueue.topic.name", &dead_letters),
         ("errors.deadletterqueue.topic.replication.factor", "1"),
-        ("errors.deadletterqueue.context.headers.enable", "true"),
     ];
     [connector("quickstart-shop-source", &source), connector("quickstart-shop-sink", &sink)]
 }

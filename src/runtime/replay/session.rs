@@ -50,6 +50,8 @@ struct Session<'a> {
     stored: ReplayProgress,
     /// The counts of earlier sessions.
     earlier: ReplayCounts,
+    /// Whether this or an earlier session has moved the consumer group to the start of the replay.
+    has_begun: bool,
 }
 
 /// Runs the replay, unless it has already ended.
@@ -61,7 +63,7 @@ pub(super) async fn run(host: &ReplayHost, request: RequestedReplay, parent: &mu
         Ok(clients) => clients,
         Err(error) => return tracing::error!(%error, "cannot create the Kafka clients of the replay"),
     };
-    let mut session = Session { host, group, clients, stored, earlier: ReplayCounts::default() };
+    let mut session = Session { host, group, clients, stored, earlier: ReplayCounts::default(), has_begun: false };
     let (_turn, begun) = tokio::select! {
         biased;
         () = interrupted(host, &id, parent) => return,
@@ -129,6 +131,7 @@ impl Session<'_> {
         let latest = replays::progress(&*self.host.store, &self.host.connector).await?;
         if let Some(latest) = latest.filter(|latest| latest.request.id == self.stored.request.id) {
             (self.earlier, self.stored) = (latest.counts, latest);
+            self.has_begun = true;
         }
         if self.stored.outcome.is_some() {
             return Ok(None);
@@ -138,6 +141,7 @@ impl Session<'_> {
         }
         // The group may be ahead of the progress, whose counts would then miss the records in between.
         self.commit(&self.stored.request.qualify(&self.stored.positions)).await?;
+        self.has_begun = true;
         self.store(self.stored.clone()).await?;
         let RequestedReplay { id, queue, records, .. } = &self.stored.request;
         tracing::info!(id, queue, records, written = self.earlier.written, "replaying dead letters");
@@ -164,7 +168,8 @@ impl Session<'_> {
         ends.retain(|partition, end| positions.get(&partition.partition) < Some(end));
         let (queue, connector) = (request.queue.clone(), self.host.connector.clone());
         let replay = Replay::new(queue, connector, self.group.clone(), request.topic.clone(), ends);
-        Arc::new(replay.since(request.since).committing_to(self.clients.offsets.clone()))
+        let spans = request.unreplayed.clone().filter(|_| request.skips_replayed);
+        Arc::new(replay.since(request.since).within(spans).committing_to(self.clients.offsets.clone()))
     }
 
     /// Runs a task instance until the replay ends on this worker, and stops the instance.
@@ -268,6 +273,10 @@ impl Session<'_> {
             Err(error) if !error.is_retriable() => self.stored.clone(),
             progress => progress?,
         };
+        if !self.has_begun {
+            // The records before the group's offsets would otherwise count as passed by this replay.
+            progress.request.starts = progress.positions.clone();
+        }
         let is_durable =
             replay.ends().iter().all(|(partition, end)| progress.positions.get(&partition.partition) >= Some(end));
         (progress.outcome, progress.reason) = match ending {

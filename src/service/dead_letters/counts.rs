@@ -14,13 +14,14 @@ use futures_util::{FutureExt, StreamExt, stream};
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-use super::Queue;
 use super::sample::{self, Counter};
+use super::{Queue, unvisited};
 use crate::runtime::connector_logins::{has_separate_queue, is_producer_login};
 use crate::runtime::replay::DLQ_TOPIC_SETTING;
 use crate::service::reading::{OffsetRange, partition_ranges, partitions_of};
 use crate::service::{HerderResult, RequestContext};
 use connect_pipeline::DeadLetterHeaders;
+use connect_storage::replays::QueueSpan;
 
 /// How long a count is used without asking the brokers again.
 const MAX_AGE: Duration = Duration::from_secs(5);
@@ -56,6 +57,8 @@ struct Count {
     topic_id: u128,
     /// The offsets that `records` covers.
     ranges: Vec<OffsetRange>,
+    /// The earlier records that replays have left out, and their number.
+    left_out: (Vec<QueueSpan>, u64),
 }
 
 impl Count {
@@ -101,7 +104,10 @@ impl RequestContext {
         // The refresh continues after a timeout, and the next call gets its result.
         _ = timeout(wait, refresh).await;
         let counts = cache.counts.lock();
-        let count = |name: &str| counts.get(name).filter(|count| count.checked_at.elapsed() < STALE_AGE_MAX)?.records;
+        let count = |name: &str| {
+            let count = counts.get(name).filter(|count| count.checked_at.elapsed() < STALE_AGE_MAX)?;
+            Some(count.records? + count.left_out.1)
+        };
         connectors.into_iter().filter_map(|name| count(&name).map(|records| (name, records))).collect()
     }
 
@@ -112,8 +118,8 @@ impl RequestContext {
         counts.retain(|name, _| self.state.connector(name).is_some());
         for name in connectors {
             if counts.get(&name).is_none_or(|count| count.checked_at < started_at) {
-                counts
-                    .insert(name, Count { checked_at: Instant::now(), records: None, topic_id: 0, ranges: Vec::new() });
+                let (ranges, left_out) = Default::default();
+                counts.insert(name, Count { checked_at: Instant::now(), records: None, topic_id: 0, ranges, left_out });
             }
         }
     }
@@ -182,12 +188,23 @@ impl RequestContext {
         let mut to_read: Vec<_> = ranges.iter().map(|range| range.clone().starting_at(range.to)).collect();
         let mut counters = Vec::new();
         for connector in connectors {
-            let pending = self.not_replayed(connector, settings, &ranges).await?;
-            let known =
-                self.dead_letter_counts.counts.lock().get(connector).and_then(|it| it.remaining(topic_id, &pending));
+            let unreplayed = self.not_replayed(connector, settings, topic_id, &ranges).await?;
+            let pending = unvisited(&ranges, &unreplayed);
+            let last = self.dead_letter_counts.counts.lock().get(connector).cloned();
+
+            let left_out = match last.as_ref().map(|last| &last.left_out) {
+                _ if unreplayed.left_out.is_empty() => 0,
+                Some((spans, records)) if *spans == unreplayed.left_out => *records,
+                _ => {
+                    let mut reader = self.queue_reader(settings)?;
+                    self.count_left_out(&mut *reader, connector, &ranges, &unreplayed, |_| true).await?.records
+                }
+            };
+
+            let known = last.and_then(|last| last.remaining(topic_id, &pending));
             let (new, known) = known.unwrap_or_else(|| (pending.clone(), 0));
             to_read.iter_mut().zip(&new).for_each(|(range, new)| range.from = range.from.min(new.from));
-            counters.push((connector, pending, known, Counter::new(&new)));
+            counters.push((connector, pending, known, (unreplayed.left_out, left_out), Counter::new(&new)));
         }
         let sample = match to_read.iter().find(|range| range.from < range.to) {
             None => Default::default(),
@@ -195,7 +212,7 @@ impl RequestContext {
                 let mut reader = self.queue_reader(settings)?;
                 let read = sample::read(&mut *reader, &to_read, OFFSETS_MAX, |partition, record| {
                     let sender = DeadLetterHeaders::parse(&record.headers).context_value("connector.name");
-                    for (connector, _, _, counter) in &mut counters {
+                    for (connector, .., counter) in &mut counters {
                         if sender.as_ref().is_none_or(|sender| sender == *connector) {
                             counter.add(partition, record.offset);
                         }
@@ -205,9 +222,9 @@ impl RequestContext {
             }
         };
         let mut counts = self.dead_letter_counts.counts.lock();
-        for (connector, ranges, known, counter) in counters {
+        for (connector, ranges, known, left_out, counter) in counters {
             let records = Some(known + counter.total(&sample));
-            counts.insert(connector.clone(), Count { checked_at: Instant::now(), records, topic_id, ranges });
+            counts.insert(connector.clone(), Count { checked_at: Instant::now(), records, topic_id, ranges, left_out });
         }
         Ok(())
     }

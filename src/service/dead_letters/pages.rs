@@ -3,13 +3,14 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use super::OpenQueue;
 use super::view::dead_letter;
+use super::{OpenQueue, from_first_unreplayed};
 use crate::service::reading::{self, OffsetRange};
 use crate::service::{HerderResult, RequestContext};
 use connect_backend::{BackendError, ConsumerRecord, RecordReader, TopicPartition};
 use connect_pipeline::DeadLetterHeaders;
 use connect_rest_model::{DeadLetter, DeadLetterPage};
+use connect_storage::replays::Unreplayed;
 
 pub const PAGE_RECORDS_MAX: usize = 1000;
 
@@ -39,6 +40,7 @@ pub struct DeadLetterQuery {
 struct Page<'a> {
     connector: &'a str,
     query: &'a DeadLetterQuery,
+    unreplayed: &'a Unreplayed,
     records: Vec<DeadLetter>,
     bytes: usize,
     deadline: Instant,
@@ -50,9 +52,11 @@ impl RequestContext {
         name: &str,
         query: &DeadLetterQuery,
     ) -> HerderResult<DeadLetterPage> {
-        let OpenQueue { topic, mut reader, ranges, pending, .. } = self.open_queue(name).await?;
+        let OpenQueue { topic, mut reader, ranges, unreplayed, .. } = self.open_queue(name).await?;
+        let pending = from_first_unreplayed(&ranges, &unreplayed);
         let deadline = Instant::now() + PAGE_TIME_MAX;
-        let mut page = Page { connector: name, query, records: Vec::new(), bytes: 0, deadline };
+        let mut page =
+            Page { connector: name, query, unreplayed: &unreplayed, records: Vec::new(), bytes: 0, deadline };
         let mut next = None;
         for range in query.remaining(if query.only_not_replayed { &pending } else { &ranges }) {
             let partition = range.partition.partition;
@@ -64,9 +68,6 @@ impl RequestContext {
                 next = Some(format!("{partition}:{offset}"));
                 break;
             }
-        }
-        for record in &mut page.records {
-            record.replayed = pending.get(record.partition as usize).map(|pending| record.offset < pending.from);
         }
         Ok(DeadLetterPage { records: page.records, next })
     }
@@ -105,13 +106,18 @@ impl Page<'_> {
         self.records.len() >= self.query.limit || self.bytes >= PAGE_BYTES_MAX
     }
 
-    fn includes(&self, record: &ConsumerRecord) -> bool {
+    fn includes(&self, partition: &TopicPartition, record: &ConsumerRecord) -> bool {
         DeadLetterHeaders::parse(&record.headers).may_belong_to(self.connector)
+            && (!self.query.only_not_replayed || self.unreplayed.contains(partition.partition, record))
     }
 
     fn push(&mut self, partition: &TopicPartition, record: &ConsumerRecord) {
         self.bytes += size(record);
-        self.records.push(dead_letter(partition, record, self.query.with_content));
+        self.records.push(DeadLetter {
+            replayed: Some(!self.unreplayed.contains(partition.partition, record)),
+            left_out: self.unreplayed.is_left_out(partition.partition, record),
+            ..dead_letter(partition, record, self.query.with_content)
+        });
     }
 
     /// Returns the offset at which the next page starts, unless the range is exhausted.
@@ -122,7 +128,7 @@ impl Page<'_> {
     ) -> Result<Option<i64>, BackendError> {
         let mut next = None;
         let visit = |partition: &TopicPartition, record: &ConsumerRecord| -> Result<bool, BackendError> {
-            let is_included = self.includes(record);
+            let is_included = self.includes(partition, record);
             if is_included && self.is_full() {
                 next = Some(record.offset);
             } else if is_included {
@@ -148,8 +154,8 @@ impl Page<'_> {
             range.to = window.from;
             // Keep one record more than fits. It shows that there is another page.
             let (mut newest, mut bytes) = (VecDeque::new(), 0);
-            let visit = |_: &TopicPartition, record: &ConsumerRecord| -> Result<bool, BackendError> {
-                if self.includes(record) {
+            let visit = |partition: &TopicPartition, record: &ConsumerRecord| -> Result<bool, BackendError> {
+                if self.includes(partition, record) {
                     bytes += size(record);
                     newest.push_back(record.clone());
                 }

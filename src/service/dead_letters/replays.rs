@@ -3,25 +3,15 @@
 
 use std::time::Duration;
 
-use connect_api::TopicPartition;
 use tokio::time::{Instant, sleep};
 
-use super::OpenQueue;
-use super::sample::{self, Counter, SAMPLE_OFFSETS_MAX};
-use crate::runtime::connector_plugin;
-use crate::runtime::plugin_runtime::{default_converters, select};
-use crate::runtime::replay::{DLQ_TOPIC_SETTING, check_accepts_old_records};
-use crate::runtime::sink_groups::may_be_sink;
-use crate::runtime::task_runner::REPLAY_UNSUPPORTED;
-use crate::runtime::wall_clock::wall_clock_ms;
+use crate::runtime::replay::DLQ_TOPIC_SETTING;
 use crate::service::context::BROKER_TIMEOUT;
 use crate::service::errors::{catch_up_error, checked_write_error, connector_not_found, execution_error};
 use crate::service::outage::read_from_kafka;
-use crate::service::reading::OffsetRange;
 use crate::service::writes::require_connector;
 use crate::service::{HerderError, HerderResult, RequestContext};
 use connect_history::Action;
-use connect_pipeline::{DeadLetterHeaders, TopicSubscription};
 use connect_rest_model::{ReplayRequest, ReplayResponse, ReplayState, ReplayStatus};
 use connect_storage::ClusterState;
 use connect_storage::cluster_state::ConnectorEntry;
@@ -43,16 +33,11 @@ impl RequestContext {
         is_dry_run: bool,
     ) -> HerderResult<ReplayResponse> {
         self.find_or_catch_up(|state, _| require_connector(state, name)).await?;
-        let queue = self.open_queue(name).await?;
-        let topic = self.check_replayable(name, &request).await?;
         let state = self.stores.config.snapshot();
-        require_started(&state, name)?;
+        let config = non_null_settings(&state.connector(name).ok_or_else(|| connector_not_found(name))?.config);
         let previous = state.replay(name).map(|entry| entry.value.request.id.clone());
-        if self.latest_replay(name).await?.is_some_and(|replay| !replay.state.is_final()) {
-            return Err(already_replaying(name));
-        }
-        let (requested, mut response) = self.plan_replay(queue, &request, topic).await?;
-        if is_dry_run || (response.records == 0 && response.left_out == 0 && !response.estimated) {
+        let (requested, mut response) = self.plan_replay(name, config, &request).await?;
+        if is_dry_run || (response.records == 0 && !response.estimated) {
             return Ok(response);
         }
         let entry = self.begin_entry().await?;
@@ -68,88 +53,6 @@ impl RequestContext {
         entry.record(name, Action::Replayed, &summary).await;
         response.replay = replay_status(Some(&requested), None, self.task_zero(name));
         Ok(response)
-    }
-
-    /// Checks that the connector supports replays, and returns the topic for records that do not name their origin.
-    async fn check_replayable(&self, name: &str, request: &ReplayRequest) -> HerderResult<Option<String>> {
-        let state = self.stores.config.snapshot();
-        let config = non_null_settings(&state.connector(name).ok_or_else(|| connector_not_found(name))?.config);
-        let config = self.resolve_references(name, config).await?;
-        let registry = &self.deps.registry();
-        check_accepts_old_records(registry, &config).map_err(HerderError::BadRequest)?;
-
-        let uses_java = connector_plugin::find(registry, &config).is_ok_and(|plugin| {
-            let selected = select(registry, plugin, &config, default_converters(&self.deps.config));
-            selected.plugin.java.is_some() || selected.java_chain.is_some()
-        });
-        let topics =
-            TopicSubscription::from_props(&config).ok().filter(|_| may_be_sink(registry, &config) && !uses_java);
-        match (topics.ok_or_else(|| HerderError::BadRequest(REPLAY_UNSUPPORTED.into()))?, &request.topic) {
-            (topics, Some(topic)) if !topics.includes(topic) => {
-                Err(HerderError::BadRequest(format!("connector {name} does not read the topic {topic}")))
-            }
-            (TopicSubscription::Listed(mut topics), None) if topics.len() == 1 && !shares_queue(&state, name) => {
-                Ok(topics.pop())
-            }
-            (_, topic) => Ok(topic.clone()),
-        }
-    }
-
-    /// Selects the records that are in the queue now.
-    async fn plan_replay(
-        &self,
-        OpenQueue { connector, topic: queue, topic_id, mut reader, ranges, pending }: OpenQueue,
-        &ReplayRequest { from, since, .. }: &ReplayRequest,
-        topic: Option<String>,
-    ) -> HerderResult<(RequestedReplay, ReplayResponse)> {
-        let selected: Vec<OffsetRange> = match from {
-            Some(from) => ranges.iter().map(|range| range.clone().starting_at(from.min(range.to))).collect(),
-            None => pending.clone(),
-        };
-        let widen =
-            |(it, pending): (&OffsetRange, &OffsetRange)| OffsetRange { from: it.from.min(pending.from), ..it.clone() };
-        let to_read: Vec<_> = selected.iter().zip(&pending).map(widen).collect();
-        let (mut records, mut left_out) = (Counter::new(&selected), Counter::new(&pending));
-        let mut without_origin: Option<(TopicPartition, i64)> = None;
-        let read = sample::read(&mut *reader, &to_read, SAMPLE_OFFSETS_MAX, |partition, record| {
-            let headers = DeadLetterHeaders::parse(&record.headers);
-            if !headers.may_belong_to(&connector) {
-                return;
-            }
-            if since.is_some_and(|since| record.timestamp < since) || !records.add(partition, record.offset) {
-                left_out.add(partition, record.offset);
-            } else if headers.origin().is_none() {
-                without_origin.get_or_insert_with(|| (partition.clone(), record.offset));
-            }
-        });
-        let sample = self.read_topic(&queue, Box::pin(read)).await?;
-        if let (None, Some((partition, offset))) = (&topic, without_origin) {
-            return Err(HerderError::BadRequest(format!(
-                "the record at offset {offset} of {partition} has no header with its original topic. If all such \
-                 records came from one topic, specify it as the replay's topic. Set \
-                 errors.deadletterqueue.context.headers.enable=true to add the headers to future records"
-            )));
-        }
-        let response = ReplayResponse {
-            topic: queue.clone(),
-            records: records.total(&sample),
-            left_out: left_out.total(&sample),
-            estimated: !(records.is_exact(&sample) && left_out.is_exact(&sample)),
-            replay: None,
-        };
-        let requested = RequestedReplay {
-            id: format!("{:016x}", fastrand::u64(..)),
-            requested_ms: wall_clock_ms(),
-            queue,
-            queue_id: replays::queue_id(topic_id),
-            starts: selected.iter().map(|range| (range.partition.partition, range.from)).collect(),
-            ends: selected.iter().map(|range| (range.partition.partition, range.to)).collect(),
-            since,
-            topic,
-            records: response.records,
-            is_cancelled: false,
-        };
-        Ok((requested, response))
     }
 
     /// Adds `request` to the connector's target state record, if `check` accepts the state.
@@ -252,14 +155,8 @@ impl RequestContext {
 }
 
 /// Returns the unresolved name of a connector's queue.
-fn queue_of(connector: &ConnectorEntry) -> Option<&str> {
+pub(super) fn queue_of(connector: &ConnectorEntry) -> Option<&str> {
     Some(connector.config.get(DLQ_TOPIC_SETTING)?.as_deref()?.trim()).filter(|queue| !queue.is_empty())
-}
-
-/// Returns whether another connector has the same queue. A record without context headers could then be its record.
-fn shares_queue(state: &ClusterState, name: &str) -> bool {
-    let queue = state.connector(name).and_then(|connector| queue_of(connector));
-    state.connectors().any(|(other, connector)| other != name && queue_of(connector) == queue)
 }
 
 /// Combines the request in the config topic with the stored progress, which may belong to an earlier request.
@@ -304,7 +201,7 @@ pub(in crate::service) fn require_started(state: &ClusterState, name: &str) -> H
     }
 }
 
-fn already_replaying(name: &str) -> HerderError {
+pub(super) fn already_replaying(name: &str) -> HerderError {
     HerderError::Conflict(format!(
         "Connector {name} is already replaying its dead letters; wait for that replay or cancel it"
     ))

@@ -18,14 +18,43 @@ const SAMPLE_TIME_MAX: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub(super) struct Sample(BTreeMap<TopicPartition, (i64, i64)>);
 
+/// A number of records, which is extrapolated unless it is exact.
+pub(super) struct Total {
+    pub records: u64,
+    pub is_exact: bool,
+}
+
 /// Passes the newest records of `ranges` to `visit`, covering at most `offsets_max` offsets.
 pub(super) async fn read(
     reader: &mut dyn RecordReader,
     ranges: &[OffsetRange],
     offsets_max: i64,
+    visit: impl FnMut(&TopicPartition, &ConsumerRecord) + Send,
+) -> Result<Sample, BackendError> {
+    read_windows(reader, newest(ranges, offsets_max), visit).await
+}
+
+/// Like [`read`], for the oldest records.
+pub(super) async fn read_oldest(
+    reader: &mut dyn RecordReader,
+    ranges: &[OffsetRange],
+    offsets_max: i64,
+    visit: impl FnMut(&TopicPartition, &ConsumerRecord) + Send,
+) -> Result<Sample, BackendError> {
+    let move_to_start = |(window, range): (OffsetRange, &OffsetRange)| OffsetRange {
+        from: range.from,
+        to: range.from + (window.to - window.from),
+        ..window
+    };
+
+    read_windows(reader, newest(ranges, offsets_max).into_iter().zip(ranges).map(move_to_start).collect(), visit).await
+}
+
+async fn read_windows(
+    reader: &mut dyn RecordReader,
+    windows: Vec<OffsetRange>,
     mut visit: impl FnMut(&TopicPartition, &ConsumerRecord) + Send,
 ) -> Result<Sample, BackendError> {
-    let windows = newest(ranges, offsets_max);
     let mut read: BTreeMap<_, _> = windows.iter().map(|it| (it.partition.clone(), (it.from, it.from))).collect();
     let (mut started_at, mut is_cut_short) = (None, false);
     let visit = |partition: &TopicPartition, record: &ConsumerRecord| -> Result<bool, BackendError> {

@@ -150,6 +150,7 @@ impl RequestContext {
                 })
             }),
             quiet_ms: quiet_time.map(millis),
+            idle_since_ms: crate::service::task_progress::idle_since_ms(metrics),
             unconfirmed_ms: unconfirmed_since.map(|since| millis(since.elapsed().unwrap_or_default())),
             flush_failure: flush_failure.map(Box::new),
             report: (!masked_report.is_empty()).then(|| Box::new(masked_report)),

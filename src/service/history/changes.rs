@@ -40,12 +40,15 @@ pub(in crate::service) struct PendingChange {
     recorded_version: u64,
     /// Whether the write's check compares the connector with other sinks.
     needs_all_connectors: bool,
+    /// Whether the present configuration has delivered no record. Its tasks can tell only until they are replaced.
+    is_present_unproven: bool,
 }
 
 /// A change on top of a particular state.
 pub(in crate::service) struct PlannedChange {
     pub header: Change,
     replaced: Option<(Arc<ConnectorEntry>, Change)>,
+    is_replaced_unproven: bool,
 }
 
 impl PendingChange {
@@ -59,7 +62,7 @@ impl PendingChange {
     pub fn plan(&self, state: &ClusterState) -> PlannedChange {
         let (replaced, header) = next_change(state, &self.connector, &self.request, self.recorded_version);
         let replaced = state.connector(&self.connector).cloned().zip(replaced);
-        PlannedChange { header, replaced }
+        PlannedChange { header, replaced, is_replaced_unproven: self.is_present_unproven }
     }
 
     /// Like [`Self::plan`], for a deletion, which takes no version number of its own.
@@ -76,6 +79,8 @@ impl RequestContext {
     pub(in crate::service) async fn draft_change(&self, connector: &str, settings: &RawConfig) -> PendingChange {
         let state = self.stores.config.snapshot();
         let recorded_version = self.deps.history.last_version(connector, &state).await;
+        let is_recorded = self.deps.history.is_enabled() && !settings.is_empty();
+        let is_present_unproven = is_recorded && Box::pin(self.is_version_unproven(connector)).await;
         let note = self.author.note.as_deref().map(|note| {
             let new_secrets = secrets(&self.deps, &non_null_settings(settings));
             new_secrets.union(&stored_secrets(&self.deps, &state, connector)).mask(note).into_owned()
@@ -83,7 +88,13 @@ impl RequestContext {
         let (user, apply_set) = (self.author.caller.user.clone(), self.author.apply_set.clone());
         let request = Change { time: wall_clock_ms(), user, note, apply_set, ..Change::default() };
         let needs_all_connectors = needs_all_connectors(&self.deps.config, &state, settings);
-        PendingChange { connector: connector.to_owned(), request, recorded_version, needs_all_connectors }
+        PendingChange {
+            connector: connector.to_owned(),
+            request,
+            recorded_version,
+            needs_all_connectors,
+            is_present_unproven,
+        }
     }
 
     /// Writes the records that `check` returns, after copying the record that they replace to the history topic.
@@ -142,7 +153,7 @@ impl RequestContext {
     pub(in crate::service) async fn record_change(
         &self,
         connector: &str,
-        PlannedChange { header, replaced }: PlannedChange,
+        PlannedChange { header, replaced, is_replaced_unproven }: PlannedChange,
         stored: Option<(i64, &RawConfig)>,
     ) {
         if !self.deps.history.is_enabled() {
@@ -164,6 +175,7 @@ impl RequestContext {
             restored_version,
             changed_secrets: changed_secrets([&old, &new], [&masked_old, &masked_new]),
             replaced_broken: replaced.is_some() && !self.was_running(connector),
+            replaced_unproven: is_replaced_unproven,
             before: replaced.map(|(entry, change)| {
                 let config = knows_secrets(&self.deps, &old).then_some(masked_old);
                 Version { offset: entry.offset, change, config }

@@ -1,16 +1,25 @@
 //! Stores an earlier version of a connector's configuration again. Apart from where the configuration comes from, a
 //! rollback is an ordinary write: it is validated, gets a new version number, and leaves the offsets alone.
 
+use std::time::Duration;
+
 use connect_history::{Config, RestoredConfig, changed_secrets, restore_secrets, setting_changes};
-use connect_rest_model::{DryRunAction, RollbackRequest, RollbackResponse};
+use connect_rest_model::{DryRunAction, ReplayRequest, RollbackDeadLetters, RollbackRequest, RollbackResponse};
 use connect_storage::ClusterState;
 use connect_storage::records::{RawConfig, non_null_settings};
 
 use super::{etag, masked};
+use crate::runtime::replay::DLQ_TOPIC_SETTING;
 use crate::service::context::{BROKER_TIMEOUT, RequestContext};
 use crate::service::errors::catch_up_error;
 use crate::service::writes::PutMode;
 use crate::service::{ConnectorChange, HerderError, HerderResult, Precondition, Versions};
+
+/// The prefix of the settings of a dead letter queue.
+const QUEUE_PREFIX: &str = "errors.deadletterqueue.";
+
+/// How long a dry run waits for the number of dead letters. An unreadable queue must not hold up a rollback.
+const COUNT_WAIT: Duration = Duration::from_secs(3);
 
 impl RequestContext {
     /// Returns the response and, unless this is a dry run, the offset of the new connector record.
@@ -35,6 +44,19 @@ impl RequestContext {
                 "the setting {setting:?} is not hidden in version {restored_version}; remove it from `secrets`"
             ))
         })?;
+
+        let replaying = with_present_queue(new.clone(), &old);
+        let loses_queue = queue_of(&new) != queue_of(&old);
+        let dead_letters = if request.replay {
+            let (_, plan) = Box::pin(self.plan_replay(&name, replaying.clone(), &ReplayRequest::default())).await?;
+            Some(RollbackDeadLetters { topic: plan.topic, records: plan.records, loses_queue, replay_obstacle: None })
+        } else if is_dry_run {
+            Box::pin(self.preview_dead_letters(&name, replaying.clone(), loses_queue)).await
+        } else {
+            None
+        };
+        let new = if request.replay { replaying } else { new };
+
         let config: RawConfig = new.iter().map(|(setting, value)| (setting.clone(), Some(value.clone()))).collect();
         // The secrets were taken from this very configuration, so the write must not replace any other.
         let unchanged = Precondition {
@@ -57,6 +79,14 @@ impl RequestContext {
             let written = self.put_version(&name, config, PutMode::Replace(unchanged), Some(restored_version)).await;
             let written = written.map_err(|error| explain_race(error, &name, &precondition))?;
             (version, offset) = (written.version, Some(written.offset));
+            if request.replay {
+                // The request waits until task 0 has the restored configuration.
+                Box::pin(self.replay(&name, ReplayRequest::default(), false)).await.map_err(|error| {
+                    HerderError::Internal(format!(
+                        "Connector {name} was rolled back, but the replay did not start: {error}"
+                    ))
+                })?;
+            }
             format!("Saved version {restored_version} of connector {name} as version {version}")
         };
         let (masked_old, masked_new) = (masked(&self.deps, &old), masked(&self.deps, &new));
@@ -74,9 +104,39 @@ impl RequestContext {
             ),
             config: masked_new,
             missing_secrets,
+            dead_letters: dead_letters.filter(|it| it.records > 0),
             message,
         };
         Ok((response, offset))
+    }
+
+    /// Describes the connector's dead letters, and whether it could replay them with the configuration `replaying`.
+    async fn preview_dead_letters(
+        &self,
+        name: &str,
+        replaying: Config,
+        loses_queue: bool,
+    ) -> Option<RollbackDeadLetters> {
+        let topic = queue_of(&replaying)?.to_owned();
+        let request = ReplayRequest::default();
+
+        let read = async {
+            match self.plan_replay(name, replaying, &request).await {
+                Ok((_, plan)) => Some((plan.records, None)),
+                Err(error) => {
+                    let with_messages = false;
+                    let summary = self.dead_letter_summary(name, with_messages).await.ok()?;
+                    Some((summary.not_replayed, Some(error.to_string())))
+                }
+            }
+        };
+        let (records, replay_obstacle) = match tokio::time::timeout(COUNT_WAIT, read).await {
+            Ok(found) => found?,
+            // The health has a recent count of a long queue, and the rollback itself checks for obstacles again.
+            Err(_) => (self.unreplayed_dead_letters(vec![name.to_owned()], COUNT_WAIT).await.remove(name)?, None),
+        };
+
+        Some(RollbackDeadLetters { topic, records, loses_queue, replay_obstacle })
     }
 
     /// Returns the number and the masked configuration of the version to restore. `read_problem` says why the history
@@ -117,6 +177,20 @@ impl RequestContext {
         config.insert("name".to_owned(), name.to_owned());
         Ok((number, config))
     }
+}
+
+fn queue_of(config: &Config) -> Option<&str> {
+    config.get(DLQ_TOPIC_SETTING).map(|topic| topic.trim()).filter(|topic| !topic.is_empty())
+}
+
+/// Gives a restored configuration the dead letter queue of the present one, unless it has the same.
+fn with_present_queue(mut restored: Config, present: &Config) -> Config {
+    if queue_of(&restored) != queue_of(present) {
+        restored.retain(|name, _| !name.starts_with(QUEUE_PREFIX));
+        restored.extend(present.clone().into_iter().filter(|(name, _)| name.starts_with(QUEUE_PREFIX)));
+    }
+
+    restored
 }
 
 fn missing_secrets_message(version: u64, settings: &[String]) -> String {

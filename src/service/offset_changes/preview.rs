@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use connect_api::sink::Offsets;
 use connect_api::{FieldMap, SourcePartition, TopicPartition};
 
 use super::TargetConnector;
@@ -13,9 +14,10 @@ use crate::service::errors::{broker_error, offset_read_error};
 use crate::service::offsets::{raw_partition, raw_sink_offset, to_raw_json};
 use crate::service::writes::require_connector;
 use crate::service::{HerderError, HerderResult, OffsetTarget, RequestContext};
-use connect_backend::BackendError;
+use connect_backend::{BackendError, Isolation};
 use connect_pipeline::OffsetReset;
 use connect_rest_model::{OffsetsPreview, PartitionPreview};
+use connect_storage::config_records::TargetState;
 use connect_storage::sink_positions::NewOffsets;
 
 /// The timeout for fetching the start or end offsets from the partition leaders.
@@ -24,27 +26,50 @@ const BOUNDS_TIMEOUT: Duration = Duration::from_secs(10);
 /// The log start offset and end offset of a partition.
 type Bounds = (i64, i64);
 
+/// What to do about a sink offset beyond the end of its partition. The sink would apply `auto.offset.reset`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::service) enum BeyondEnd {
+    /// As Kafka's `PATCH` does.
+    Accept,
+    Reject,
+}
+
 impl RequestContext {
-    pub(in crate::service) async fn preview(&self, connector: &str, to: &OffsetTarget) -> HerderResult<OffsetsPreview> {
+    pub(in crate::service) async fn preview(
+        &self,
+        connector: &str,
+        to: &OffsetTarget,
+        beyond_end: BeyondEnd,
+    ) -> HerderResult<OffsetsPreview> {
         self.find_or_catch_up(|state, _| require_connector(state, connector)).await?;
         let target = self.target_connector(connector).await?;
         let offsets = match self.resolve_changes(&target, to).await? {
             RequestedOffsets::Source(offsets) => preview_source(&target, offsets).await?,
             RequestedOffsets::Sink(offsets) => {
-                let existing = self.check_partitions(&target, &offsets).await?;
-                self.preview_sink(&target, &offsets, existing).await?
+                let removes_others = !matches!(to, OffsetTarget::Offsets(_));
+                self.preview_sink(&target, offsets, removes_others, beyond_end).await?
             }
         };
         Ok(OffsetsPreview { offsets })
     }
 
-    /// Previews the change for a sink. `existing` lists the requested partitions that exist.
+    /// Previews the change for a sink. It starts from the positions of the tasks, which they commit when they stop.
     async fn preview_sink(
         &self,
         target: &TargetConnector,
-        changes: &NewOffsets,
-        existing: Vec<TopicPartition>,
+        mut changes: NewOffsets,
+        removes_others: bool,
+        beyond_end: BeyondEnd,
     ) -> HerderResult<Vec<PartitionPreview>> {
+        let positions = match self.stores.config.snapshot().target_state(&target.name) {
+            TargetState::Stopped => Some(Offsets::new()),
+            _ => self.task_positions(&target.name).await,
+        };
+        for partition in positions.iter().flat_map(Offsets::keys).filter(|_| removes_others) {
+            changes.entry(partition.clone()).or_insert(None);
+        }
+
+        let existing = self.check_partitions(target, &changes).await?;
         let current = self.group_resume_offsets(target).await?;
         let consumer = sink_consumer(&self.deps.config, &target.name, &target.config);
         let consumer = consumer.map_err(|error| HerderError::BadRequest(error.to_string()))?;
@@ -53,10 +78,15 @@ impl RequestContext {
         let bounds = Self::bounds(target, existing, &consumer).await;
         let bounds =
             bounds.map_err(|error| broker_error(&error, "cannot fetch the start and end offsets of the topics"))?;
+        if beyond_end == BeyondEnd::Reject {
+            check_ends(&changes, &bounds)?;
+        }
+
         let to_json = |offset: Option<i64>| offset.map(|offset| raw_sink_offset(&target.name, offset)).transpose();
         let previewed = changes.iter().map(|(partition, to)| {
-            let from = current.get(partition).copied();
-            let distances = bounds.get(partition).and_then(|&(log_start, log_end)| {
+            let position = positions.as_ref().and_then(|positions| positions.get(partition));
+            let from = position.or(current.get(partition)).copied();
+            let distances = bounds.get(partition).filter(|_| positions.is_some()).and_then(|&(log_start, log_end)| {
                 let or_by_time = |offset: Option<i64>| {
                     offset.filter(|offset| (log_start..=log_end).contains(offset)).or(by_time.get(partition).copied())
                 };
@@ -98,11 +128,25 @@ impl RequestContext {
         if partitions.is_empty() {
             return Ok(BTreeMap::new());
         }
-        let reader = target.clients.backend.reader(&consumer.settings, consumer.isolation)?;
+        // An offset within an open transaction is valid too.
+        let reader = target.clients.backend.reader(&consumer.settings, Isolation::ReadUncommitted)?;
         let log_start = reader.beginning_offsets(&partitions, BOUNDS_TIMEOUT).await?;
         let log_end = reader.end_offsets(&partitions, BOUNDS_TIMEOUT).await?;
         Ok(partitions.into_iter().zip(log_start.into_iter().zip(log_end)).collect())
     }
+}
+
+fn check_ends(changes: &NewOffsets, bounds: &BTreeMap<TopicPartition, Bounds>) -> HerderResult<()> {
+    for (partition, (_, end)) in bounds {
+        if let Some(offset) = changes.get(partition).copied().flatten().filter(|offset| offset > end) {
+            return Err(HerderError::BadRequest(format!(
+                "offset {offset} is beyond the end of {partition}, so the sink would apply auto.offset.reset instead; \
+                 choose an offset up to {end}, or move to the latest"
+            )));
+        }
+    }
+
+    Ok(())
 }
 
 /// Previews the change for a source. The numbers of reread and skipped records are not reported, because only the

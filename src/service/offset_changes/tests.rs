@@ -247,8 +247,11 @@ fn dry_run_also_rejects_unknown_partitions() {
     with_worker(async |fixture| {
         fixture.wait_joined().await;
         fixture.create_sink("s", "sinks", TargetState::Stopped).await;
-        assert!(fixture.context().preview("s", &to_sink_offset(1, 0)).await.is_ok());
-        assert!(matches!(fixture.context().preview("s", &to_sink_offset(2, 0)).await, Err(HerderError::BadRequest(_))));
+        assert!(fixture.context().preview("s", &to_sink_offset(1, 0), BeyondEnd::Accept).await.is_ok());
+        assert!(matches!(
+            fixture.context().preview("s", &to_sink_offset(2, 0), BeyondEnd::Accept).await,
+            Err(HerderError::BadRequest(_))
+        ));
         assert!(matches!(
             fixture.context().change_offsets("s", &to_sink_offset(2, 0)).await,
             Err(HerderError::BadRequest(_))

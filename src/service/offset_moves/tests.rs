@@ -185,6 +185,7 @@ fn failed_change_is_incomplete_only_if_it_has_reached_a_write() {
 fn skip_that_would_lose_records_does_not_even_stop_the_connector() {
     with_worker(async |fixture| {
         let context = create_sink(fixture, TargetState::Paused).await;
+        fixture.fill_topic("t", &["3", "4", "5"]).await;
         let past = |offset| {
             let (topic, phase) = ("t".into(), "convert".into());
             Destination::PastRecords(vec![IsolatedRecord { topic, partition: 0, offset, position: offset, phase }])

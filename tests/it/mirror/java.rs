@@ -102,6 +102,8 @@ async fn jars_run_unless_the_built_in_classes_are_requested() {
     flow.put(&worker, "Source", &[]).await;
     wait_for_runtime(&worker, "java").await;
     flow.wait_for_copies(&worker, 0..5).await;
+    let tasks = worker.get("/connectors/Source/tasks").await;
+    assert_eq!(tasks.body.json()[0]["config"]["source.consumer.isolation.level"], "read_committed");
 
     flow.put(&worker, "Source", &[("plugin.runtime", "native")]).await;
     wait_for_runtime(&worker, "native").await;

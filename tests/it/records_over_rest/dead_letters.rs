@@ -6,6 +6,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::{JSON_CONVERTER, STRING_CONVERTER, assert_fails, output, record, run};
+use crate::kills::oracle::TopicTail;
 use crate::support::node::{Setup, TestNode, lines};
 use crate::support::process::Worker;
 use crate::support::unique;
@@ -13,7 +14,7 @@ use crate::support::unique;
 /// 2020-01-01T00:00:00Z.
 const NEW_YEAR_MS: i64 = 1_577_836_800_000;
 
-fn sink<'a>(topic: &'a str, queue: &'a str, file: &'a Path, converter: &'a str) -> Vec<(&'a str, &'a str)> {
+pub(super) fn sink<'a>(topic: &'a str, queue: &'a str, file: &'a Path, converter: &'a str) -> Vec<(&'a str, &'a str)> {
     vec![
         ("connector.class", "FileStreamSink"),
         ("file", file.to_str().unwrap()),
@@ -23,11 +24,10 @@ fn sink<'a>(topic: &'a str, queue: &'a str, file: &'a Path, converter: &'a str) 
         ("errors.tolerance", "all"),
         ("errors.deadletterqueue.topic.name", queue),
         ("errors.deadletterqueue.topic.replication.factor", "1"),
-        ("errors.deadletterqueue.context.headers.enable", "true"),
     ]
 }
 
-async fn counts(node: &TestNode, connector: &str) -> Value {
+pub(super) async fn counts(node: &TestNode, connector: &str) -> Value {
     let summary = node.get(&format!("/connectors/{connector}/dead-letters")).await.body.json().clone();
     json!([summary["records"], summary["not_replayed"]])
 }
@@ -101,9 +101,10 @@ async fn replay_is_requested_on_a_worker_that_does_not_run_the_task() {
 
     node.put_config("a", &sink("t", "q", &file, STRING_CONVERTER)).await;
     let since = "dlq replay --connector a --since 2020-01-02T00:00:00Z";
-    assert_fails(url, since, 2, "count 1 earlier record as replayed").await;
+    assert_fails(url, since, 2, "leave out 1 earlier record").await;
     assert_eq!(output(url, &format!("{since} --yes")).await, "Replayed 2 records: 2 written, 0 rejected again.\n");
     assert_eq!(lines(&file), ["7", "bad1", "bad2"]);
+    assert_eq!(output(url, "dlq replay a --left-out").await, "Replayed 1 record: 1 written, 0 rejected again.\n");
     assert!(output(url, "dlq replay --connector a").await.starts_with("nothing to do"));
     assert_eq!(json!([counts(node, "a").await, counts(node, "b").await]), json!([[6, 0], [3, 3]]));
 
@@ -111,6 +112,78 @@ async fn replay_is_requested_on_a_worker_that_does_not_run_the_task() {
     assert_eq!(again, "Replayed 6 records: 3 written, 0 rejected again, 3 duplicates.\n");
     node.change_state("b", "pause").await;
     assert_fails(url, "dlq replay --connector b", 1, "is PAUSED; resume it first").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn record_that_fails_again_keeps_its_origin_and_is_written_once() {
+    let (setup, directory) = (Setup::memory(), tempfile::tempdir().unwrap());
+    let node = setup.start().await;
+    setup.create_topic("t", 1).await;
+    setup.write(&[record("t", 7, None), record("t", "bad", None)]).await;
+
+    for (name, headers, prefix) in [("unset", "", "__connect.errors."), ("off", "false", "__connect_node.errors.")] {
+        let (queue, file) = (format!("{name}-queue"), directory.path().join(name));
+        // A worker that wrote no context headers has left this record.
+        setup.create_topic(&queue, 1).await;
+        setup.write(&[record(&queue, "old", None)]).await;
+
+        let setting = ("errors.deadletterqueue.context.headers.enable", headers);
+        let config = |converter| {
+            let mut config = sink("t", &queue, &file, converter);
+            config.extend(Some(setting).filter(|_| !headers.is_empty()));
+            config
+        };
+        node.create(name, &config(JSON_CONVERTER)).await;
+        node.until("the record is rejected", async || counts(&node, name).await == json!([2, 2])).await;
+        assert_eq!(run(&node.url, &format!("dlq replay {name}")).await.0, 3);
+
+        let page = node.get(&format!("/connectors/{name}/dead-letters/records")).await.body.json().clone();
+        let records = page["records"].as_array().unwrap().iter();
+        let described: Vec<_> = records.map(|it| json!([it["original"]["offset"], it["stage"].is_string()])).collect();
+        assert_eq!(json!(described), json!([[null, false], [1, true], [null, true], [1, true]]), "{name}");
+
+        let mut names = Vec::new();
+        let mut tail = TopicTail::new(&setup.backend(), &queue, 1);
+        tail.read(|record| names.extend(record.headers.iter().map(|(name, _)| name.to_string()))).await;
+        assert!(!names.is_empty() && names.iter().all(|name| name.starts_with(prefix)), "{names:?}");
+
+        node.put_config(name, &config(STRING_CONVERTER)).await;
+        let replayed = output(&node.url, &format!("dlq replay {name} --from 0")).await;
+        assert_eq!(replayed, "Replayed 4 records: 2 written, 0 rejected again, 2 duplicates.\n");
+        assert_eq!(lines(&file), ["7", "old", "bad"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn records_that_a_replay_leaves_out_wait_for_another_one() {
+    let (setup, directory) = (Setup::memory(), tempfile::tempdir().unwrap());
+    let node = setup.start().await;
+    reject_records(&setup, &node, directory.path()).await;
+    let (url, file) = (&node.url, directory.path().join("a"));
+    node.put_config("a", &sink("t", "q", &file, STRING_CONVERTER)).await;
+
+    output(url, "dlq replay a --since 2020-01-03T00:00:00Z --yes").await;
+    let summary = node.get("/connectors/a/dead-letters").await.body.json().clone();
+    assert_eq!(
+        json!([summary["not_replayed"], summary["left_out"], summary["causes"][0]["not_replayed"]]),
+        json!([2, 2, 2])
+    );
+
+    let page = node.get("/connectors/a/dead-letters/records?pending=true&content=true").await.body.json().clone();
+    let listed =
+        page["records"].as_array().unwrap().iter().map(|it| json!([it["value"], it["replayed"], it["left_out"]]));
+    assert_eq!(json!(listed.collect::<Vec<_>>()), json!([["bad0", false, true], ["bad1", false, true]]));
+
+    let has_count = async || node.get("/connectors/a/health").await.body.json()["summary"]["dead_letters"] == 2;
+    node.until("the health counts the records that are left out", has_count).await;
+
+    // The first selects one of them, and the second the other along with a new record.
+    setup.write(&[record("q", "new", None)]).await;
+    output(url, "dlq replay a --left-out --since 2020-01-02T00:00:00Z --yes").await;
+    assert_eq!(lines(&file), ["7", "bad2", "bad1"]);
+    assert_eq!(output(url, "dlq replay a --topic t").await, "Replayed 2 records: 2 written, 0 rejected again.\n");
+    assert_eq!(lines(&file), ["7", "bad2", "bad1", "bad0", "new"]);
+    assert_eq!(counts(&node, "a").await, json!([4, 0]));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,10 +1,10 @@
 //! Tests for `connect-node offsets`.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{JSON_CONVERTER, STRING_CONVERTER, assert_fails, output, record, run};
 use crate::support::java_worker::{SwitchableWorker, WorkerKind};
-use crate::support::node::{Setup, lines};
+use crate::support::node::{Setup, TestNode, lines};
 use crate::support::unique;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -130,4 +130,47 @@ async fn java_worker_takes_over_after_a_replay_and_supports_the_plain_commands()
     assert!(output(&url, &format!("offsets {name} --to earliest --yes")).await.ends_with("resumed.\n"));
     // The sink starts over, and so meets the bad record again.
     has_states(&cluster, ["RUNNING", "FAILED"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn move_counts_from_the_position_of_the_task_and_stays_within_the_partition() {
+    let (setup, directory) =
+        (Setup::kafka().await.with("offset.flush.interval.ms", 600_000), tempfile::tempdir().unwrap());
+    let (nodes, file) = ([setup.start().await, setup.start().await], directory.path().join("output"));
+    let (topic, name) = (unique("t"), unique("sink"));
+    let url = format!("/connectors/{name}/offsets");
+    setup.create_topic(&topic, 1).await;
+    setup.write(&[0, 1, 2, 3, 4].map(|number| record(&topic, number, None))).await;
+
+    let config = [
+        ("connector.class", "FileStreamSink"),
+        ("file", file.to_str().unwrap()),
+        ("topics", &topic),
+        ("value.converter", STRING_CONVERTER),
+    ];
+    nodes[0].create(&name, &config).await;
+
+    let send = async |node: &TestNode, method, path: &str, body: Value| {
+        node.call(method, &format!("{url}{path}"), Some(body.to_string())).await
+    };
+    for node in &nodes {
+        for body in [json!({"at": "earliest"}), json!({"reset": true})] {
+            let preview = async || send(node, "POST", "/move?dryRun=true", body.clone()).await;
+            node.until("the preview counts 5", async || preview().await.body.json()["offsets"][0]["read_again"] == 5)
+                .await;
+        }
+    }
+    assert_eq!(nodes[0].get(&url).await.body.json()["offsets"], json!([]));
+
+    let at = |offset: i64| json!({"offsets": [{"partition": {"kafka_topic": topic, "kafka_partition": 0}, "offset": {"kafka_offset": offset}}]});
+    for path in ["/move?dryRun=true", "/move"] {
+        let reply = send(&nodes[0], "POST", path, at(6)).await;
+        assert!(reply.status == 400 && reply.body.json().to_string().contains("beyond the end of"), "{reply:?}");
+    }
+    assert_eq!(send(&nodes[0], "POST", "/move", at(5)).await.status, 200);
+
+    // Kafka accepts any offset.
+    nodes[0].change_state(&name, "stop").await;
+    assert_eq!(send(&nodes[0], "PATCH", "", at(6)).await.status, 200);
+    assert_eq!(lines(&file).len(), 5);
 }

@@ -559,6 +559,7 @@ impl ManagementApi for FakeService {
             let kind = if is_dry_run { "dry run roll back" } else { "roll back" };
             self.record_call(format!("{kind} {name:?} {request:?} {precondition:?}"));
             let response = RollbackResponse {
+                dead_letters: None,
                 dry_run: is_dry_run,
                 name: name.clone(),
                 action: connect_rest_model::DryRunAction::Update,

@@ -1,7 +1,8 @@
 // Hooks that load data into components and run actions.
 
 import { useCallback, useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
-import { toast } from '../components/Toasts';
+import { dismissToasts, toast } from '../components/Toasts';
+import { sentence } from '../format';
 import { type ApiError, errorMessage } from './client';
 import { type Poller, startPolling } from './poller';
 
@@ -56,15 +57,17 @@ export function useLoad<T>(load: Load<T>, deps: readonly unknown[], options?: { 
   return usePoll(load, null, deps, options);
 }
 
-/** Wraps an action so that `busy` is true while it runs, and a failure is shown as a toast. */
+/** Wraps an action so that `busy` is true while it runs, and a failure is shown as a toast until it succeeds. */
 export function useAction<Args extends unknown[]>(action: (...args: Args) => Promise<unknown>) {
   const [running, setRunning] = useState(0);
+  const subject = useRef(null);
   async function run(...args: Args): Promise<void> {
     setRunning((count) => count + 1);
     try {
       await action(...args);
+      dismissToasts(subject);
     } catch (error) {
-      toast(errorMessage(error), 'bad');
+      toast(sentence(errorMessage(error)), 'bad', subject);
     } finally {
       setRunning((count) => count - 1);
     }

@@ -672,7 +672,15 @@ export interface RollbackResponse {
   changes: SettingChange[];
   config: Config;
   missing_secrets: string[];
+  dead_letters?: RollbackDeadLetters;
   message: string;
+}
+
+export interface RollbackDeadLetters {
+  topic: string;
+  records: number;
+  loses_queue: boolean;
+  replay_obstacle: string | null;
 }
 
 // Offsets and savepoints. Read these with `parseOffsetsBody`.
@@ -867,6 +875,7 @@ export interface DeadLetterSummary {
   topic: string;
   records: number;
   not_replayed: number;
+  left_out: number;
   newest: number | null;
   estimated: boolean;
   causes: DeadLetterCause[];
@@ -905,6 +914,7 @@ export interface DeadLetter {
   message: string | null;
   trace: string | null;
   replayed?: boolean;
+  left_out?: boolean;
   key?: RecordData | null;
   value?: RecordData | null;
   headers?: HeaderView[];
@@ -927,6 +937,7 @@ export interface SourcePosition {
 export interface ReplayRequest {
   from?: number;
   since?: number;
+  left_out?: boolean;
   topic?: string;
 }
 

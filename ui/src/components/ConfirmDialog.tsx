@@ -2,6 +2,7 @@ import type { ComponentChildren } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { errorMessage } from '../api/client';
 import { useLoad } from '../api/hooks';
+import { sentence } from '../format';
 import { Button } from './Button';
 import { Dialog } from './Dialog';
 import { type Effect, Effects } from './Effects';
@@ -52,7 +53,7 @@ export function ConfirmDialog(props: ConfirmDialogProps) {
       if (isOpen.current) onClose();
     } catch (error) {
       // Closing the dialog does not take back a request that has been sent.
-      if (!isOpen.current) toast(errorMessage(error), 'bad');
+      if (!isOpen.current) toast(sentence(errorMessage(error)), 'bad');
       setFailure(errorMessage(error));
       setBusy(false);
     }

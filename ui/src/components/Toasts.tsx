@@ -1,4 +1,3 @@
-import { sentence } from '../format';
 import { createStore, useStore } from '../store';
 import { visibleLines } from '../visible';
 import { Icon } from './Icon';
@@ -11,6 +10,7 @@ interface Toast {
   id: number;
   message: string;
   tone: keyof typeof ICONS;
+  subject: unknown;
 }
 
 const toasts = createStore<Toast[]>([]);
@@ -20,10 +20,19 @@ function dismiss(id: number): void {
   toasts.set(toasts.get().filter((shown) => shown.id !== id));
 }
 
-/** Reports the outcome of an action. A confirmation disappears by itself, and anything else stays until dismissed. */
-export function toast(message: string, tone: Toast['tone'] = 'ok'): void {
+/** Removes the toasts about a subject. */
+export function dismissToasts(subject: unknown): void {
+  toasts.set(toasts.get().filter((shown) => shown.subject !== subject));
+}
+
+/**
+ * Reports the outcome of an action. A confirmation disappears by itself, and anything else stays until it is dismissed
+ * or a toast about the same subject replaces it. The message is not capitalised, because it may start with a name.
+ */
+export function toast(message: string, tone: Toast['tone'] = 'ok', subject: unknown = Symbol()): void {
   const id = ++lastId;
-  toasts.set([...toasts.get(), { id, message, tone }].slice(-TOASTS_MAX));
+  dismissToasts(subject);
+  toasts.set([...toasts.get(), { id, message, tone, subject }].slice(-TOASTS_MAX));
   if (tone === 'ok') setTimeout(() => dismiss(id), CONFIRMATION_MS);
 }
 
@@ -33,7 +42,7 @@ export function Toasts() {
       {useStore(toasts).map(({ id, message, tone }) => (
         <div key={id} class="toast">
           <Icon name={ICONS[tone]} class={tone} />
-          <p>{visibleLines(sentence(message))}</p>
+          <p>{visibleLines(message)}</p>
           <button type="button" class="btn icon quiet tiny" aria-label="Dismiss" onClick={() => dismiss(id)}>
             <Icon name="close" />
           </button>

@@ -50,10 +50,15 @@ const SOURCE_DEAD_LETTERS = [
     type: 'SHORT',
     default_value: '3',
   }),
-  define(DEAD_LETTER_HEADERS, 'Headers in the dead letter queue', 'Adds the origin and the error to each copy.', {
-    type: 'BOOLEAN',
-    default_value: 'false',
-  }),
+  define(
+    DEAD_LETTER_HEADERS,
+    'Headers in the dead letter queue',
+    "Whether the origin and the error of each copy have Kafka's header names.",
+    {
+      type: 'BOOLEAN',
+      default_value: 'true',
+    },
+  ),
 ];
 
 export function extraDefinitions(type: ConnectorType): Definition[] {

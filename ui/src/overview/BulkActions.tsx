@@ -58,7 +58,19 @@ interface Plan {
   refused: string[];
 }
 
-function effectsOf({ action, targets, refused }: Plan): Effect[] {
+/** Returns the connectors that stay stopped although the action is a restart. */
+function stoppedTargets({ action, targets }: Plan): string[] {
+  return targets.filter((row) => action === 'restart' && row.health === 'stopped').map((row) => row.name);
+}
+
+function staysStopped(names: string[]): string {
+  const [verb, pronoun] = names.length === 1 ? ['stays', 'it'] : ['stay', 'them'];
+  return `${visible(listNames(names))} ${verb} stopped until you resume ${pronoun}.`;
+}
+
+function effectsOf(plan: Plan): Effect[] {
+  const { action, targets, refused } = plan;
+  const stopped = stoppedTargets(plan);
   const { effect, role } = ACTIONS[action];
   const running = targets.reduce((sum, row) => sum + row.tasks.running, 0);
   const names = visible(
@@ -78,6 +90,8 @@ function effectsOf({ action, targets, refused }: Plan): Effect[] {
       text: 'You can restore a connector from its history, but must enter its secrets again.',
     });
   }
+  if (stopped.length === targets.length) effects.pop();
+  if (stopped.length > 0) effects.push({ kind: 'warn', text: staysStopped(stopped) });
   if (refused.length > 0) {
     effects.push({
       kind: 'warn',
@@ -117,7 +131,9 @@ function BulkDialog({ plan, onDone, onClose }: { plan: Plan; onDone(): void; onC
         `${done} ${formatCount(total - left.size)} of ${plural(total, 'connector')} before you cancelled.`,
         'warn',
       );
-    toast(`${done} ${plural(total, 'connector')}.`);
+    const stopped = stoppedTargets(plan);
+    if (stopped.length < total) toast(`${done} ${plural(total - stopped.length, 'connector')}.`);
+    if (stopped.length > 0) toast(staysStopped(stopped), 'warn');
     onDone();
   }
 

@@ -18,9 +18,11 @@ test('a record is printed without its schema, and with every digit', () => {
 
 test('bytes are indented only if they are JSON', () => {
   assert.deepEqual(texts(recordLines(record('"[1]"', { raw: true }))), ['[', '  1', ']']);
-  assert.deepEqual(texts(recordLines(record('"{oops"', { raw: true }))), ['"{oops"']);
+  assert.deepEqual(texts(recordLines(record('"{oops"', { raw: true }))), ['{oops']);
+  assert.deepEqual(texts(recordLines(record('"eta"', { raw: true }))), ['eta']);
+  assert.deepEqual(texts(recordLines(record('"null"', { raw: true }))), ['"null"']);
   const deep = JSON.stringify('['.repeat(3000) + ']'.repeat(3000));
-  assert.deepEqual(texts(recordLines(record(deep, { raw: true }))), [deep]);
+  assert.deepEqual(texts(recordLines(record(deep, { raw: true }))), [JSON.parse(deep)]);
 });
 
 test('changed, removed and added fields are marked, and moved ones are not', () => {

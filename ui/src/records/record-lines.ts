@@ -33,6 +33,8 @@ export interface RecordLine {
 interface Data {
   payload: JsonNode;
   schema?: JsonNode;
+  /** Bytes that are shown as they are. In quotes, they would look like a JSON string. */
+  text?: string;
 }
 
 const NULL = new JsonLiteral('null');
@@ -48,10 +50,12 @@ function unwrap(data: RecordData | null | undefined, isRaw: boolean): Data {
   if (!data) return { payload: NULL };
   if (isRaw) {
     const text = stringOf(data) ?? '';
+    // Without quotes, this could not be told from a missing value or from nothing.
+    const plain = ['', 'null'].includes(text.trim()) ? { payload: data } : { payload: data, text };
     try {
-      return { payload: /^\s*[[{]/.test(text) ? payloadFirst(parseJson(text)) : data };
+      return /^\s*[[{]/.test(text) ? { payload: payloadFirst(parseJson(text)) } : plain;
     } catch {
-      return { payload: data };
+      return plain;
     }
   }
   const [schema, payload] = [memberOf(data, 'schema'), memberOf(data, 'payload')];
@@ -72,7 +76,7 @@ function fieldSchema(schema: JsonNode | undefined, name: string): JsonNode | und
 }
 
 function valueLines(
-  { payload, schema }: Data,
+  { payload, schema, text }: Data,
   id: string,
   depth: number,
   name: string,
@@ -82,7 +86,8 @@ function valueLines(
   const prefix = indent + name;
   const children: [string | number, JsonNode][] =
     payload instanceof JsonObject ? payload.entries : payload instanceof JsonArray ? [...payload.items.entries()] : [];
-  if (children.length === 0) return [{ id, prefix, text: stringifyJson(payload), hasComma, type: typeOf(schema) }];
+  if (children.length === 0)
+    return [{ id, prefix, text: text ?? stringifyJson(payload), hasComma, type: typeOf(schema) }];
   const inner = children.flatMap(([key, child], index) => {
     const isField = typeof key === 'string';
     const data = { payload: child, schema: isField ? fieldSchema(schema, key) : memberOf(schema, 'items') };
@@ -95,6 +100,10 @@ function valueLines(
     ...inner,
     { id: `${id} end`, prefix: indent, text: isObject ? '}' : ']', hasComma, isBracket: true },
   ];
+}
+
+function inline({ payload, text }: Data): string {
+  return text ?? stringifyJson(payload);
 }
 
 function allLines(record: RecordView): RecordLine[] {
@@ -112,7 +121,7 @@ function allLines(record: RecordView): RecordLine[] {
     const occurrence = (seen.get(header.key) ?? 0) + 1;
     seen.set(header.key, occurrence);
     const name = `header ${JSON.stringify(header.key)}:`;
-    return { ...line(name, stringifyJson(unwrap(header.value, isRaw).payload), false), id: `${name} ${occurrence}` };
+    return { ...line(name, inline(unwrap(header.value, isRaw)), false), id: `${name} ${occurrence}` };
   });
   return [
     line('topic', record.topic, true),
@@ -120,7 +129,7 @@ function allLines(record: RecordView): RecordLine[] {
     line('timestamp', String(record.timestamp), true),
     line('schema', schemaName.join(' version ') || 'without a name', true),
     ...valueLines(value, 'value', 0, '', false),
-    { ...line('key', stringifyJson(key.payload), record.key === null), type: typeOf(key.schema) },
+    { ...line('key', inline(key), record.key === null), type: typeOf(key.schema) },
     ...headers,
   ];
 }

@@ -4,6 +4,7 @@ import { useLoad } from '../api/hooks';
 import type { ReplicationPlan } from '../api/types';
 import { Button, Dialog, ErrorMessage, NoteInput, toast } from '../components';
 import { loadCopyPlugins } from '../form/requests';
+import { sentence } from '../format';
 import type { CopyDialogProps } from './copy';
 import { ManagedField, PrivateTopicsField, RuleFields } from './fields';
 import { canBeManaged, changedOptions, type OptionValues, toValues } from './options';
@@ -21,7 +22,7 @@ function useChange({ copy, onClose }: CopyDialogProps, body: object, note: strin
   );
 
   // Closing the dialog does not take back a request that has been sent.
-  const reportIfClosed = (message: string) => isOpen.current || toast(message, 'bad');
+  const reportIfClosed = (message: string) => isOpen.current || toast(sentence(message), 'bad');
 
   return usePlan(body, async (accepted) => {
     if (!accepted) return api.patch<ReplicationPlan>(url, { body, dryRun: true });

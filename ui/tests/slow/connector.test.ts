@@ -43,14 +43,22 @@ browserTest('a rollback does not overwrite a change that was not reviewed', asyn
   await tab.open('#/connectors/raced/history?version=1');
   await shows(region(page, 'Roll back to version 1'), 'Saves its settings as version 3');
   // The other change arrives after the click, so that the page cannot have seen it.
-  await page.route(/\/rollback$/, async (route) => {
-    await api.patch('raced', { remark: 'third' });
-    await route.continue();
-  });
+  await page.route(
+    /\/rollback$/,
+    async (route) => {
+      await api.patch('raced', { remark: 'third' });
+      await route.continue();
+    },
+    { times: 1 },
+  );
   await button(page, 'Roll back').click();
   await page.getByText('Someone has changed the connector meanwhile').waitFor();
   await shows(region(page, 'Roll back to version 1'), /as version 4.*remark = third/);
   assert.equal((await api.config('raced')).remark, 'third');
+
+  await button(page, 'Roll back').click();
+  await page.getByText('Saved version 1 as version 4').waitFor();
+  assert.equal(await page.getByText('Someone has changed the connector meanwhile').count(), 0);
 });
 
 browserTest(
@@ -202,3 +210,20 @@ browserTest(
     await shows(page.getByRole('table', { name: 'Settings' }), 'DatagenSource');
   },
 );
+
+browserTest('a restart from the overview leaves a stopped connector stopped', async ({ tab, page, api, cluster }) => {
+  await api.put('rests', fileSink('rests', cluster.file('rests')));
+  await api.setState('rests', 'stop');
+  await api.waitForHealth('rests', 'stopped');
+  await tab.open('#/');
+
+  await page.getByRole('checkbox', { name: /rests/ }).check();
+  await button(page, 'Restart').click();
+  await shows(page.getByRole('dialog'), 'rests stays stopped until you resume it.');
+  await tab.screenshot('overview restart of a stopped connector');
+  await confirm(page, 'Restart');
+  await shows(page.locator('.toasts'), /^rests stays stopped until you resume it\.$/);
+
+  await tab.open('#/connectors/rests/history');
+  await page.getByText('Requested a restart, but the connector stays stopped').waitFor();
+});

@@ -257,7 +257,8 @@ pub(super) fn add_dead_letter_queue_settings(definition: ConfigDef) -> ConfigDef
                 "errors.deadletterqueue.context.headers.enable",
                 Type::Boolean,
                 Medium,
-                "Whether dead letter queue records include headers that describe the error.",
+                "Dead letters have headers with their origin and error. They have Kafka's names, `__connect.errors.*`, \
+                 unless you set this to false.",
             )
             .default_value(false)
             .group(ERROR_HANDLING, 8, Width::Medium, "Headers in the dead letter queue"),

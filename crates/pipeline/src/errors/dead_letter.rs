@@ -1,5 +1,5 @@
-//! Builds dead letters, the copies of failed records that go to a dead letter queue. They get the same error context
-//! headers as in the Java worker (KIP-298). This module also parses those headers.
+//! Builds dead letters, the copies of failed records that go to a dead letter queue. They always get the error
+//! context headers of the Java worker (KIP-298), because a replay needs them. This module also parses those headers.
 
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -13,6 +13,8 @@ use connect_storage::offset_records::encode_offset;
 
 /// The prefix of the context header names.
 const PREFIX: &str = "__connect.errors.";
+/// Their prefix if the user has disabled Kafka's headers.
+const OWN_PREFIX: &str = "__connect_node.errors.";
 
 /// The maximum number of trailing headers that are parsed as error context. Both the Java worker and connect-node write
 /// ten such headers.
@@ -20,6 +22,21 @@ const CONTEXT_HEADERS_MAX: usize = 32;
 
 /// The maximum size of an error message or trace in a header, in bytes.
 const TRACE_MAX_BYTES: usize = 16 << 10;
+/// The same for a record that leaves little space for headers.
+const BRIEF_TRACE_MAX_BYTES: usize = 200;
+
+/// The size up to which a producer with default settings accepts a record, and the allowance for its framing.
+const REQUEST_MAX_BYTES: usize = 1 << 20;
+const FRAMING_BYTES: usize = 200;
+
+/// Where a sink's record came from.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Origin {
+    pub partition: TopicPartition,
+    pub offset: i64,
+    /// Whether only the topic is known. The partition and the offset are then those of the first copy in the queue.
+    pub is_queue_position: bool,
+}
 
 /// Copies a consumed record for the queue, with the same key, value, headers and timestamp.
 pub(super) fn to_dead_letter(record: &ConsumerRecord, queue_topic: &ByteString) -> ProducerRecord {
@@ -33,6 +50,25 @@ pub(super) fn to_dead_letter(record: &ConsumerRecord, queue_topic: &ByteString) 
     }
 }
 
+/// Adds the context headers to a sink's dead letter, and shortens the error if the result is too large. Omits them only
+/// if even that would make the producer reject the record.
+pub(super) fn add_sink_context(dead_letter: &mut ProducerRecord, mut context: Vec<Header>) {
+    let size = dead_letter.size();
+
+    if size + headers_size(&context) > DEAD_LETTER_MAX_BYTES {
+        let is_long = |name: &str| name.ends_with(".exception.message") || name.ends_with(".exception.stacktrace");
+        for value in context.iter_mut().filter(|(name, _)| is_long(name)).filter_map(|(_, value)| value.as_mut()) {
+            let length = str::from_utf8(value).map_or(0, |text| text.floor_char_boundary(BRIEF_TRACE_MAX_BYTES));
+            value.truncate(length);
+        }
+    }
+
+    if size <= REQUEST_MAX_BYTES && size + headers_size(&context) + FRAMING_BYTES > REQUEST_MAX_BYTES {
+        return tracing::warn!(bytes = size, "dead letter is too large; sending it without error context headers");
+    }
+    dead_letter.headers.extend(context);
+}
+
 /// Adds the context headers to a source's dead letter. If the result is too large, drops the value. If that is not
 /// enough, also drops the key and the record's own headers.
 pub(super) fn finish_source_dead_letter(
@@ -42,11 +78,7 @@ pub(super) fn finish_source_dead_letter(
     target_topic: &str,
     source_position: (&FieldMap, &FieldMap),
 ) -> ProducerRecord {
-    let context = if settings.context_headers_enabled {
-        source_context_headers(settings, failed_step, target_topic, source_position)
-    } else {
-        vec![]
-    };
+    let context = source_context_headers(settings, failed_step, target_topic, source_position);
     let max_bytes = DEAD_LETTER_MAX_BYTES.saturating_sub(headers_size(&context));
     if dead_letter.size() > max_bytes {
         tracing::warn!(
@@ -68,15 +100,19 @@ pub(super) fn finish_source_dead_letter(
 pub(super) fn sink_context_headers(
     settings: &DeadLetterSettings,
     failed_step: &FailedStep<'_>,
-    partition: &TopicPartition,
-    offset: i64,
+    Origin { partition, offset, is_queue_position }: &Origin,
 ) -> Vec<Header> {
+    let [partition_name, offset_name] = position_names(*is_queue_position);
     let origin_fields = [
         ("topic", partition.topic.to_string()),
-        ("partition", partition.partition.to_string()),
-        ("offset", offset.to_string()),
+        (partition_name, partition.partition.to_string()),
+        (offset_name, offset.to_string()),
     ];
     build_context_headers(settings, failed_step, origin_fields)
+}
+
+fn position_names(is_queue_position: bool) -> [&'static str; 2] {
+    if is_queue_position { ["queue.partition", "queue.offset"] } else { ["partition", "offset"] }
 }
 
 /// Returns the context headers for a source record, with its source partition, source offset and target topic.
@@ -100,7 +136,7 @@ fn source_context_headers(
 }
 
 fn build_context_headers(
-    DeadLetterSettings { connector, task, redact, .. }: &DeadLetterSettings,
+    DeadLetterSettings { connector, task, redact, context_headers_enabled, .. }: &DeadLetterSettings,
     FailedStep { stage, class, error }: &FailedStep<'_>,
     origin_fields: [(&str, String); 3],
 ) -> Vec<Header> {
@@ -119,8 +155,9 @@ fn build_context_headers(
         text.truncate(text.floor_char_boundary(TRACE_MAX_BYTES));
         text
     });
+    let prefix = if *context_headers_enabled { PREFIX } else { OWN_PREFIX };
     let to_header =
-        |(name, value): (&str, String)| (ByteString::from(format!("{PREFIX}{name}")), Some(Bytes::from(value)));
+        |(name, value): (&str, String)| (ByteString::from(format!("{prefix}{name}")), Some(Bytes::from(value)));
     let error_fields = [
         ("connector.name", connector.clone()),
         ("task.id", task.to_string()),
@@ -152,21 +189,24 @@ fn java_exception_class(kind: ErrorKind) -> &'static str {
 pub struct DeadLetterHeaders<'a> {
     original_headers: &'a [Header],
     context: &'a [Header],
+    prefix: &'static str,
 }
 
 impl<'a> DeadLetterHeaders<'a> {
     /// Splits off the trailing context headers. A record that was consumed from another dead letter queue has two sets
     /// of them. Only the last set is split off, and the earlier one counts as original headers.
     pub fn parse(headers: &'a [Header]) -> Self {
+        let has_own_prefix = headers.last().is_some_and(|(name, _)| name.starts_with(OWN_PREFIX));
+        let prefix = if has_own_prefix { OWN_PREFIX } else { PREFIX };
         let is_context = |index: usize| {
             let (name, _) = &headers[index];
-            name.starts_with(PREFIX) && !headers[index + 1..].iter().any(|(later, _)| later == name)
+            name.starts_with(prefix) && !headers[index + 1..].iter().any(|(later, _)| later == name)
         };
         let search_start = headers.len().saturating_sub(CONTEXT_HEADERS_MAX);
         let last_original = (search_start..headers.len()).rev().find(|index| !is_context(*index));
         let context_start = last_original.map_or(search_start, |last| last + 1);
         let (original_headers, context) = headers.split_at(context_start);
-        DeadLetterHeaders { original_headers, context }
+        DeadLetterHeaders { original_headers, context, prefix }
     }
 
     /// Returns the headers that the record had in its original topic.
@@ -176,15 +216,26 @@ impl<'a> DeadLetterHeaders<'a> {
 
     /// Returns the context header with this name, such as `stage` or `exception.message`.
     pub fn context_value(&self, name: &str) -> Option<String> {
-        let (_, value) = self.context.iter().find(|(header_name, _)| header_name.strip_prefix(PREFIX) == Some(name))?;
+        let (_, value) =
+            self.context.iter().find(|(header_name, _)| header_name.strip_prefix(self.prefix) == Some(name))?;
         Some(String::from_utf8_lossy(value.as_ref()?).into_owned())
     }
 
     /// Returns the record's original partition and offset.
     pub fn origin(&self) -> Option<(TopicPartition, i64)> {
-        let (partition, offset) =
-            (self.context_value("partition")?.parse().ok()?, self.context_value("offset")?.parse().ok()?);
-        Some((TopicPartition::new(self.context_value("topic")?, partition), offset))
+        let origin = self.replay_origin().filter(|origin| !origin.is_queue_position)?;
+
+        Some((origin.partition, origin.offset))
+    }
+
+    /// Returns the position with which a replay passes the record to its sink, if the headers have one.
+    pub fn replay_origin(&self) -> Option<Origin> {
+        [false, true].into_iter().find_map(|is_queue_position| {
+            let [partition, offset] = position_names(is_queue_position).map(|name| self.context_value(name));
+            let partition = TopicPartition::new(self.context_value("topic")?, partition?.parse().ok()?);
+
+            Some(Origin { partition, offset: offset?.parse().ok()?, is_queue_position })
+        })
     }
 
     /// Returns whether this connector may have written the record. Several connectors can share a queue, and a record
@@ -200,6 +251,57 @@ mod tests {
 
     use super::*;
 
+    fn origin_in(topic: &str) -> Origin {
+        Origin { partition: TopicPartition::new(topic, 0), offset: 1, is_queue_position: false }
+    }
+
+    fn context(context_headers_enabled: bool, origin: &Origin, message: &str) -> Vec<Header> {
+        let settings = DeadLetterSettings {
+            topic: "queue".into(),
+            replication_factor: 1,
+            context_headers_enabled,
+            connector: "c".into(),
+            task: 0,
+            redact: |_, text| text.to_owned(),
+        };
+        let failed_step = FailedStep { stage: "TASK_PUT", class: "a.Task", error: &ConnectError::data(message) };
+
+        sink_context_headers(&settings, &failed_step, origin)
+    }
+
+    #[test]
+    fn context_has_other_names_if_kafkas_headers_are_disabled() {
+        let earlier = context(true, &origin_in("orders"), "old");
+        let own = context(false, &origin_in("other-queue"), "new");
+        assert!(own.iter().all(|(name, _)| !name.starts_with(PREFIX)));
+
+        let headers = [&earlier[..], &own].concat();
+        let parsed = DeadLetterHeaders::parse(&headers);
+        assert_eq!((parsed.original_headers(), parsed.replay_origin()), (&earlier[..], Some(origin_in("other-queue"))));
+        assert_eq!(parsed.context_value("exception.message").unwrap(), "new");
+    }
+
+    #[test]
+    fn position_in_the_queue_is_not_taken_for_the_origin() {
+        let origin = Origin { is_queue_position: true, ..origin_in("orders") };
+        let headers = context(true, &origin, "bad");
+        let parsed = DeadLetterHeaders::parse(&headers);
+
+        assert_eq!((parsed.origin(), parsed.replay_origin()), (None, Some(origin)));
+    }
+
+    #[test]
+    fn large_record_keeps_its_origin_with_a_shorter_error() {
+        for (bytes, expected) in [(1000, Some(9000)), (1_040_000, Some(200)), (1_048_400, None), (3 << 20, Some(200))] {
+            let mut dead_letter = ProducerRecord::keyed("queue", "", Some(vec![0; bytes].into()));
+            add_sink_context(&mut dead_letter, context(true, &origin_in("orders"), &"é".repeat(4500)));
+
+            let parsed = DeadLetterHeaders::parse(&dead_letter.headers);
+            assert_eq!(parsed.context_value("exception.message").map(|text| text.len()), expected, "{bytes}");
+            assert_eq!(parsed.origin().is_some(), expected.is_some());
+        }
+    }
+
     /// The names and their order were recorded from a Java worker: tests/golden/errors.jsonl, topic `dlq`.
     #[test]
     fn context_headers_match_java() {
@@ -214,7 +316,7 @@ mod tests {
         };
         let class = "org.apache.kafka.connect.json.JsonConverter";
         let failed_step = FailedStep { stage: "VALUE_CONVERTER", class, error: &error };
-        let headers = sink_context_headers(&settings, &failed_step, &TopicPartition::new("recq-bad", 0), 1);
+        let headers = sink_context_headers(&settings, &failed_step, &origin_in("recq-bad"));
         let parsed = DeadLetterHeaders::parse(&headers);
         assert_eq!(
             (parsed.original_headers().len(), parsed.origin()),
@@ -254,7 +356,7 @@ mod tests {
             redact: |_, text| text.replace("4711", "${pin}"),
         };
         let failed_step = FailedStep { stage: "TASK_PUT", class: "a.Task", error: &error };
-        let headers = sink_context_headers(&settings, &failed_step, &TopicPartition::new("orders", 0), 1);
+        let headers = sink_context_headers(&settings, &failed_step, &origin_in("orders"));
         let values: Vec<_> = headers[7..].iter().map(|(_, value)| value.as_deref().unwrap()).collect();
         assert_eq!(values, [&b"a.Oops"[..], b"no ${pin}", b"a.Oops: no ${pin}\n\tat a.B.c(B.java:7)"]);
     }

@@ -11,8 +11,8 @@ use std::time::Duration;
 use connect_api::{SourcePartition, TopicPartition};
 use tokio::time::{Instant, timeout_at};
 
-use super::dead_letter::to_dead_letter;
-use super::topic::{self, DEAD_LETTER_MAX_BYTES, DeadLetterSettings, headers_size};
+use super::dead_letter::{add_sink_context, to_dead_letter};
+use super::topic::{self, DeadLetterSettings};
 use crate::delivery::Delivery;
 use crate::failure::Failure;
 use crate::hooks::{ConsumerHooks, HookedSender, SinkHooks};
@@ -92,24 +92,14 @@ impl DeadLetterQueue {
         topic::creation_failure(&self.settings, error)
     }
 
-    /// Sends a copy of a record, adding the context headers if they are enabled.
+    /// Sends a copy of a record, with its context headers.
     pub(super) fn send(
         &self,
         record: &ConsumerRecord,
         context: impl FnOnce(&DeadLetterSettings) -> Vec<Header>,
     ) -> Result<(), Failure> {
         let mut dead_letter = to_dead_letter(record, &self.settings.topic);
-        if self.settings.context_headers_enabled {
-            let context = context(&self.settings);
-            if dead_letter.size() + headers_size(&context) <= DEAD_LETTER_MAX_BYTES {
-                dead_letter.headers.extend(context);
-            } else {
-                tracing::warn!(
-                    offset = record.offset,
-                    "dead letter is too large; sending it without error context headers"
-                );
-            }
-        }
+        add_sink_context(&mut dead_letter, context(&self.settings));
         Failpoint::DeadLetterWrite.hit();
         self.may_have_unacked.store(true, Ordering::Release);
         let (source_partition, source_offset) = (self.placeholder_position.clone(), self.placeholder_position.clone());

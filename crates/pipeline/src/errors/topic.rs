@@ -12,8 +12,8 @@ use connect_backend::{BackendError, Header, NewTopic, TopicAdmin};
 /// The partition count of a new dead letter topic, the same as in Java.
 const PARTITIONS: i32 = 1;
 
-/// The record size that a topic accepts with default settings, in bytes. A sink's dead letter omits its context headers
-/// if they would push it over this limit.
+/// The record size that a topic accepts with default settings, in bytes. A sink's dead letter gets shorter context
+/// headers if they would push it over this limit.
 pub(super) const DEAD_LETTER_MAX_BYTES: usize = 1_000_000;
 
 /// A connector's `errors.deadletterqueue.*` settings, and the task that writes to the queue.
@@ -22,7 +22,7 @@ pub struct DeadLetterSettings {
     pub topic: ByteString,
     /// The replication factor used if the topic has to be created.
     pub replication_factor: i16,
-    /// Whether to add headers with the record's origin and the error.
+    /// Whether the headers with the record's origin and the error have Kafka's names.
     pub context_headers_enabled: bool,
     pub connector: String,
     /// The task id.

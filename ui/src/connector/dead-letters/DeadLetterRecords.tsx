@@ -1,4 +1,4 @@
-import { useState } from 'preact/hooks';
+import { useEffect, useState } from 'preact/hooks';
 import { api, path } from '../../api/client';
 import { useLoad } from '../../api/hooks';
 import { type JsonNode, parseRecordsBody } from '../../api/json';
@@ -26,7 +26,8 @@ function positionText({ topic, partition, offset }: { topic: string; partition: 
   return `${topic}-${partition} at ${formatInteger(integerOf(offset))}`;
 }
 
-export function DeadLetterRecords({ connector }: ConnectorProps) {
+/** `revision` changes when the queue does. */
+export function DeadLetterRecords({ connector, revision }: ConnectorProps & { revision: string }) {
   const { name, canSeeRecords } = connector;
   const [filter, setFilter] = useState<'all' | 'pending'>('all');
   // The cursors that lead to the current page.
@@ -48,25 +49,35 @@ export function DeadLetterRecords({ connector }: ConnectorProps) {
       }),
     [name, filter, cursors],
   );
+  useEffect(() => {
+    if (page.data) page.reload();
+  }, [revision]);
   const { records = [], next = null } = page.data ?? {};
-  const selected = chosen && records.includes(chosen) ? chosen : records[0];
+  // A record that the user is reading stays open, even if newer ones push it off the page.
+  const selected = chosen
+    ? (records.find((each) => positionText(each) === positionText(chosen)) ?? chosen)
+    : records[0];
+  function turnTo(pages: string[]) {
+    setCursors(pages);
+    setChosen(undefined);
+  }
   function changeFilter(value: typeof filter) {
     setFilter(value);
-    setCursors([]);
+    turnTo([]);
   }
   const actions = (
     <>
       <Segmented label="Records to list" value={filter} options={FILTERS} onChange={changeFilter} />
-      <Button small variant="quiet" icon="restart" label="Load the newest records" onClick={() => setCursors([])} />
+      <Button small variant="quiet" icon="restart" label="Load the newest records" onClick={() => turnTo([])} />
     </>
   );
   const footer = (next || cursors.length > 0) && (
     <span class="row">
       Page {cursors.length + 1}
-      <Button small class="push" disabled={cursors.length === 0} onClick={() => setCursors(cursors.slice(0, -1))}>
+      <Button small class="push" disabled={cursors.length === 0} onClick={() => turnTo(cursors.slice(0, -1))}>
         Newer
       </Button>
-      <Button small disabled={!next} onClick={() => next && setCursors([...cursors, next])}>
+      <Button small disabled={!next} onClick={() => next && turnTo([...cursors, next])}>
         Older
       </Button>
     </span>
@@ -104,6 +115,7 @@ function LetterRow({ letter }: { letter: DeadLetter }) {
       <span class="row">
         <span class="clip">{visible(positionText(letter.original ?? letter))}</span>
         {letter.replayed && <Tag>replayed</Tag>}
+        {letter.left_out && <Tag>left out</Tag>}
         <small class="push num">{formatDateTime(letter.timestamp)}</small>
       </span>
       <small class="clip">{visible(causeText(letter))}</small>

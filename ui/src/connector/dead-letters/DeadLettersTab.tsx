@@ -53,16 +53,17 @@ export function DeadLettersTab({ connector }: ConnectorProps) {
     POLL_MS,
     [name, health.summary.changed?.version],
   );
-  // The health reports the first dead letter sooner than the next poll would.
+  // The health reports new dead letters sooner than the next poll would. A long queue is too costly to read that often.
   useEffect(() => {
-    if (queue.data) queue.reload();
-  }, [Boolean(health.summary.dead_letters)]);
+    if (queue.data && !queue.data.estimated) queue.reload();
+  }, [health.summary.dead_letters]);
   if (queue.error?.status === 404) return <NoQueue connector={connector} />;
   if (!queue.data)
     return <Card>{queue.error ? <ErrorState error={queue.error} onRetry={queue.reload} /> : <Loading />}</Card>;
 
-  const { topic, records, not_replayed: pending, estimated, causes, replay } = queue.data;
+  const { topic, records, not_replayed: pending, left_out: leftOut, newest, estimated, causes, replay } = queue.data;
   const about = estimated ? 'about ' : '';
+  const leftOutNote = leftOut > 0 ? `, of which ${about}${formatCount(leftOut)} left out by a replay` : '';
   const actions = records > 0 && health.summary.type === 'sink' && (
     <>
       {connector.canSeeRecords && (
@@ -100,7 +101,7 @@ export function DeadLettersTab({ connector }: ConnectorProps) {
         title="Dead letters"
         subtitle={
           records > 0 &&
-          `${about}${plural(records, 'record')} in ${visible(topic)}, ${about}${formatCount(pending)} not replayed`
+          `${about}${plural(records, 'record')} in ${visible(topic)}, ${about}${formatCount(pending)} not replayed${leftOutNote}`
         }
         actions={actions}
         footer={footer}
@@ -115,8 +116,16 @@ export function DeadLettersTab({ connector }: ConnectorProps) {
           empty={empty}
         />
       </Card>
-      {records > 0 && <DeadLetterRecords key={`${replay?.id} ${isActive(replay)}`} connector={connector} />}
-      {dialog === 'replay' && <ReplayDialog connector={connector} onClose={onClose} onStarted={queue.reload} />}
+      {records > 0 && (
+        <DeadLetterRecords
+          key={`${replay?.id} ${isActive(replay)}`}
+          connector={connector}
+          revision={`${records} ${pending} ${newest}`}
+        />
+      )}
+      {dialog === 'replay' && (
+        <ReplayDialog connector={connector} hasLeftOut={leftOut > 0} onClose={onClose} onStarted={queue.reload} />
+      )}
       {dialog === 'trial' && <TrialDialog connector={connector} onClose={onClose} />}
     </>
   );

@@ -13,6 +13,7 @@ import { trialEffect, tryDeadLetters } from './trial';
 
 const SCOPES = [
   { value: 'pending', label: 'Not replayed yet' },
+  { value: 'left-out', label: 'Left out earlier' },
   { value: 'since', label: 'Since a time' },
   { value: 'all', label: 'All, even if replayed' },
 ] as const;
@@ -25,7 +26,7 @@ function effectsOf({ records, left_out: leftOut, estimated, topic }: ReplayRespo
   if (leftOut > 0) {
     effects.push({
       kind: 'warn',
-      text: `Leaves out ${count(leftOut)}, which stay in the queue but count as replayed.`,
+      text: `Leaves out ${count(leftOut)}, which you can replay later.`,
     });
   }
   return [
@@ -35,14 +36,25 @@ function effectsOf({ records, left_out: leftOut, estimated, topic }: ReplayRespo
   ];
 }
 
-export function ReplayDialog({ connector, onClose, onStarted }: DialogProps & { onStarted?(): void }) {
+interface Props extends DialogProps {
+  /** Whether earlier replays have left records out. */
+  hasLeftOut?: boolean;
+  onStarted?(): void;
+}
+
+export function ReplayDialog({ connector, hasLeftOut, onClose, onStarted }: Props) {
   const { name, health, canSeeRecords } = connector;
   const [scope, setScope] = useState<(typeof SCOPES)[number]['value']>('pending');
   const [time, setTime] = useState(() => timeValue(health.problem?.change?.time_ms ?? serverNow() - 3_600_000));
   const [topic, setTopic] = useState('');
   const [asksForTopic, setAsksForTopic] = useState(false);
   const since = scope === 'since' ? timeOf(time) : undefined;
-  const body: ReplayRequest = { from: scope === 'all' ? 0 : undefined, since, topic: topic.trim() || undefined };
+  const body: ReplayRequest = {
+    from: scope === 'all' ? 0 : undefined,
+    since,
+    left_out: scope === 'left-out' || undefined,
+    topic: topic.trim() || undefined,
+  };
   const isSettled = useDebounced(JSON.stringify(body), 300) === JSON.stringify(body);
   const isComplete = scope !== 'since' || since !== undefined;
 
@@ -63,7 +75,7 @@ export function ReplayDialog({ connector, onClose, onStarted }: DialogProps & { 
     onStarted?.();
   }
   const tried = canSeeRecords ? [trialEffect(trial, 'the current converters and transformations')] : [];
-  const hasWork = plan.data && (plan.data.records > 0 || plan.data.left_out > 0 || plan.data.estimated);
+  const hasWork = plan.data && (plan.data.records > 0 || plan.data.estimated);
   return (
     <ConfirmDialog
       title="Replay dead letters"
@@ -74,7 +86,12 @@ export function ReplayDialog({ connector, onClose, onStarted }: DialogProps & { 
       onClose={onClose}
     >
       <div>
-        <Segmented label="Records to replay" value={scope} options={SCOPES} onChange={setScope} />
+        <Segmented
+          label="Records to replay"
+          value={scope}
+          options={SCOPES.filter(({ value }) => hasLeftOut || value !== 'left-out')}
+          onChange={setScope}
+        />
       </div>
       {scope === 'since' && <TimeInput label="Earliest record timestamp" value={time} onInput={setTime} />}
       {asksForTopic && (

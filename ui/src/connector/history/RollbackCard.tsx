@@ -1,16 +1,16 @@
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { errorMessage, toApiError } from '../../api/client';
 import { useLoad } from '../../api/hooks';
-import type { Config, HistoryEntry, RollbackResponse } from '../../api/types';
+import type { Config, HistoryEntry, RollbackDeadLetters, RollbackResponse } from '../../api/types';
 import { Button, Card, type Effect, Effects, ErrorMessage, Icon, Loaded, NoteInput, toast } from '../../components';
 import { ConfigDiff } from '../../components/ConfigDiff';
 import { plural } from '../../format';
-import { href, keepPageOpen, navigateLater } from '../../router';
+import { href, navigateLater } from '../../router';
 import { visible } from '../../visible';
 import type { Connector } from '../connector';
 import { trialEffect, tryDeadLetters } from '../dead-letters/trial';
 import { trialPatch } from './entries';
-import { planRollback, replayAfter, rollBack } from './rollback';
+import { plannedChanges, planRollback, rollBack } from './rollback';
 
 interface Props {
   name: string;
@@ -30,6 +30,10 @@ interface Props {
 export function RollbackCard(props: Props) {
   const { name, connector, version, takesFocus } = props;
   const plan = useLoad((signal) => planRollback(name, version, signal), [name, version]);
+  // Whether the dead letters can be replayed depends on the connector's state.
+  useEffect(() => {
+    if (plan.data) plan.reload();
+  }, [connector?.health.connector.state, Boolean(connector?.health.summary.dead_letters)]);
   const container = useRef<HTMLDivElement>(null);
   useEffect(() => {
     if (takesFocus && plan.data) container.current?.focus();
@@ -84,10 +88,11 @@ function RollbackForm(props: Props & { plan: RollbackResponse; onOutdated(): voi
   const { name, connector, plan } = props;
   const [secrets, setSecrets] = useState<Config>({});
   const [note, setNote] = useState('');
-  const [replays, setReplays] = useState(false);
+  const [wantsReplay, setWantsReplay] = useState(false);
   const [state, setState] = useState<{ busy?: boolean; failure?: string }>({});
-  const deadLetters = (connector?.health.summary.type === 'sink' && connector.health.summary.dead_letters) || 0;
-  const tries = deadLetters > 0 && Boolean(connector?.canSeeRecords);
+  const letters = plan.dead_letters;
+  const replays = wantsReplay && letters?.replay_obstacle === null;
+  const tries = letters !== undefined && connector?.health.summary.type === 'sink' && connector.canSeeRecords;
   const trial = useLoad((signal) => tryDeadLetters(name, signal, trialPatch(plan.changes)), [plan], { enabled: tries });
 
   async function submit(event: Event) {
@@ -95,44 +100,39 @@ function RollbackForm(props: Props & { plan: RollbackResponse; onOutdated(): voi
     if (state.busy) return;
     setState({ busy: true });
     const navigate = navigateLater();
+    const subject = `rollback of ${name}`;
     try {
-      const saved = await rollBack(plan, secrets, note.trim());
-      toast(`Saved version ${saved.restored_version} as version ${saved.version}.`);
+      const saved = await rollBack(plan, { secrets, replay: replays }, note.trim());
+      const replay = saved.dead_letters ? ` Replaying ${plural(saved.dead_letters.records, 'dead letter')}.` : '';
+      toast(`Saved version ${saved.restored_version} as version ${saved.version}.${replay}`, 'ok', subject);
       props.onRolledBack();
       navigate(href.connector(name));
-      if (replays) void replayAndReport(saved);
     } catch (error) {
       const isOutdated = toApiError(error).status === 412;
       setState({ failure: isOutdated ? undefined : errorMessage(error) });
       if (!isOutdated) return;
       // The card is replaced once the other change is known, so the message cannot be part of it.
-      toast('Someone has changed the connector meanwhile, so nothing was saved. Review the rollback again.', 'warn');
+      toast(
+        'Someone has changed the connector meanwhile, so nothing was saved. Review the rollback again.',
+        'warn',
+        subject,
+      );
       props.onOutdated();
     }
   }
-  const effects = effectsOf(plan, props);
+  const effects = [...effectsOf(plan, props), ...queueEffect(plan, replays)];
   if (tries) effects.splice(1, 0, trialEffect(trial, 'its converters and transformations'));
   return (
     <form onSubmit={submit}>
       {props.showsChanges && connector && (
         <div class="rollback-changes">
-          <ConfigDiff changes={plan.changes} />
+          <ConfigDiff changes={plannedChanges(plan, replays)} />
         </div>
       )}
       <Effects effects={effects} />
       <SecretFields plan={plan} secrets={secrets} onChange={setSecrets} />
       <div class="save">
-        {deadLetters > 0 && (
-          <label class="check-row">
-            <input type="checkbox" checked={replays} onChange={(event) => setReplays(event.currentTarget.checked)} />
-            <span>
-              Then replay the {plural(deadLetters, 'dead letter')}
-              <span class="help">
-                Replayed records arrive late, so they can overwrite newer ones with the same key.
-              </span>
-            </span>
-          </label>
-        )}
+        {letters && <ReplayChoice letters={letters} checked={replays} onChange={setWantsReplay} />}
         <ErrorMessage message={state.failure} />
         <div class="row">
           <NoteInput value={note} onInput={setNote} />
@@ -145,10 +145,47 @@ function RollbackForm(props: Props & { plan: RollbackResponse; onOutdated(): voi
   );
 }
 
-function replayAndReport(saved: RollbackResponse): Promise<void> {
-  return keepPageOpen(replayAfter(saved)).then(
-    () => toast(`Started the replay of the dead letters of ${saved.name}.`),
-    (error) => toast(errorMessage(error), 'bad'),
+/** Says what becomes of the dead letters if the restored version does not have their queue. */
+function queueEffect(
+  { restored_version: version, dead_letters: letters }: RollbackResponse,
+  replays: boolean,
+): Effect[] {
+  if (!letters?.loses_queue) return [];
+  const lack = `Version ${version} does not have the queue ${visible(letters.topic)}.`;
+  const records = plural(letters.records, 'dead letter');
+  return [
+    replays
+      ? { kind: 'info', text: `${lack} The connector keeps it for the replay.` }
+      : { kind: 'warn', text: `${lack} The connector will no longer show or replay its ${records}.` },
+  ];
+}
+
+function ReplayChoice({
+  letters: { records, replay_obstacle: obstacle },
+  checked,
+  onChange,
+}: {
+  letters: RollbackDeadLetters;
+  checked: boolean;
+  onChange(checked: boolean): void;
+}) {
+  return (
+    <label class="check-row">
+      <input
+        type="checkbox"
+        checked={checked}
+        disabled={obstacle !== null}
+        onChange={(event) => onChange(event.currentTarget.checked)}
+      />
+      <span>
+        Then replay the {plural(records, 'dead letter')}
+        <span class="help">
+          {obstacle === null
+            ? 'Replayed records arrive late, so they can overwrite newer ones with the same key.'
+            : `Not possible: ${visible(obstacle)}`}
+        </span>
+      </span>
+    </label>
   );
 }
 

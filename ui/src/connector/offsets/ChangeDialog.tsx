@@ -61,6 +61,11 @@ function effectsOf(
       kind: 'warn',
       text: `Reads ${records(total('read_again'))} again, which can cause duplicates.`,
     },
+    isSink &&
+      preview.some((row) => row.read_again === undefined) && {
+        kind: 'warn',
+        text: 'For some partitions, it is not known how many records the sink would repeat or skip.',
+      },
     !isSink && { kind: 'warn', text: 'The source continues from the new offsets, so it may repeat or skip records.' },
     preview.length > ROWS_MAX && {
       kind: 'info',

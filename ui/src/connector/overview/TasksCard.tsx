@@ -30,7 +30,7 @@ export function TasksCard({ connector }: ConnectorProps) {
     await api.post(
       unit.task === null ? path`connectors/${name}/restart` : path`connectors/${name}/tasks/${unit.task}/restart`,
     );
-    toast(`Restarted ${unitName(unit)}.`);
+    toast(unit.state === 'STOPPED' ? `${name} stays stopped. Resume it to start it.` : `Restarted ${unitName(unit)}.`);
     connector.reload();
   });
   const buttons = (unit: UnitHealth) => (
