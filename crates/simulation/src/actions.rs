@@ -94,7 +94,9 @@ impl World {
             Action::ForeignOwnershipRecords { .. } => self.processes[index].has_ignored_records = true,
             Action::EvictMember { token, worker, incarnation } => self.evict(pid, token, &worker, incarnation),
             Action::WriteClaim { token, unit, fields, .. } => {
+                let is_reclaimed = self.processes[index].plane.as_ref().is_some_and(|plane| plane.is_reclaiming(&unit));
                 let unit = self.unit_number(&unit);
+                self.reclaimed_units.extend(is_reclaimed.then_some(unit));
                 self.check_claim(index, unit);
                 self.processes[index].observations.record_claim(unit, fields.claim);
                 self.append_status(pid, unit, OwnershipRecord::ConnectNode(fields), token);

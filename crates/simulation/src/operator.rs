@@ -127,14 +127,14 @@ impl World {
             && process.running.keys().all(|unit| !after.eligible_workers(*unit).is_empty())
     }
 
-    /// Returns the number of affected units that a new worker runs, or that had no worker before it joined. The latter
-    /// may be gone again, because their connector generates new tasks once it runs.
+    /// Returns the number of affected units that a new worker runs or was offered too early, or that had no worker before
+    /// it joined. The latter may be gone again, because their connector generates new tasks once it runs.
     pub(super) fn units_taken_by_new_worker(&self) -> usize {
         let worker = self.setup.workers;
         let Some(process) = self.processes.iter().find(|it| it.is_up() && it.worker == worker) else { return 0 };
         let is_taken = |unit| process.running.contains_key(&unit) || self.true_state.eligible_workers(unit) == [worker];
 
-        self.affected_units.keys().filter(|unit| is_taken(**unit)).count()
+        self.affected_units.keys().filter(|unit| is_taken(**unit) || self.reclaimed_units.contains(unit)).count()
     }
 
     /// Returns the number of units that a new worker must get at least.

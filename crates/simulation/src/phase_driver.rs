@@ -178,6 +178,7 @@ impl World {
         self.log_event(|_| format!("-- {:?} (w{worker}, connector {connector:?})", expected.change));
         self.phase = Phase::Changing { since: self.now, expected };
         self.affected_units.clear();
+        self.reclaimed_units.clear();
         self.stats.changes += 1;
         self.apply_change(expected.change, pid, connector);
         self.send(self.now + CHECK_INTERVAL, Message::CheckPhase);

@@ -70,6 +70,8 @@ pub(super) struct World {
     /// The units that were started or stopped since the deliberate change that follows healing, with their number of
     /// starts.
     pub(super) affected_units: BTreeMap<UnitNumber, u32>,
+    /// The affected units that their holder took back, because a new member could not start them yet.
+    pub(super) reclaimed_units: BTreeSet<UnitNumber>,
     pub(super) evicted_incarnations: BTreeSet<Incarnation>,
     /// Incarnations that have ended, even if a late record has made them members again.
     pub(super) ended_incarnations: BTreeSet<Incarnation>,
@@ -118,6 +120,7 @@ impl World {
             phase: Phase::Faults,
             last_action_at: 0,
             affected_units: BTreeMap::new(),
+            reclaimed_units: BTreeSet::new(),
             evicted_incarnations: BTreeSet::new(),
             ended_incarnations: BTreeSet::new(),
             stats: SimulationStats::default(),
