@@ -6,7 +6,7 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
@@ -14,6 +14,9 @@ use super::process::Worker;
 use super::relay::Relay;
 use super::{broker, unique};
 use crate::kills::oracle::{TopicTail, backend};
+
+/// A worker with less than its share asks for more within this time, or not at all.
+const REBALANCE_DELAY: Duration = Duration::from_secs(4);
 
 /// Interval between lines appended to a file.
 const LINE_INTERVAL: Duration = Duration::from_millis(20);
@@ -140,19 +143,28 @@ impl WorkerGroup {
     }
 
     /// Waits until exactly `units` units are running, all on `expected_workers`, and those workers have settled.
-    /// Returns the placement.
+    /// Returns the placement. Unless a worker is absent, which postpones that, it also waits for an uneven load to be
+    /// evened out.
     pub async fn wait_until_settled(&self, via: usize, units: usize, expected_workers: &[usize]) -> Placement {
         let ids: BTreeSet<&str> = expected_workers.iter().map(|worker| id(&self.workers[*worker])).collect();
         let mut placement = Placement::new();
+        let mut changed_at = Instant::now();
         let what = format!("{units} units are running on workers {expected_workers:?}");
         self.workers[via]
             .eventually(&what, async || {
-                placement = self.placement(via).await;
+                let previous = std::mem::replace(&mut placement, self.placement(via).await);
                 let runs_on_expected_worker =
                     |(worker, state): &(String, String)| ids.contains(&**worker) && state == "RUNNING";
-                placement.len() == units
+                let is_settled = placement.len() == units
                     && placement.values().all(runs_on_expected_worker)
-                    && self.are_settled(via, expected_workers).await
+                    && self.are_settled(via, expected_workers).await;
+
+                if !is_settled || placement != previous {
+                    changed_at = Instant::now();
+                }
+
+                let may_rebalance = ids.len() == self.workers.len() && !is_even(&placement, &ids);
+                is_settled && (!may_rebalance || changed_at.elapsed() >= REBALANCE_DELAY)
             })
             .await;
         placement
@@ -255,6 +267,16 @@ fn is_start_line(line: &str) -> bool {
 
 pub fn id(worker: &Worker) -> &str {
     worker.id()
+}
+
+/// Returns whether the workers' numbers of connectors, and of tasks, differ by at most one.
+fn is_even(placement: &Placement, workers: &BTreeSet<&str>) -> bool {
+    [false, true].into_iter().all(|counts_connectors| {
+        let counted = || placement.iter().filter(|(unit, _)| unit.ends_with("/connector") == counts_connectors);
+        let loads = workers.iter().map(|id| counted().filter(|(_, (worker, _))| worker == id).count());
+
+        loads.clone().max() <= loads.min().map(|least| least + 1)
+    })
 }
 
 /// Returns the number of units that run on a different worker in `after` than in `before`.
