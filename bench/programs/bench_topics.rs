@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, bail};
-use connect_node::backend::{self, ClientSettings, NewTopic};
+use connect_backend::{ClientSettings, NewTopic};
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 /// Number of topics created concurrently.
@@ -18,7 +18,7 @@ fn main() -> Result<()> {
         bail!("usage: bench_topics (HOST:PORT|embedded:DIR) PREFIX COUNT");
     };
     let count: usize = count.parse().context("COUNT must be a number")?;
-    let backend = backend::open(servers, &ClientSettings::new())?;
+    let backend = connect_backend::open(servers, &ClientSettings::new())?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let topic = |number| NewTopic {
         name: format!("{prefix}-{number}"),

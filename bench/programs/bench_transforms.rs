@@ -13,13 +13,13 @@ use anyhow::{Context, Result, bail};
 use bytes::{Buf, Bytes};
 use bytestring::ByteString;
 use connect_api::{ConnectError, Converter, Props, Record};
+use connect_converters::json::JsonConverter;
 use connect_json::Object;
 use connect_node::Allocator;
 use connect_node::config::properties;
-use connect_node::converters::json::JsonConverter;
-use connect_node::pipeline::TransformChain;
 use connect_node::plugins::{PluginKind, Registry};
-use connect_node::schema_registry::avro::AvroConverter;
+use connect_pipeline::TransformChain;
+use connect_schema_registry::avro::AvroConverter;
 use rustix::time::{ClockId, clock_gettime};
 
 #[path = "../../plugins/schema-registry/src/registry/fake.rs"]

@@ -17,7 +17,6 @@ use futures_util::FutureExt;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::allocator;
-use crate::backend;
 use crate::cli::dlq;
 use crate::cli::doctor;
 use crate::cli::evict;
@@ -29,15 +28,13 @@ use crate::cli::quickstart;
 use crate::cli::standalone;
 use crate::cli::topics;
 use crate::cli::transform;
-use crate::failpoints;
 use crate::logging;
 use crate::logins;
 use crate::node::{AdminListenerError, ListenError, Node, Signals};
 use crate::open_files;
 use crate::plugins::{Registry, enable_java_config_providers};
 use crate::runtime::clients;
-use crate::simulation;
-use connect_backend::{BackendError, ClientSettings};
+use connect_backend::{Backend, BackendError, ClientSettings};
 #[cfg(feature = "mirror")]
 use connect_commands::{Console, migration};
 use connect_config::client_settings::login::LOGIN_SETTING;
@@ -132,7 +129,7 @@ enum Command {
         worker_properties: Option<PathBuf>,
     },
     /// Run the deterministic cluster simulation with fault injection. No Kafka needed.
-    Simulate(simulation::SimulateArgs),
+    Simulate(connect_simulation::SimulateArgs),
 }
 
 impl Command {
@@ -173,7 +170,7 @@ impl Program {
     pub fn run(self) -> ExitCode {
         // SAFETY: this is the first call in `main`, so there are no other threads.
         unsafe { logins::apply_kerberos_config_property() };
-        failpoints::init();
+        connect_failpoints::init();
         open_files::raise_limit();
         enable_java_config_providers();
         allocator::keep_memory_between_batches();
@@ -269,7 +266,7 @@ impl Program {
                 logging::init(filter.as_deref().or(Some("warn")))?;
                 ignore_broken_pipe(run_dlq(&arguments, self.registry))
             }
-            Command::Simulate(arguments) => simulation::run(&arguments),
+            Command::Simulate(arguments) => connect_simulation::run(&arguments),
             Command::Operate(command) => command.run(&|| Arguments::command().name(self.name).version(self.version)),
         }
     }
@@ -373,9 +370,9 @@ pub(super) fn add_listen_hint(error: anyhow::Error, setting: &str) -> anyhow::Er
 }
 
 /// Opens a worker's backend for a command that does not start a worker.
-pub(super) fn open_worker_backend(config: &WorkerConfig) -> Result<Arc<dyn backend::Backend>> {
+pub(super) fn open_worker_backend(config: &WorkerConfig) -> Result<Arc<dyn Backend>> {
     logins::enable_for_worker(config)?;
-    Ok(backend::open(&config.bootstrap_servers, &clients::connection_settings(config)?)?)
+    Ok(connect_backend::open(&config.bootstrap_servers, &clients::connection_settings(config)?)?)
 }
 
 fn run_dlq(arguments: &dlq::Arguments, registry: Registry) -> Result<()> {
@@ -408,7 +405,7 @@ fn run_topics(mut arguments: topics::Arguments) -> Result<()> {
     if settings.contains_key(LOGIN_SETTING) {
         logins::enable(JavaConfig::load(arguments.command_config.as_deref(), &environment::variables())?.0);
     }
-    let backend = backend::open(arguments.servers(), &settings).map_err(|error| add_url_hint(error.into()))?;
+    let backend = connect_backend::open(arguments.servers(), &settings).map_err(|error| add_url_hint(error.into()))?;
     let mut internal_topics = topics::internal_topics_in(&props);
     internal_topics.extend(topics::internal_topics_in(&worker_props));
     topics::run(backend, &arguments, &internal_topics)

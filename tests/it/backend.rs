@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use connect_node::backend::partitioner::partition_for_key;
-use connect_node::backend::{
+use connect_backend::partitioner::partition_for_key;
+use connect_backend::{
     Ack, Backend, BackendError, ClientSettings, Isolation, NewTopic, OffsetAndMetadata, ProducerRecord, ReadBatch,
     RecordReader, RecordWriter, StartOffset, TopicPartition, pipelined_writer,
 };
@@ -26,7 +26,7 @@ macro_rules! contract {
             $(
                 #[tokio::test(start_paused = true)]
                 async fn $case() {
-                    super::$case(connect_node::backend::memory::open(stringify!($case))).await;
+                    super::$case(connect_backend::memory::open(stringify!($case))).await;
                 }
             )*
         }
@@ -36,7 +36,7 @@ macro_rules! contract {
                 #[tokio::test]
                 async fn $case() {
                     let directory = tempfile::tempdir().unwrap();
-                    super::$case(connect_node::backend::embedded::open(directory.path()).unwrap()).await;
+                    super::$case(connect_backend::embedded::open(directory.path()).unwrap()).await;
                 }
             )*
         }
@@ -46,8 +46,8 @@ macro_rules! contract {
                 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
                 async fn $case() {
                     let bootstrap = crate::support::broker().await.bootstrap();
-                    let settings = connect_node::backend::ClientSettings::new();
-                    let backend = connect_node::backend::kafka::open(bootstrap, &settings).unwrap();
+                    let settings = connect_backend::ClientSettings::new();
+                    let backend = connect_backend::kafka::open(bootstrap, &settings).unwrap();
                     super::$case(backend).await;
                 }
             )*

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use connect_node::backend::ProducerRecord;
+use connect_backend::ProducerRecord;
 use serde_json::json;
 
 use crate::support::faulty::{self, SINK, SOURCE};

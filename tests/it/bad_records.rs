@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use connect_api::Props;
-use connect_node::backend::{
+use connect_backend::{
     ClientSettings, ConsumerRecord, Isolation, ProducerRecord, ReadBatch, StartOffset, TopicPartition,
 };
 use connect_test_size::{is_full, rounds};

@@ -17,7 +17,7 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use connect_node::backend::{ClientSettings, NewTopic, TopicAdmin, open};
+use connect_backend::{ClientSettings, NewTopic, TopicAdmin, open};
 use serde_json::Value;
 
 use crate::acl;

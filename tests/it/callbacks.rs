@@ -12,7 +12,7 @@ pub mod table;
 use std::time::Duration;
 
 use connect_api::Props;
-use connect_node::backend::ProducerRecord;
+use connect_backend::ProducerRecord;
 use serde_json::{Value, json};
 
 use subject::{Component, faulty_config, own_topic};

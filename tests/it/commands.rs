@@ -30,7 +30,7 @@ use std::io::{BufRead, BufReader, Write, pipe};
 use std::net::TcpListener;
 use std::process::{Output, Stdio};
 
-use connect_node::backend::ProducerRecord;
+use connect_backend::ProducerRecord;
 use serde_json::{Value, json};
 use tokio::process::Command;
 

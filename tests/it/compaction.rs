@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use connect_node::backend::Backend;
+use connect_backend::Backend;
 
 use crate::failover::pairs::{PAIRS, PipelineGroup, UNITS};
 use crate::kills::oracle::{TopicTail, backend};

@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use connect_node::backend::ProducerRecord;
+use connect_backend::ProducerRecord;
 use serde_json::{Value, json};
 
 use crate::support::node::Setup;

@@ -8,7 +8,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::time::Duration;
 
 use bytes::Bytes;
-use connect_node::backend::{Backend, ClientSettings, Isolation, NewTopic, ProducerRecord, TopicPartition, open};
+use connect_backend::{Backend, ClientSettings, Isolation, NewTopic, ProducerRecord, TopicPartition, open};
 use serde_json::{Value, json};
 
 use crate::acl;

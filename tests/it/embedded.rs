@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use connect_node::backend::{
+use connect_backend::{
     Ack, Backend, BackendError, ClientSettings, Isolation, ProducerRecord, ReadBatch, StartOffset, TopicPartition,
     embedded,
 };

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use connect_node::backend::{BackendError, ClientSettings, ProducerRecord, TransactionalWriter};
+use connect_backend::{BackendError, ClientSettings, ProducerRecord, TransactionalWriter};
 use serde_json::{Value, json};
 
 use crate::scenarios::client::{Body, call_with_retry};

@@ -1,6 +1,6 @@
 //! Tests for the expression transformation and predicate in a running worker.
 
-use connect_node::backend::ProducerRecord;
+use connect_backend::ProducerRecord;
 use serde_json::{Value, json};
 
 use crate::support::node::{Setup, lines, settings};

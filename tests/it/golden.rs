@@ -12,15 +12,15 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use connect_api::{FieldMap, TimestampType};
-use connect_node::backend::ConsumerRecord;
-use connect_node::json::Json;
-use connect_node::storage::ClusterState;
-use connect_node::storage::config_records::{ConfigRecord, TargetState};
-use connect_node::storage::fold::{FoldIssue, fold};
-use connect_node::storage::offset_records::{OffsetKey, canonical_bytes, decode_offset, encode_offset};
-use connect_node::storage::records::RawConfig;
-use connect_node::storage::status_records::{StatusTopicRecord, UnitId, UnitState};
-use connect_node::storage::status_store::{RecordLocation, StatusState};
+use connect_backend::ConsumerRecord;
+use connect_json::Json;
+use connect_storage::ClusterState;
+use connect_storage::config_records::{ConfigRecord, TargetState};
+use connect_storage::fold::{FoldIssue, fold};
+use connect_storage::offset_records::{OffsetKey, canonical_bytes, decode_offset, encode_offset};
+use connect_storage::records::RawConfig;
+use connect_storage::status_records::{StatusTopicRecord, UnitId, UnitState};
+use connect_storage::status_store::{RecordLocation, StatusState};
 use serde_json::Value;
 
 /// One line of a golden file.
@@ -191,7 +191,7 @@ fn keys_are_partitioned_by_murmur2() {
     const PARTITIONS: [(&str, i32); 3] = [("config", 1), ("offset", 25), ("status", 5)];
     for row in files().iter().flat_map(read_rows) {
         if let Some((_, count)) = PARTITIONS.iter().find(|(topic, _)| *topic == row.topic) {
-            let partition = connect_node::backend::partitioner::partition_for_key(row.key(), *count);
+            let partition = connect_backend::partitioner::partition_for_key(row.key(), *count);
             assert_eq!(partition, row.partition, "{:?}", row.key());
         }
     }
@@ -216,13 +216,11 @@ fn rest_response(path: &str, rows: &[Row]) -> Option<Value> {
     match parts[..] {
         ["connectors"] => Some(state.connectors().map(|(name, _)| name).collect()),
         ["connectors?expand=info"] => {
-            let info =
-                |(name, entry): (&str, &std::sync::Arc<connect_node::storage::cluster_state::ConnectorEntry>)| {
-                    let tasks = ids(name);
-                    let info =
-                        serde_json::json!({"name": name, "config": json_of(&entry.config.to_raw()), "tasks": tasks});
-                    (name.to_owned(), serde_json::json!({ "info": info }))
-                };
+            let info = |(name, entry): (&str, &std::sync::Arc<connect_storage::cluster_state::ConnectorEntry>)| {
+                let tasks = ids(name);
+                let info = serde_json::json!({"name": name, "config": json_of(&entry.config.to_raw()), "tasks": tasks});
+                (name.to_owned(), serde_json::json!({ "info": info }))
+            };
             Some(Value::Object(state.connectors().map(info).collect()))
         }
         ["connectors", name, "tasks"] => {
@@ -407,7 +405,7 @@ fn format_as_recorded(value: &connect_api::Value) -> String {
         Null => "null".to_owned(),
         Boolean(flag) => format!("Boolean:{flag}"),
         Int64(number) => format!("Long:{number}"),
-        Float64(number) => format!("Double:{}", connect_node::json::number::double_text(*number)),
+        Float64(number) => format!("Double:{}", connect_json::number::double_text(*number)),
         String(text) => {
             let escape = |c: char| match c {
                 '"' | '\\' => format!("\\{c}"),

@@ -14,7 +14,7 @@ mod verdicts;
 use std::io::Write;
 use std::time::{Duration, Instant};
 
-use connect_node::backend::ProducerRecord;
+use connect_backend::ProducerRecord;
 use connect_rest_model::{
     ClusterSeries, ConnectorHealth, ConnectorLogs, ConnectorSeries, Health, Overview, SuggestedAction,
 };

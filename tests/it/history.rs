@@ -8,7 +8,7 @@ mod unwritable;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use connect_node::backend::ProducerRecord;
+use connect_backend::ProducerRecord;
 use serde_json::{Value, json};
 
 use crate::no_transactions::{WithoutTransactions, start_broker};

@@ -3,7 +3,7 @@
 
 use connect_api::testing::props;
 use connect_api::{ConfigDef, ConfigKey, ConnectError, Importance, SourceTask, Type};
-use connect_node::basic::file_source::{FileStreamSourceConnector, FileStreamSourceTask};
+use connect_basic::file_source::{FileStreamSourceConnector, FileStreamSourceTask};
 use connect_node::config::WorkerConfig;
 use connect_node::node::Node;
 use connect_node::plugins::{InstalledPlugin, Plugin, Registry};

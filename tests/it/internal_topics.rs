@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 
-use connect_node::backend::{ClientSettings, NewTopic, open};
+use connect_backend::{ClientSettings, NewTopic, open};
 
 use crate::apply::run;
 use crate::support::broker::broker;

@@ -49,7 +49,7 @@ use std::path::Path;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use connect_node::backend::ProducerRecord;
+use connect_backend::ProducerRecord;
 use serde_json::Value;
 use tokio::sync::Mutex;
 

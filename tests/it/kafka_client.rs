@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use connect_node::backend::{
+use connect_backend::{
     Ack, Backend, BackendError, BlockAllocator, ClientSettings, Isolation, ProducerRecord, ReadBatch, RecordWriter,
     StartOffset, TopicPartition, kafka,
 };

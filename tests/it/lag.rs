@@ -1,6 +1,6 @@
 //! Tests that the lag metric agrees with `kafka-consumer-groups.sh` for sinks that do not keep up.
 
-use connect_node::backend::ProducerRecord;
+use connect_backend::ProducerRecord;
 
 use crate::scenarios::client::Body;
 use crate::support::broker::run_kafka_tool;

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use connect_node::backend::ProducerRecord;
+use connect_backend::ProducerRecord;
 use serde_json::{Value, json};
 
 use crate::scenarios::client::Body;

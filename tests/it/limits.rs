@@ -4,7 +4,7 @@
 use std::fs;
 use std::time::Duration;
 
-use connect_node::backend::{ClientSettings, NewTopic, ProducerRecord, open};
+use connect_backend::{ClientSettings, NewTopic, ProducerRecord, open};
 use serde_json::{Value, json};
 
 use crate::support::broker::{Broker, BrokerOptions};

@@ -24,7 +24,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use connect_node::backend::{ProducerRecord, TopicPartition};
+use connect_backend::{ProducerRecord, TopicPartition};
 use rdkafka::admin::{AdminClient, AdminOptions};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};

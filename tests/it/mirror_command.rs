@@ -5,7 +5,7 @@ use std::fs;
 use std::process::Output;
 
 use bytes::Bytes;
-use connect_node::backend::ProducerRecord;
+use connect_backend::ProducerRecord;
 use serde_json::Value;
 use tokio::process::Command;
 

@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use connect_node::backend::ProducerRecord;
+use connect_backend::ProducerRecord;
 use flate2::read::GzDecoder;
 use regex::Regex;
 use serde_json::{Value, json};

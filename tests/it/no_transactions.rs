@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use connect_node::backend::{
+use connect_backend::{
     Backend, BackendError, ClientSettings, CommittedOffsets, Isolation, NewTopic, RecordReader, RecordWriter,
     TopicAdmin, TransactionalWriter,
 };

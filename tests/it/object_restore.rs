@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
-use connect_node::backend::{Backend, ClientSettings, NewTopic, ProducerRecord};
+use connect_backend::{Backend, ClientSettings, NewTopic, ProducerRecord};
 
 use crate::kills::oracle::{TopicTail, backend};
 use crate::support::process::{WAIT_TIMEOUT, Worker};

@@ -33,8 +33,8 @@ use std::time::Instant;
 
 use connect_api::testing::{MemoryOffsets, SourceRunner, props, task_configs};
 use connect_api::{FieldMap, Props, SourcePartition, SourceRecord, Value};
-use connect_node::postgres_cdc::connector::{PostgresConnector, PostgresConnectorTask};
-use connect_node::sql::{Database, JdbcUrl, Select, Settings};
+use connect_postgres_cdc::connector::{PostgresConnector, PostgresConnectorTask};
+use connect_sql::{Database, JdbcUrl, Select, Settings};
 
 use crate::support::node::{WAIT_TIMEOUT, until};
 use crate::support::postgres::{Postgres, postgres};
@@ -82,7 +82,7 @@ impl CdcDatabase {
         self.try_run(statements).await.unwrap();
     }
 
-    async fn try_run(&self, statements: &[&str]) -> connect_node::sql::Result<()> {
+    async fn try_run(&self, statements: &[&str]) -> connect_sql::Result<()> {
         let statements: Vec<String> = statements.iter().map(|&statement| statement.to_owned()).collect();
         self.session.execute(&statements).await
     }
@@ -92,7 +92,7 @@ impl CdcDatabase {
         self.try_query_string(sql).await.unwrap()
     }
 
-    async fn try_query_string(&self, sql: &str) -> connect_node::sql::Result<String> {
+    async fn try_query_string(&self, sql: &str) -> connect_sql::Result<String> {
         let mut rows = self.session.select(&Select { sql: sql.to_owned(), ..Select::default() }).await?;
         let mut found = String::new();
         while let Some(batch) = rows.next().await? {

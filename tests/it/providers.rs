@@ -10,7 +10,7 @@ use std::fs;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use connect_node::backend::{Backend, ConsumerRecord, ProducerRecord};
+use connect_backend::{Backend, ConsumerRecord, ProducerRecord};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

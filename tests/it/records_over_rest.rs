@@ -8,7 +8,7 @@ mod topics;
 use std::process::Stdio;
 use std::time::Duration;
 
-use connect_node::backend::ProducerRecord;
+use connect_backend::ProducerRecord;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 

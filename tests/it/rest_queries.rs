@@ -2,7 +2,7 @@
 //! does not support yet.
 
 use bytes::Bytes;
-use connect_node::backend::{ProducerRecord, TopicPartition};
+use connect_backend::{ProducerRecord, TopicPartition};
 use serde_json::{Value, json};
 
 use crate::support::faulty::{self, SINK, SOURCE};

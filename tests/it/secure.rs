@@ -7,7 +7,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use connect_node::backend::{BackendError, ClientSettings, Isolation, ReadBatch, StartOffset, TopicPartition, kafka};
+use connect_backend::{BackendError, ClientSettings, Isolation, ReadBatch, StartOffset, TopicPartition, kafka};
 use connect_node::config::WorkerConfig;
 use connect_node::node::Node;
 use connect_node::plugins::Registry;

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use connect_node::backend::{
+use connect_backend::{
     Backend, BackendError, ClientSettings, CommittedOffsets, Isolation, ReadBatch, RecordReader, RecordWriter,
     StartOffset, TopicAdmin, TopicPartition, TransactionalWriter,
 };

@@ -7,7 +7,7 @@ mod strict;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use connect_node::backend::{self, ProducerRecord, TopicPartition};
+use connect_backend::{ProducerRecord, TopicPartition};
 use serde_json::{Value, json};
 
 use crate::scenarios::client::{Body, call_with_retry};
@@ -49,7 +49,7 @@ pub async fn write(setup: &Setup, topic: &str, partition: i32, numbers: std::ops
 /// Increases a topic's partition count from `from` to `to` if the backend supports it, and returns the resulting count.
 async fn add_partitions(setup: &Setup, topic: &str, from: i32, to: i32) -> i32 {
     match setup.bootstrap.split_once(':') {
-        Some(("memory", cluster)) => backend::memory::hooks(cluster).add_partitions_up_to(topic, to as usize),
+        Some(("memory", cluster)) => connect_backend::memory::hooks(cluster).add_partitions_up_to(topic, to as usize),
         // Embedded topics cannot grow: connect-node never adds partitions, and no other client can access them.
         Some(("embedded", _)) => return from,
         _ => grow_topic(&setup.bootstrap, topic, to).await,

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use connect_node::backend::ProducerRecord;
+use connect_backend::ProducerRecord;
 use serde_json::Value;
 
 use crate::support::faulty::{self, BLOCKING_SINK, BLOCKING_SOURCE, SINK, SOURCE};

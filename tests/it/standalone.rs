@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use connect_api::{FieldMap, SourceOffset, SourcePartition};
-use connect_node::storage::offset_file::FileOffsetStore;
-use connect_node::storage::offset_store::OffsetStore;
+use connect_storage::offset_file::FileOffsetStore;
+use connect_storage::offset_store::OffsetStore;
 use serde_json::json;
 
 use crate::support::broker::Broker;

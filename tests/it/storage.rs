@@ -6,21 +6,21 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use connect_api::FieldMap;
-use connect_node::backend::{
+use connect_backend::{
     Backend, ClientSettings, Isolation, NewTopic, ProducerRecord, ReadBatch, RecordReader, StartOffset, TopicPartition,
 };
-use connect_node::cluster::{Incarnation, NO_SET, Nonce, OwnershipFields, OwnershipRecord, WorkerId};
-use connect_node::storage::ClusterState;
-use connect_node::storage::config_records::{ConfigRecord, MemberRecord};
-use connect_node::storage::config_store::{ConfigStore, ConfigStoreSettings};
-use connect_node::storage::config_writes;
-use connect_node::storage::offset_fences::ChangeScope;
-use connect_node::storage::offset_store::{OffsetStore, TopicOffsetStore};
-use connect_node::storage::records::RawConfig;
-use connect_node::storage::status_records::{StatusRecord, UnitId, UnitState};
-use connect_node::storage::status_store::StatusStore;
-use connect_node::storage::topic_log::{CheckedWriteError, LogError, LogSettings};
-use connect_node::storage::topics::{InternalTopic, TopicPurpose, create_or_check};
+use connect_cluster::{Incarnation, NO_SET, Nonce, OwnershipFields, OwnershipRecord, WorkerId};
+use connect_storage::ClusterState;
+use connect_storage::config_records::{ConfigRecord, MemberRecord};
+use connect_storage::config_store::{ConfigStore, ConfigStoreSettings};
+use connect_storage::config_writes;
+use connect_storage::offset_fences::ChangeScope;
+use connect_storage::offset_store::{OffsetStore, TopicOffsetStore};
+use connect_storage::records::RawConfig;
+use connect_storage::status_records::{StatusRecord, UnitId, UnitState};
+use connect_storage::status_store::StatusStore;
+use connect_storage::topic_log::{CheckedWriteError, LogError, LogSettings};
+use connect_storage::topics::{InternalTopic, TopicPurpose, create_or_check};
 
 use crate::support::broker::{Broker, BrokerOptions};
 use crate::support::node::{Setup, WAIT_TIMEOUT, test_on_all_backends};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use connect_backend::{ClientSettings, ProducerRecord};
 use connect_client::{Client, Settings};
-use connect_node::backend::{ClientSettings, ProducerRecord};
 use connect_rest_model::ConnectorStatus;
 use serde_json::{Value, json};
 

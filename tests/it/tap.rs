@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::Path;
 
-use connect_node::backend::ProducerRecord;
+use connect_backend::ProducerRecord;
 use connect_rest_model::{RecordTrace, StepOutcome, StepTrace, TapResponse, TapSample};
 use serde_json::json;
 

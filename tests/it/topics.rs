@@ -5,7 +5,7 @@
 
 use std::process::{Command, Stdio};
 
-use connect_node::backend::ProducerRecord;
+use connect_backend::ProducerRecord;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
 use crate::support::node::Setup;

@@ -5,7 +5,7 @@ use std::fs;
 use std::ops::Range;
 use std::time::Duration;
 
-use connect_node::backend::{
+use connect_backend::{
     BackendError, ClientSettings, Isolation, ProducerRecord, ReadBatch, RecordReader, StartOffset, TopicPartition,
 };
 

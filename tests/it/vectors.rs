@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use connect_node::backend::partitioner::{murmur2, partition_for_key};
+use connect_backend::partitioner::{murmur2, partition_for_key};
 use connect_node::config::connector_file::{ConnectorFile, InitialState};
 use connect_node::config::properties;
 use serde_json::Value as Json;

@@ -9,11 +9,7 @@ struct SharedReaderBackend(BackendUnderTest);
 
 #[async_trait::async_trait]
 impl Backend for SharedReaderBackend {
-    fn writer(
-        &self,
-        settings: &ClientSettings,
-        max_bytes: usize,
-    ) -> connect_node::backend::Result<Arc<dyn RecordWriter>> {
+    fn writer(&self, settings: &ClientSettings, max_bytes: usize) -> connect_backend::Result<Arc<dyn RecordWriter>> {
         self.0.writer(settings, max_bytes)
     }
 
@@ -22,7 +18,7 @@ impl Backend for SharedReaderBackend {
         settings: &ClientSettings,
         transactional_id: &str,
         timeout: Duration,
-    ) -> connect_node::backend::Result<Arc<dyn connect_node::backend::TransactionalWriter>> {
+    ) -> connect_backend::Result<Arc<dyn connect_backend::TransactionalWriter>> {
         self.0.transactional_writer(settings, transactional_id, timeout).await
     }
 
@@ -30,22 +26,22 @@ impl Backend for SharedReaderBackend {
         &self,
         settings: &ClientSettings,
         isolation: Isolation,
-    ) -> connect_node::backend::Result<Box<dyn RecordReader>> {
+    ) -> connect_backend::Result<Box<dyn RecordReader>> {
         self.0.shared_reader(settings, isolation)
     }
 
-    fn committed_offsets(&self) -> Arc<dyn connect_node::backend::CommittedOffsets> {
+    fn committed_offsets(&self) -> Arc<dyn connect_backend::CommittedOffsets> {
         self.0.committed_offsets()
     }
 
-    fn admin(&self) -> Arc<dyn connect_node::backend::TopicAdmin> {
+    fn admin(&self) -> Arc<dyn connect_backend::TopicAdmin> {
         self.0.admin()
     }
 }
 
 async fn kafka() -> BackendUnderTest {
     let bootstrap = crate::support::broker().await.bootstrap();
-    Arc::new(SharedReaderBackend(connect_node::backend::kafka::open(bootstrap, &ClientSettings::new()).unwrap()))
+    Arc::new(SharedReaderBackend(connect_backend::kafka::open(bootstrap, &ClientSettings::new()).unwrap()))
 }
 
 macro_rules! on_kafka {

@@ -1,6 +1,6 @@
 //! Tests that the backlogs of some partitions do not hold up another partition of a slow reader.
 
-use connect_node::backend::WeightLimit;
+use connect_backend::WeightLimit;
 
 use super::*;
 
@@ -55,7 +55,7 @@ async fn change_does_not_wait_for_backlogs(backend: BackendUnderTest) {
 #[ignore = "slow: runs in .ci/full"]
 async fn change_does_not_wait_for_backlogs_in_kafka() {
     let bootstrap = crate::support::broker().await.bootstrap();
-    let backend = connect_node::backend::kafka::open(bootstrap, &ClientSettings::new()).unwrap();
+    let backend = connect_backend::kafka::open(bootstrap, &ClientSettings::new()).unwrap();
 
     change_does_not_wait_for_backlogs(backend).await;
 }
@@ -65,5 +65,5 @@ async fn change_does_not_wait_for_backlogs_in_kafka() {
 async fn change_does_not_wait_for_backlogs_in_the_embedded_store() {
     let directory = tempfile::tempdir().unwrap();
 
-    change_does_not_wait_for_backlogs(connect_node::backend::embedded::open(directory.path()).unwrap()).await;
+    change_does_not_wait_for_backlogs(connect_backend::embedded::open(directory.path()).unwrap()).await;
 }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use std::time::Instant;
 
-use connect_node::backend::{Backend, BackendError, ClientSettings, Isolation, NewTopic, TopicPartition};
+use connect_backend::{Backend, BackendError, ClientSettings, Isolation, NewTopic, TopicPartition};
 use tokio::task::JoinHandle;
 
 use crate::failover::pairs::numbers;

@@ -4,7 +4,7 @@
 use std::process::Stdio;
 use std::time::Duration;
 
-use connect_node::backend::ProducerRecord;
+use connect_backend::ProducerRecord;
 use connect_test_size::rounds;
 use tokio::process::Command;
 

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use connect_node::backend::BackendError;
-use connect_node::backend::memory::Request;
+use connect_backend::BackendError;
+use connect_backend::memory::Request;
 
 use super::subject::{Component, own_topic};
 use crate::scenarios::client::Body;

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use connect_node::backend::{ClientSettings, ProducerRecord, open};
+use connect_backend::{ClientSettings, ProducerRecord, open};
 use serde_json::{Value, json};
 
 use super::{check_file, create_topic};

@@ -1,7 +1,7 @@
 //! Tests for sources whose producer writes to a different Kafka cluster than the worker's. The records of such a source
 //! must be stored on that remote cluster, and with exactly-once delivery so must its offsets.
 
-use connect_node::backend::BackendError;
+use connect_backend::BackendError;
 use serde_json::{Value, json};
 
 use super::{counting_config, exactly_once, numbers, stop, wait_for_progress, zombie_producer};

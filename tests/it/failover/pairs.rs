@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;
 
-use connect_node::backend::{NewTopic, TopicPartition};
+use connect_backend::{NewTopic, TopicPartition};
 
 use crate::kills::oracle::{LINE_BYTES, ProgressSnapshot, SourceOffsetReader, TopicTail, backend, line, number};
 use crate::support::group::{LineWriter, Placement, WorkerGroup, id};

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use connect_api::{ConfigDef, ConfigKey, Importance, Type};
-use connect_node::basic::file_source::{FileStreamSourceConnector, FileStreamSourceTask};
+use connect_basic::file_source::{FileStreamSourceConnector, FileStreamSourceTask};
 use connect_node::plugins::{InstalledPlugin, Registry};
 use tempfile::NamedTempFile;
 

@@ -6,7 +6,7 @@ use connect_api::{
     Difference, MarkCause, Props, Result, SourceRecord, SourceTask, SourceTaskContext, TableReporter, TableState,
     TableStatus, async_trait,
 };
-use connect_node::basic::file_source::FileStreamSourceConnector;
+use connect_basic::file_source::FileStreamSourceConnector;
 use connect_node::plugins::{InstalledPlugin, Registry};
 use serde_json::{Value, json};
 

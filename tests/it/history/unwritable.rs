@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use connect_node::backend::{
+use connect_backend::{
     Backend, BackendError, ClientSettings, CommittedOffsets, Isolation, ProducerRecord, RecordReader, RecordWriter,
     TopicAdmin, TransactionalWriter,
 };

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use connect_node::backend::ConsumerRecord;
+use connect_backend::ConsumerRecord;
 
 use super::{Probe, jars, worker};
 use crate::kills::oracle::{TopicTail, backend};

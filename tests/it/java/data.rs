@@ -11,11 +11,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use connect_api::testing::sink_records;
 use connect_api::{FieldMap, Props, Record, SchemaAndValue, SinkRecord, SourceRecord, TopicPartition, Value};
-use connect_node::config::worker::JavaConfig;
-use connect_node::config::worker::java::PluginDiscovery;
-use connect_node::java_host::{
+use connect_java_host::{
     ChainFailure, ChainPart, ChainSettings, JavaChain, JavaRuntime, KillHandle, PluginSpec, TaskName,
 };
+use connect_node::config::worker::JavaConfig;
+use connect_node::config::worker::java::PluginDiscovery;
 use serde_json::Value as Json;
 
 use crate::support::kafka_lib;

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use connect_node::backend::ProducerRecord;
+use connect_backend::ProducerRecord;
 use connect_test_size::subset;
 use serde_json::json;
 

@@ -1,6 +1,6 @@
 //! Tests `consumer.group.member`, with a sink that leaves its commits to the worker.
 
-use connect_node::backend::TopicPartition;
+use connect_backend::TopicPartition;
 
 use crate::sinks::{metrics_of, write};
 use crate::support::broker::grow_topic;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use connect_api::sink::Offsets;
-use connect_node::backend::{Backend, ClientSettings, Isolation, ProducerRecord, TopicPartition};
+use connect_backend::{Backend, ClientSettings, Isolation, ProducerRecord, TopicPartition};
 use serde_json::Value;
 use tokio::process::Command;
 

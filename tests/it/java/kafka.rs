@@ -9,7 +9,7 @@ use std::process::Output;
 
 use bytes::Bytes;
 use connect_api::TopicPartition;
-use connect_node::backend::ProducerRecord;
+use connect_backend::ProducerRecord;
 
 use super::{is_complete, jars, numbers, rows, start_worker};
 use crate::scenarios::client::Body;

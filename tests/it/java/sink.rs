@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use connect_node::backend::ProducerRecord;
+use connect_backend::ProducerRecord;
 
 use super::{Config, Probe, jars, start_worker};
 use crate::scenarios::client::Body;

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::Write;
 use std::path::Path;
 
-use connect_node::backend::ProducerRecord;
+use connect_backend::ProducerRecord;
 
 use super::debezium::{self, Table};
 use super::kafka::{mirror_config, plugin_dir, wait_for_checkpoint};

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::sync::Arc;
 
-use connect_node::backend::ProducerRecord;
+use connect_backend::ProducerRecord;
 use serde_json::{Value, json};
 
 use super::debezium::{Table, prerequisites};

@@ -17,8 +17,8 @@ use connect_api::{
     Decimal, Header, Props, SchemaAndValue, SchemaBuilder, SchemaRef, SchemaType, SinkRecord, SinkTask,
     SinkTaskContext, Struct, TopicPartition, Value,
 };
-use connect_node::jdbc::JdbcSinkTask;
-use connect_node::sql::{Database, JdbcUrl, Product, Select, Settings};
+use connect_jdbc::JdbcSinkTask;
+use connect_sql::{Database, JdbcUrl, Product, Select, Settings};
 use tempfile::TempDir;
 
 use crate::support::mariadb::mariadb;
@@ -159,7 +159,7 @@ impl Replica {
     }
 
     async fn column_type(&self, column: &str) -> String {
-        let table = self.database.table(&connect_node::sql::TableName::new(None, "t")).await.unwrap().unwrap();
+        let table = self.database.table(&connect_sql::TableName::new(None, "t")).await.unwrap().unwrap();
 
         table.column(column).unwrap().type_name.clone()
     }
@@ -461,7 +461,7 @@ async fn upsert_mode_alters_nothing_that_works() {
                  CREATE TRIGGER fill BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION fill()";
     replica.run(table).await;
 
-    let name = connect_node::sql::TableName::new(None, "t");
+    let name = connect_sql::TableName::new(None, "t");
     let before = replica.database.table(&name).await.unwrap();
 
     replica.put(&[unwrapped(1, &[text("n", "007"), text("day", "2024-02-29T00:00:00Z"), text("code", "a ")])]).await;

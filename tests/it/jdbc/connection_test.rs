@@ -5,9 +5,9 @@ use connect_api::{
     ConnectionTest, Props, SchemaAndValue, SchemaBuilder, SinkRecord, Struct, TestFinding, TopicPartition, Value,
     schema,
 };
-use connect_node::jdbc::source::JdbcSourceConnector;
-use connect_node::jdbc::{JdbcSinkConnector, JdbcSinkTask};
-use connect_node::sql::Product;
+use connect_jdbc::source::JdbcSourceConnector;
+use connect_jdbc::{JdbcSinkConnector, JdbcSinkTask};
+use connect_sql::Product;
 
 use super::reports::{administrator_sql, problems, summarize};
 use crate::support::mariadb::mariadb;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use connect_node::sql::{Database, ErrorReason, JdbcUrl, Result, Select, Settings};
+use connect_sql::{Database, ErrorReason, JdbcUrl, Result, Select, Settings};
 
 use crate::support::mariadb::mariadb;
 use crate::support::postgres::postgres;

@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use connect_api::testing::{ConnectorRequests, MemoryOffsets, SinkRunner, SourceRunner, task_configs};
 use connect_api::{Connector, Props, TopicPartition};
-use connect_node::jdbc::JdbcSinkTask;
-use connect_node::jdbc::source::{JdbcSourceConnector, JdbcSourceTask};
-use connect_node::sql::Product;
+use connect_jdbc::JdbcSinkTask;
+use connect_jdbc::source::{JdbcSourceConnector, JdbcSourceTask};
+use connect_sql::Product;
 
 use super::connection_test::{Shop, order};
 use super::reports::{await_caught_up, check_hang, keep_polling, stall};

@@ -9,8 +9,8 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use connect_api::FieldMap;
 use connect_api::testing::{MemoryOffsets, SourceRunner};
-use connect_node::backend::ProducerRecord;
-use connect_node::jdbc::source::JdbcSourceTask;
+use connect_backend::ProducerRecord;
+use connect_jdbc::source::JdbcSourceTask;
 use serde_json::{Value, json};
 
 use super::sink::{CLASS, UPSERT_BY_KEY, order, orders, record, setup};

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use connect_api::testing::{ConnectorRequests, MemoryOffsets, SourceRunner, props, task_configs};
 use connect_api::{Connector, FieldMap, SourceRecord, Value};
-use connect_node::jdbc::source::{JdbcSourceConnector, JdbcSourceTask};
-use connect_node::sql::{Database, JdbcUrl, Select, Settings};
+use connect_jdbc::source::{JdbcSourceConnector, JdbcSourceTask};
+use connect_sql::{Database, JdbcUrl, Select, Settings};
 use connect_test_size::{rounds, subset};
 use serde_json::Value as Json;
 use tokio::process::Command;
@@ -114,7 +114,7 @@ impl Session {
         self.try_numbers(sql).await.unwrap()
     }
 
-    async fn try_numbers(&self, sql: &str) -> connect_node::sql::Result<BTreeSet<i64>> {
+    async fn try_numbers(&self, sql: &str) -> connect_sql::Result<BTreeSet<i64>> {
         let select = Select { sql: sql.to_owned(), ..Select::default() };
         let (mut rows, mut numbers) = (self.0.select(&select).await?, BTreeSet::new());
         while let Some(batch) = rows.next().await? {

@@ -6,8 +6,8 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::Path;
 
 use connect_api::testing::{MemoryOffsets, SourceRunner, props, task_configs};
-use connect_node::postgres_cdc::connector::{PostgresConnector, PostgresConnectorTask};
-use connect_node::sql::{Database, JdbcUrl, Settings};
+use connect_postgres_cdc::connector::{PostgresConnector, PostgresConnectorTask};
+use connect_sql::{Database, JdbcUrl, Settings};
 use tempfile::TempDir;
 
 use super::source::{INCREMENTING, next_ids, source};

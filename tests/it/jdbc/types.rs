@@ -6,7 +6,7 @@ mod environment;
 mod prepared;
 
 use connect_api::{Bytes, Decimal, Value};
-use connect_node::sql::{Database, ErrorReason, JdbcUrl, Result, Settings, Table, TableName, Write, WriteAction, Zone};
+use connect_sql::{Database, ErrorReason, JdbcUrl, Result, Settings, Table, TableName, Write, WriteAction, Zone};
 use num_bigint::BigInt;
 
 use crate::support::postgres::{Postgres, postgres};

@@ -6,7 +6,7 @@
 
 use std::time::Instant;
 
-use connect_node::failpoints::Failpoint;
+use connect_failpoints::Failpoint;
 use futures_util::future::LocalBoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
 

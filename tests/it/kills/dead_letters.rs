@@ -12,8 +12,8 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use connect_node::backend::{ProducerRecord, TopicPartition};
-use connect_node::failpoints::Failpoint;
+use connect_backend::{ProducerRecord, TopicPartition};
+use connect_failpoints::Failpoint;
 use connect_test_size::{rounds, subset};
 use futures_util::{StreamExt, stream};
 use serde_json::Value;

@@ -10,8 +10,8 @@ use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use connect_node::backend::NewTopic;
-use connect_node::failpoints::Failpoint;
+use connect_backend::NewTopic;
+use connect_failpoints::Failpoint;
 use connect_test_size::{rounds, subset};
 use futures_util::{StreamExt, stream};
 

@@ -12,7 +12,7 @@ use std::fs::File;
 use std::os::unix::process::ExitStatusExt;
 use std::time::{Duration, Instant};
 
-use connect_node::failpoints::Failpoint;
+use connect_failpoints::Failpoint;
 use connect_test_size::{rounds, subset};
 use futures_util::{StreamExt, stream};
 use serde_json::json;

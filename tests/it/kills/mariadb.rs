@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use connect_node::sql::{Database, JdbcUrl, Settings};
+use connect_sql::{Database, JdbcUrl, Settings};
 use connect_test_size::rounds;
 use serde_json::Value;
 

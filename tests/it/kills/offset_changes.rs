@@ -7,7 +7,7 @@ use std::fs;
 use std::os::unix::process::ExitStatusExt;
 use std::time::{Duration, Instant};
 
-use connect_node::failpoints::Failpoint;
+use connect_failpoints::Failpoint;
 use connect_test_size::subset;
 use futures_util::{StreamExt, stream};
 use serde_json::json;

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use connect_node::backend::{
+use connect_backend::{
     Backend, ClientSettings, ConsumerRecord, Isolation, ReadBatch, RecordReader, StartOffset, TopicPartition, open,
 };
 use serde_json::Value;

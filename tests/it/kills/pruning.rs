@@ -4,7 +4,7 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use connect_node::backend::NewTopic;
+use connect_backend::NewTopic;
 use connect_node::config::WorkerConfig;
 use connect_node::node::Node;
 use connect_node::plugins::Registry;
@@ -34,7 +34,7 @@ const SOURCE: &str = "pruning-source";
 #[ignore = "helper: another test runs this in a child process"]
 pub fn worker_with_test_plugins() {
     let properties = std::env::var_os(PROPERTIES_VARIABLE).expect("the parent test sets this variable");
-    connect_node::failpoints::init();
+    connect_failpoints::init();
     let config = WorkerConfig::read(properties.as_ref()).unwrap();
     let plugins = Registry::built_in().iter().cloned().chain(faulty::plugins()).collect();
     let registry = Registry::new(plugins);

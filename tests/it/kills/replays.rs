@@ -8,8 +8,8 @@ use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::Output;
 
-use connect_node::backend::{ProducerRecord, TopicPartition};
-use connect_node::failpoints::Failpoint;
+use connect_backend::{ProducerRecord, TopicPartition};
+use connect_failpoints::Failpoint;
 use connect_test_size::subset;
 use futures_util::{StreamExt, stream};
 

@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
-use connect_node::backend::NewTopic;
+use connect_backend::NewTopic;
 
 use super::oracle::backend;
 use crate::support::broker;

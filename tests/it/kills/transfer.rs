@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use connect_node::backend::{Backend, NewTopic, TopicPartition};
+use connect_backend::{Backend, NewTopic, TopicPartition};
 use connect_test_size::rounds;
 
 use super::oracle::{

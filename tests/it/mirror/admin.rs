@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::Flow;
 use crate::support::broker::{Broker, BrokerOptions, run_kafka_tool};
 use crate::support::node::settings;
-use connect_node::backend::{SettingSource, TopicAcl, TopicOperation};
+use connect_backend::{SettingSource, TopicAcl, TopicOperation};
 
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 

@@ -10,7 +10,7 @@ mod secure_cluster;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use connect_node::backend::ProducerRecord;
+use connect_backend::ProducerRecord;
 use tokio::task::JoinHandle;
 
 use super::failures::load;

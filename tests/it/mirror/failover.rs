@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use connect_backend::{ClientSettings, ProducerRecord, TopicPartition};
 use connect_mirror::translation::{Translation, Translator};
-use connect_node::backend::{ClientSettings, ProducerRecord, TopicPartition};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
 use rdkafka::{ClientConfig, Message};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use connect_node::backend::{Ack, ClientSettings};
+use connect_backend::{Ack, ClientSettings};
 
 use super::Flow;
 use crate::support::broker::Broker;

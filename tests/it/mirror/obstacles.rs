@@ -2,7 +2,7 @@
 
 use std::time::UNIX_EPOCH;
 
-use connect_node::backend::{ClientSettings, ProducerRecord};
+use connect_backend::{ClientSettings, ProducerRecord};
 
 use super::Flow;
 use crate::damaged_records::damage;

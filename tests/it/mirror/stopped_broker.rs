@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use connect_node::backend::{self, Backend, ClientSettings, NewTopic, TopicPartition};
+use connect_backend::{Backend, ClientSettings, NewTopic, TopicPartition};
 use futures_util::future::join_all;
 
 use super::Flow;
@@ -45,7 +45,7 @@ impl Write for ControllerLog {
 /// Returns a backend whose only bootstrap server and cached controller is broker 1.
 async fn relying_on_first_broker(cluster: &Cluster) -> Arc<dyn Backend> {
     let first = cluster.bootstrap().split(',').next().unwrap();
-    let backend = backend::open(first, &ClientSettings::from([("debug".into(), "broker".into())])).unwrap();
+    let backend = connect_backend::open(first, &ClientSettings::from([("debug".into(), "broker".into())])).unwrap();
 
     // Each new connection fetches metadata, which names a random broker. This request uses all of them.
     backend.admin().list_consumer_groups().await.unwrap();
@@ -91,7 +91,7 @@ async fn admin_requests_succeed_without_their_cached_controller() {
     let groups = ["a", "b", "c", "d", "e"];
     let partition = TopicPartition::new("kept", 0);
     let first = cluster.bootstrap().split(',').next().unwrap();
-    let [writer, reader] = [(); 2].map(|()| backend::open(first, &ClientSettings::new()).unwrap());
+    let [writer, reader] = [(); 2].map(|()| connect_backend::open(first, &ClientSettings::new()).unwrap());
     for name in ["kept", "deleted"] {
         writer.admin().create_topic(&replicated(name)).await.unwrap();
     }

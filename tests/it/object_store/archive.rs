@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use connect_node::backend::{Ack, Backend, ClientSettings, NewTopic, ProducerRecord, RecordWriter, TopicPartition};
+use connect_backend::{Ack, Backend, ClientSettings, NewTopic, ProducerRecord, RecordWriter, TopicPartition};
 use serde_json::{Value, json};
 
 use super::destination::Destination;

@@ -3,7 +3,7 @@
 use std::os::unix::process::ExitStatusExt;
 use std::time::Duration;
 
-use connect_node::failpoints::Failpoint;
+use connect_failpoints::Failpoint;
 
 use super::archive::{Archive, WORKER_SETTINGS, start_worker};
 use super::destination::{Destination, Storage, test_on_stores};

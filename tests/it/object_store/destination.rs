@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use connect_node::object_store::store::{FileInfo, Store, StoreErrorKind, StoreFamily, StoreSettings};
+use connect_object_store::store::{FileInfo, Store, StoreErrorKind, StoreFamily, StoreSettings};
 use tempfile::TempDir;
 use tokio::task::spawn_blocking;
 

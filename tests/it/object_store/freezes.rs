@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use connect_node::failpoints::Failpoint;
+use connect_failpoints::Failpoint;
 use futures_util::{StreamExt, stream};
 
 use super::archive::{Archive, WORKER_SETTINGS, new_worker};

@@ -6,7 +6,7 @@ use std::time::Instant;
 use connect_api::tables::{Difference, MarkCause, TableReporter, TableState};
 use connect_api::testing::MemoryOffsets;
 use connect_api::{CopyRequest, SourceRecord, Value};
-use connect_node::postgres_cdc::connector::PostgresConnectorTask;
+use connect_postgres_cdc::connector::PostgresConnectorTask;
 
 use super::{CdcDatabase, ORDERS, Runner, format_events, next_events, partition};
 use crate::support::node::WAIT_TIMEOUT;

@@ -2,7 +2,7 @@
 
 use connect_api::testing::MemoryOffsets;
 use connect_api::{ConnectionTest, TestFinding};
-use connect_node::postgres_cdc::connector::PostgresConnector;
+use connect_postgres_cdc::connector::PostgresConnector;
 
 use super::{CdcDatabase, ORDERS, await_failure, await_streaming, events, next_events};
 use crate::jdbc::reports::{administrator_sql, problems, summarize};

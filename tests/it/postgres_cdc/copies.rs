@@ -6,7 +6,7 @@ use std::time::Instant;
 use connect_api::tables::{TableReporter, TableState};
 use connect_api::testing::MemoryOffsets;
 use connect_api::{Connector, Value};
-use connect_node::postgres_cdc::connector::{NULL_REMEDY, PostgresConnector, PostgresConnectorTask};
+use connect_postgres_cdc::connector::{NULL_REMEDY, PostgresConnector, PostgresConnectorTask};
 
 use super::{CdcDatabase, ORDERS, Runner, await_streaming, events, next_events};
 use crate::support::node::{WAIT_TIMEOUT, until};

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use connect_api::testing::MemoryOffsets;
 use connect_api::{HealthReport, HealthReporter, Monitor, Severity};
-use connect_node::postgres_cdc::connector::SlotMonitor;
+use connect_postgres_cdc::connector::SlotMonitor;
 
 use super::{CdcDatabase, ORDERS, Runner, next_events};
 use crate::jdbc::reports::{await_caught_up, check_hang, keep_polling};

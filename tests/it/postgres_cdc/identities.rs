@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use connect_api::Connector;
 use connect_api::tables::TableState;
 use connect_api::testing::MemoryOffsets;
-use connect_node::postgres_cdc::connector::PostgresConnector;
+use connect_postgres_cdc::connector::PostgresConnector;
 
 use super::copies::{is_streaming, poll_until, tables};
 use super::own_publication::{MEMBERS, await_state};

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use connect_api::testing::MemoryOffsets;
 use connect_api::{SourceRecord, Value};
-use connect_node::postgres_cdc::connector::PostgresConnectorTask;
+use connect_postgres_cdc::connector::PostgresConnectorTask;
 use connect_test_size::rounds;
 
 use super::{CdcDatabase, Runner, format_events, next_events, partition};

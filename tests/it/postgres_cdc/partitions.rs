@@ -8,7 +8,7 @@ use std::time::Instant;
 use connect_api::tables::{Difference, TableState};
 use connect_api::testing::MemoryOffsets;
 use connect_api::{Connector, CopyRequest, Severity, SourceRecord};
-use connect_node::postgres_cdc::connector::{PostgresConnector, PostgresConnectorTask};
+use connect_postgres_cdc::connector::{PostgresConnector, PostgresConnectorTask};
 
 use super::copies::{is_streaming, poll_until, tables};
 use super::rules::severity_of;

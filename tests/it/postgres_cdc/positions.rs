@@ -7,7 +7,7 @@ use connect_api::tables::TableReporter;
 use connect_api::testing::MemoryOffsets;
 use connect_api::{CopyRequest, SourceRecord};
 use connect_change_events::{ChangeEvent, CopyMarker, Operation, Phase, Stamp};
-use connect_node::postgres_cdc::connector::PostgresConnectorTask;
+use connect_postgres_cdc::connector::PostgresConnectorTask;
 
 use super::{CdcDatabase, ORDERS, Runner};
 use crate::support::node::WAIT_TIMEOUT;

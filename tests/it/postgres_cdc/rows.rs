@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use connect_api::testing::MemoryOffsets;
-use connect_node::postgres_cdc::connector::PostgresConnectorTask;
+use connect_postgres_cdc::connector::PostgresConnectorTask;
 
 use super::{CdcDatabase, ORDERS, Runner, await_failure, events, format_events, next_events, partition};
 use crate::support::log;

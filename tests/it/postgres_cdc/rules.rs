@@ -3,7 +3,7 @@
 use connect_api::Severity;
 use connect_api::tables::TableState;
 use connect_api::testing::MemoryOffsets;
-use connect_node::postgres_cdc::connector::PostgresConnectorTask;
+use connect_postgres_cdc::connector::PostgresConnectorTask;
 
 use super::copies::{is_streaming, marked_tables, poll_until};
 use super::own_publication::{MEMBERS, await_state};

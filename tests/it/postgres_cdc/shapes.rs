@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use connect_api::testing::MemoryOffsets;
 use connect_change_events::{ChangeEvent, Operation, ShapeEvent};
-use connect_node::postgres_cdc::connector::PostgresConnectorTask;
+use connect_postgres_cdc::connector::PostgresConnectorTask;
 
 use super::{CdcDatabase, ORDERS, Runner};
 use crate::support::node::WAIT_TIMEOUT;

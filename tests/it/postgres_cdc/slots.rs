@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use connect_api::testing::MemoryOffsets;
-use connect_node::postgres_cdc::connector::PostgresConnectorTask;
+use connect_postgres_cdc::connector::PostgresConnectorTask;
 
 use super::{CdcDatabase, ORDERS, await_failure, events, next_events};
 use crate::support::node::{WAIT_TIMEOUT, until};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use connect_node::backend::NewTopic;
+use connect_backend::NewTopic;
 use connect_test_size::rounds;
 
 use super::{PluginPath, copy_to_file, get_json};

@@ -1,6 +1,6 @@
 //! Tests for `connect-node topics --url`.
 
-use connect_node::backend::{NewTopic, ProducerRecord};
+use connect_backend::{NewTopic, ProducerRecord};
 use serde_json::{Value, json};
 
 use super::{assert_fails, output, run_with_input};

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use connect_api::testing::props;
 use connect_node::config::WorkerConfig;
 use connect_node::rest::{HANDSHAKE_TIMEOUT, Limits};
-use connect_node::tls::{Certificates, TlsClient};
+use connect_tls::{Certificates, TlsClient};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;

@@ -1,8 +1,8 @@
 //! Tests that the JSON Schema converter counts the properties that it drops because they are not in the schema.
 
 use bytes::Bytes;
+use connect_backend::ProducerRecord;
 use connect_json::Object;
-use connect_node::backend::ProducerRecord;
 
 use super::REGISTRY_URL;
 use crate::scenarios::client::Body;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use connect_node::backend::{ProducerRecord, TopicPartition};
+use connect_backend::{ProducerRecord, TopicPartition};
 use serde_json::{Value, json};
 
 use super::{metrics_of, wait_for_numbers, write};

@@ -4,7 +4,7 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use connect_node::backend::{NewTopic, TopicPartition};
+use connect_backend::{NewTopic, TopicPartition};
 use connect_test_size::rounds;
 
 use super::{SINK, append, file_copy_worker, stored_position};

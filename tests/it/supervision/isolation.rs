@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use connect_api::Props;
-use connect_node::backend::{NewTopic, TopicPartition};
+use connect_backend::{NewTopic, TopicPartition};
 
 use super::*;
 use crate::scenarios::client::Body;

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use connect_api::Props;
-use connect_node::backend::{
-    self, Backend, BackendError, ClientSettings, Isolation, NewTopic, ProducerRecord, ReadBatch, StartOffset,
-    TopicPartition, memory,
+use connect_backend::{
+    Backend, BackendError, ClientSettings, Isolation, NewTopic, ProducerRecord, ReadBatch, StartOffset, TopicPartition,
+    memory,
 };
 use connect_node::config::WorkerConfig;
 use connect_node::node::Node;
@@ -189,7 +189,7 @@ impl Setup {
 
     /// Opens a direct connection to the backend, bypassing the worker.
     pub fn backend(&self) -> Arc<dyn Backend> {
-        backend::open(&self.bootstrap, &ClientSettings::new()).unwrap()
+        connect_backend::open(&self.bootstrap, &ClientSettings::new()).unwrap()
     }
 
     /// Returns the fault injection controls of the in-memory cluster.
@@ -254,7 +254,7 @@ impl Setup {
         let mut positioned_records = Vec::new();
         let mut batch = ReadBatch::default();
         let deadline = Instant::now() + WAIT_TIMEOUT;
-        let has_unread_records = |reader: &dyn backend::RecordReader| {
+        let has_unread_records = |reader: &dyn connect_backend::RecordReader| {
             partitions
                 .iter()
                 .zip(&ends)
@@ -457,7 +457,7 @@ async fn find_partitions(backend: &dyn Backend, topic: &str) -> Option<Vec<Topic
 }
 
 /// Returns the current end offsets of the partitions. Retries, because a newly created topic may not have a leader yet.
-pub async fn fetch_end_offsets(reader: &dyn backend::RecordReader, partitions: &[TopicPartition]) -> Vec<i64> {
+pub async fn fetch_end_offsets(reader: &dyn connect_backend::RecordReader, partitions: &[TopicPartition]) -> Vec<i64> {
     let mut ends = Vec::new();
     let try_fetch = async || match reader.end_offsets(partitions, WAIT_TIMEOUT).await {
         Err(error) if error.is_retriable() => false,

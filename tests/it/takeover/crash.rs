@@ -5,7 +5,7 @@
 
 use std::fs;
 
-use connect_node::backend::{Isolation, NewTopic, ProducerRecord};
+use connect_backend::{Isolation, NewTopic, ProducerRecord};
 
 use super::topics::{InternalTopics, appended, is_worker_record};
 use super::view::{RestView, await_states};

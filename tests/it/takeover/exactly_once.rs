@@ -3,7 +3,7 @@
 //!
 //! Labels such as A1 or B1 refer to the list of checks in the parent module.
 
-use connect_node::backend::ProducerRecord;
+use connect_backend::ProducerRecord;
 
 use super::phase;
 use super::round_trip::{LINES_PER_STEP, Migration};

@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Stdio;
 use std::time::Duration;
 
-use connect_node::backend::NewTopic;
+use connect_backend::NewTopic;
 use tokio::process::Command;
 
 use super::phase;

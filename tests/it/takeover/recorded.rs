@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use connect_node::backend::{Isolation, NewTopic, ProducerRecord, TopicPartition};
+use connect_backend::{Isolation, NewTopic, ProducerRecord, TopicPartition};
 use serde_json::{Value, json};
 
 use super::TIMEOUT;

@@ -9,7 +9,7 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use connect_node::backend::{Backend, Isolation, NewTopic, ProducerRecord};
+use connect_backend::{Backend, Isolation, NewTopic, ProducerRecord};
 use serde_json::{Value, json};
 
 use super::topics::{InternalTopics, TopicRecord, appended, is_worker_record};

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use connect_node::backend::partitioner;
-use connect_node::backend::{
+use connect_backend::partitioner;
+use connect_backend::{
     Backend, ClientSettings, Isolation, ProducerRecord, ReadBatch, StartOffset, TopicPartition, open,
 };
 use serde_json::Value;
@@ -111,7 +111,7 @@ impl InternalTopics {
         let mut acks = Vec::new();
         writer.take_acks(&mut acks);
         for ack in acks {
-            assert!(matches!(ack, connect_node::backend::Ack::Delivered { .. }), "{ack:?}");
+            assert!(matches!(ack, connect_backend::Ack::Delivered { .. }), "{ack:?}");
         }
     }
 

@@ -36,7 +36,7 @@ pub fn check(vector: &Json) -> Result<(), String> {
 }
 
 pub fn check_parse_string(vector: &Json) -> Result<(), String> {
-    let data = vector["text"].as_str().map_or(SchemaAndValue::NULL, connect_node::converters::values::parse_string);
+    let data = vector["text"].as_str().map_or(SchemaAndValue::NULL, connect_converters::values::parse_string);
     check_data(&vector["expect"], &data)
 }
 

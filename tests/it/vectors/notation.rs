@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use connect_api::schema::logical;
 use connect_api::{Decimal, Props, Schema, SchemaAndValue, SchemaBuilder, SchemaRef, SchemaType, Struct, Value};
-use connect_node::json::number::{double_text, float_text};
+use connect_json::number::{double_text, float_text};
 use serde_json::{Map, Value as Json, json};
 
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;

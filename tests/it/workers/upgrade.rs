@@ -11,8 +11,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use bytestring::ByteString;
-use connect_node::backend::{
-    self, Ack, Backend, BackendError, ClientSettings, CommittedOffsets, Isolation, ProducerRecord, RecordReader,
+use connect_backend::{
+    Ack, Backend, BackendError, ClientSettings, CommittedOffsets, Isolation, ProducerRecord, RecordReader,
     RecordWriter, TopicAdmin, TopicPartition, TransactionalWriter,
 };
 use connect_node::config::WorkerConfig;
@@ -180,7 +180,7 @@ fn run_future_worker() {
     let properties = std::env::var_os(PROPERTIES_VARIABLE).expect("the parent test sets this variable");
     let config = WorkerConfig::read(properties.as_ref()).unwrap();
     connect_node::logging::init(Some("info")).unwrap();
-    let cluster = backend::open(&config.bootstrap_servers, &ClientSettings::new()).unwrap();
+    let cluster = connect_backend::open(&config.bootstrap_servers, &ClientSettings::new()).unwrap();
     let topics = [config.config_storage.name.clone(), config.status_storage.name.clone()].into();
     let registry = Registry::built_in();
     Node::start_on(Arc::new(FutureVersionBackend { cluster, topics }), config, registry)

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 
-use connect_node::backend::{ProducerRecord, TopicPartition};
-use connect_node::object_store::store::{StoreFamily, StoreSettings};
+use connect_backend::{ProducerRecord, TopicPartition};
+use connect_object_store::store::{StoreFamily, StoreSettings};
 
 use super::gate::{Gate, Mode};
 use crate::acl;

@@ -12,12 +12,12 @@ use connect_api::{
     Converter, FieldMap, Header, HeaderConverter, Predicate, Props, Record, Result, SchemaAndValue, SinkRecord,
     SourceRecord, TimestampType, TopicPartition, Transformation, Value,
 };
-use connect_node::java_host::{
+use connect_java_host::{
     ChainFailure, ChainSettings, JavaChain, JavaRuntime, KillHandle, PluginSpec, RecordRejection, TaskName,
     TransformationSpec,
 };
-use connect_node::pipeline::{NamedPlugin, StepSettings, TransformChain};
 use connect_node::plugins::{PluginKind, Registry};
+use connect_pipeline::{NamedPlugin, StepSettings, TransformChain};
 
 /// JVM options that pin the time zone and locale, which affect date formatting. They also disable the optimizing
 /// compiler, because the JVM is short-lived.

@@ -10,8 +10,8 @@ use std::time::Duration;
 use connect_api::sink::Offsets;
 use connect_api::{Condition, ConnectionTest, Severity, SinkConnector};
 use connect_change_events::{Phase, Position, Stamper};
-use connect_node::jdbc::JdbcSinkConnector;
-use connect_node::sql::TableName;
+use connect_jdbc::JdbcSinkConnector;
+use connect_sql::TableName;
 
 use super::*;
 use crate::jdbc::connection_test::Shop;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use connect_node::sql::{TableFilter, TableName};
+use connect_sql::{TableFilter, TableName};
 
 use super::*;
 

@@ -2,7 +2,7 @@
 
 use connect_api::testing::props;
 use connect_api::{ConnectionTest, TestOutcome};
-use connect_node::sql::binlog_check;
+use connect_sql::binlog_check;
 
 use super::MariaDbFixture;
 

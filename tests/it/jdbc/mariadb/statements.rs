@@ -2,7 +2,7 @@
 //! server.
 
 use connect_api::{SchemaBuilder, SchemaType, Value, schema};
-use connect_node::sql::{Database, ErrorReason, JdbcUrl, NewColumn, Result, Settings, TableName, Write, WriteAction};
+use connect_sql::{Database, ErrorReason, JdbcUrl, NewColumn, Result, Settings, TableName, Write, WriteAction};
 
 use super::{BULK, INCREMENTING, MariaDbFixture, next_ids, order, setup, unique};
 use crate::support::mariadb::dedicated_mariadb;

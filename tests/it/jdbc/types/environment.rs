@@ -3,8 +3,8 @@
 
 use connect_api::testing::{props, sink_records};
 use connect_api::{ErrorKind, PluginKind, SchemaBuilder, SchemaType, TopicPartition};
-use connect_node::jdbc::PLUGINS;
-use connect_node::sql::{NewColumn, Select};
+use connect_jdbc::PLUGINS;
+use connect_sql::{NewColumn, Select};
 
 use super::*;
 

@@ -1,7 +1,7 @@
 //! Tests for the statements that a PostgreSQL session keeps between transactions that have a prelude.
 
-use connect_node::sql::Select;
-use connect_node::sql::write::Prelude;
+use connect_sql::Select;
+use connect_sql::write::Prelude;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 

@@ -4,8 +4,8 @@ use std::collections::{BTreeSet, HashSet};
 use std::time::UNIX_EPOCH;
 
 use bytes::{Buf, Bytes};
+use connect_backend::{ClientSettings, ConsumerRecord, NewTopic, ProducerRecord, TopicPartition};
 use connect_mirror::translation::{Translation, Translator};
-use connect_node::backend::{ClientSettings, ConsumerRecord, NewTopic, ProducerRecord, TopicPartition};
 use fastrand::Rng;
 use rdkafka::admin::{AdminClient, AdminOptions};
 use rdkafka::client::DefaultClientContext;

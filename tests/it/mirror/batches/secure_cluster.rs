@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::fs;
 
-use connect_node::backend::NewTopic;
+use connect_backend::NewTopic;
 use serde_json::json;
 
 use super::{AS_BATCHES, Flow, Load, wait_for_path};

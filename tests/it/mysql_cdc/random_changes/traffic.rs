@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use connect_node::sql::{Database, JdbcUrl, Settings};
+use connect_sql::{Database, JdbcUrl, Settings};
 use fastrand::Rng;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use connect_api::testing::MemoryOffsets;
 use connect_change_events::{CopyMarker, ShapeEvent};
-use connect_node::postgres_cdc::connector::PostgresConnectorTask;
+use connect_postgres_cdc::connector::PostgresConnectorTask;
 
 use super::{FIRST_DAY, KEYED, VIA_ROOT, await_checks, start};
 use crate::postgres_cdc::shapes::SHAPES;
