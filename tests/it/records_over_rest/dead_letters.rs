@@ -130,7 +130,7 @@ async fn record_that_fails_again_keeps_its_origin_and_is_written_once() {
         let setting = ("errors.deadletterqueue.context.headers.enable", headers);
         let config = |converter| {
             let mut config = sink("t", &queue, &file, converter);
-            config.extend(Some(setting).filter(|_| !headers.is_empty()));
+            config.extend((!headers.is_empty()).then_some(setting));
             config
         };
         node.create(name, &config(JSON_CONVERTER)).await;
