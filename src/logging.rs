@@ -62,10 +62,6 @@ pub const DEFAULT_LEVEL: LevelFilter = LevelFilter::INFO;
 const KAFKA_CLIENT_LEVELS: [(&str, LevelFilter); 2] =
     [(KAFKA_CLIENT_TARGET, LevelFilter::WARN), ("rdkafka", LevelFilter::WARN)];
 
-/// The target under which the HTTP client logs the raw bytes of schema registry requests, including credentials. It is
-/// disabled regardless of the filter.
-const HTTP_WIRE_TARGET: &str = "ureq_proto::util";
-
 /// An error in initializing logging.
 #[derive(Debug, thiserror::Error)]
 pub enum LoggingError {
@@ -248,7 +244,6 @@ fn with_defaults(requested: &Targets) -> Targets {
         // A target that the filter names itself overrides a level that it gets through an alias.
         .with_targets(requested.iter().map(|(target, level)| (target.to_owned(), level)))
         .with_target(JAVA_PLUGIN_TARGET, plugin_level)
-        .with_target(HTTP_WIRE_TARGET, LevelFilter::OFF)
 }
 
 #[cfg(test)]
@@ -274,9 +269,6 @@ mod tests {
         );
         assert!(is_enabled_with(Some("info,librdkafka=debug"), "librdkafka", Level::DEBUG));
         assert!(!is_enabled_with(Some("error"), "rdkafka::client", Level::WARN));
-        for filter in ["trace", "ureq_proto=trace", "ureq_proto::util=trace"] {
-            assert!(!is_enabled_with(Some(filter), HTTP_WIRE_TARGET, Level::TRACE), "{filter}");
-        }
         assert!(
             !is_enabled_with(Some("off"), "rdkafka", Level::ERROR)
                 && !is_enabled_with(Some("off"), "connect_node", Level::ERROR)

@@ -183,7 +183,7 @@ impl Node {
         sync_jvm_log_levels(&registry);
         warn_about_missing_providers(&config.providers, &registry);
         check_converters(&config, &registry)?;
-        let certificates = ListenerCertificates::read(&mut config.rest)?;
+        let certificates = ListenerCertificates::read(&config.rest)?;
         let access_files = AccessFiles::load(&config.rest, &config.teams, &config.java)?;
         let listeners = open_listeners(&mut config, &mode, &access_files)?;
         let address = listeners.first().context("`listeners` must not be empty")?.socket.local_addr()?;
@@ -239,8 +239,7 @@ impl Node {
         let metrics = deps.metrics.clone();
         let state = RestState::new(Arc::new(service.clone()), deps.plugins.clone(), &*identity.rest_url, metrics);
         let access = AccessPolicy { control: deps.access.clone(), ..AccessPolicy::default() };
-        let strict_compatibility = deps.config.strict_compatibility;
-        let state = RestState { gossip_inbox: deps.gossip_inbox.clone(), access, strict_compatibility, ..state };
+        let state = RestState { gossip_inbox: deps.gossip_inbox.clone(), access, ..state };
         access_files.reload_on_change(&rest);
         serve_all(&rest, listeners, certificates, &state, &deps.config)?;
         if deps.replay.is_none() {
@@ -400,11 +399,13 @@ fn serve_all(
     worker_config: &WorkerConfig,
 ) -> Result<()> {
     let rest_config = &worker_config.rest;
-    access::warn_if_unrestricted(&state.access.control, &listeners);
+    access::warn_if_unrestricted(&state.access.control, rest_config, &listeners);
     for BoundListener { socket, scheme, endpoints } in listeners {
         let access = AccessPolicy {
             endpoints,
             control: state.access.control.clone(),
+            // Such a listener exists only if the user has set it.
+            is_local_only: rest_config.is_local_only && endpoints != Endpoints::AdminOnly,
             ..AccessPolicy::new(rest_config, &own_host_names(worker_config))
         };
         let tls = match scheme {

@@ -39,7 +39,7 @@ impl ErrorKind {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Remedy {
-    /// Another system has to recover or be repaired. A failed task then needs a restart.
+    /// Another system has to recover or be repaired. By default, a failed task restarts until then.
     Wait,
     /// The configuration has to change.
     EditConfig,

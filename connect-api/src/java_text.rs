@@ -10,7 +10,7 @@ mod pattern;
 pub use digits::{java_double, java_float, write_java_double};
 pub use integers::write_java_long;
 pub use json::write_json_text;
-pub use pattern::rust_pattern;
+pub use pattern::{rust_pattern, whole_pattern};
 
 /// Parses an already trimmed string like Java's `Double.parseDouble`, returning `None` where Java throws. Unlike Rust's
 /// parser, it rejects `inf` and allows a trailing `d` or `f`. Hexadecimal numbers are not supported.

@@ -48,6 +48,7 @@ struct ContextState {
     partition_counts: BTreeMap<String, usize>,
     read_starts: Offsets,
     resets: Offsets,
+    reports_gaps: bool,
     requests: SinkRequests,
     /// Whether the connector tolerates errors, or `None` if errant record reporting is disabled.
     tolerates: Option<bool>,
@@ -237,6 +238,17 @@ impl SinkTaskContext {
     /// the offset at which the worker continues. Java has no equivalent.
     pub fn take_resets(&self) -> Offsets {
         std::mem::take(&mut self.lock().resets)
+    }
+
+    /// Declares that the task itself marks the tables that a [reset](SinkTaskContext::take_resets) leaves incomplete.
+    /// Otherwise the worker marks the partition.
+    pub fn report_gaps_itself(&self) {
+        self.lock().reports_gaps = true;
+    }
+
+    /// Runtime use only. Returns whether the task has called [`SinkTaskContext::report_gaps_itself`].
+    pub fn reports_gaps(&self) -> bool {
+        self.lock().reports_gaps
     }
 
     /// Runtime use only. Adds to [`SinkTaskContext::take_resets`].

@@ -116,6 +116,8 @@ pub enum MarkCause {
     Verification,
     /// The source has found the difference, and has scheduled a backfill to repair it.
     BackfillScheduled,
+    /// Kafka deleted records before the sink read them. The mark has the name of their partition, not of a table.
+    DeletedRecords,
     /// Any other cause, including one that only a later release knows.
     Other,
 }
@@ -129,15 +131,16 @@ impl MarkCause {
             MarkCause::OtherSource => "other_source",
             MarkCause::Verification => "verification",
             MarkCause::BackfillScheduled => "backfill_scheduled",
+            MarkCause::DeletedRecords => "deleted_records",
             MarkCause::Other => "other",
         }
     }
 
     /// Reverses [`MarkCause::name`].
     pub fn from_name(name: &str) -> Option<MarkCause> {
-        use MarkCause::{BackfillScheduled, EarlierRows, Other, OtherSink, OtherSource, Verification};
+        use MarkCause::{BackfillScheduled, DeletedRecords, EarlierRows, Other, OtherSink, OtherSource, Verification};
 
-        let causes = [EarlierRows, OtherSink, OtherSource, Verification, BackfillScheduled, Other];
+        let causes = [EarlierRows, OtherSink, OtherSource, Verification, BackfillScheduled, DeletedRecords, Other];
         causes.into_iter().find(|cause| cause.name() == name)
     }
 }

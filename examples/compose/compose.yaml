@@ -41,6 +41,8 @@ services:
       - 127.0.0.1:8083:8083
     environment:
       CONNECT_BOOTSTRAP_SERVERS: kafka:9092
+      # Opens the API to the other containers, and to the port that is published on this machine's loopback address.
+      CONNECT_LISTENERS: http://:8083
       CONNECT_GROUP_ID: example
       CONNECT_CONFIG_STORAGE_TOPIC: example-configs
       CONNECT_OFFSET_STORAGE_TOPIC: example-offsets

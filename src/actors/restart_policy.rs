@@ -1,4 +1,4 @@
-//! Decides when a failed unit is restarted automatically and when to give up. This covers `restart.policy=on-failure`
+//! Decides when a failed unit is restarted automatically and when to give up. This covers `restart.policy`
 //! and the rule for units that lost their JVM. The logic is pure: time and randomness are passed in.
 //!
 //! There are two counters:
@@ -18,6 +18,9 @@ use connect_config::connector::RestartOnFailure;
 /// maximum.
 const DOUBLINGS_MAX: u32 = 30;
 
+/// The number of failures that are counted. It is above any limit that a connector can set.
+const FAILURES_MAX: usize = 10_000;
+
 /// The rule for a unit that lost its JVM and is not known to have caused it. The unit is restarted immediately,
 /// regardless of its connector's policy.
 ///
@@ -26,9 +29,9 @@ const DOUBLINGS_MAX: u32 = 30;
 pub const LOST_JVM_POLICY: RestartOnFailure =
     RestartOnFailure { backoff_initial_ms: 0, backoff_max_ms: 0, attempts_max: 10, window_ms: 300_000 };
 
-/// How long a fenced task stays failed with `strict.compatibility=true`, because its restart fences the other producer
-/// in turn. Java never restarts it. That would not be safe here, where two tasks of a new task set can fence each other.
-pub const STRICT_DELAY_AFTER_FENCING_MS: u64 = 30_000;
+/// How long a fenced task stays failed, because its restart fences the other producer in turn. Java never restarts
+/// it. That would not be safe here, where two tasks of a new task set can fence each other.
+pub const DELAY_AFTER_FENCING_MS: u64 = 30_000;
 
 /// Returns the restart delay in milliseconds for a task that exceeded this transaction timeout. Such a task is
 /// restarted under [`LOST_JVM_POLICY`] too. The cause, such as a missing topic, may persist, so the delay spaces the
@@ -59,6 +62,8 @@ pub enum RestartDecision {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FailureCounters {
     by_policy: FailureHistory,
+    /// The failures under a rule without a limit, which must not open the breaker for others.
+    unlimited: FailureHistory,
     by_lost_jvm: FailureHistory,
 }
 
@@ -80,14 +85,17 @@ impl FailureCounters {
                 return Some((decision, LOST_JVM_POLICY));
             }
         }
-        policy.map(|policy| (self.by_policy.record_failure(policy, ran_ms, now, jitter), *policy))
+        let policy = policy?;
+        let is_unlimited = policy.attempts_max == RestartOnFailure::UNLIMITED;
+        let history = if is_unlimited { &mut self.unlimited } else { &mut self.by_policy };
+        Some((history.record_failure(policy, ran_ms, now, jitter), *policy))
     }
 }
 
 /// The recent failures of a unit under one rule.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FailureHistory {
-    /// The failure times within the window. Holds at most `attempts_max + 1` entries.
+    /// The failure times within the window. Holds at most `attempts_max + 1` or [`FAILURES_MAX`] entries.
     failed_at: VecDeque<Millis>,
     /// Number of consecutive backoffs.
     backoffs: u32,
@@ -107,8 +115,10 @@ impl FailureHistory {
         if ran_ms.is_some_and(|ran| ran >= policy.backoff_max_ms.min(policy.window_ms)) {
             self.backoffs = 0;
         }
+        if self.failed_at.len() == FAILURES_MAX {
+            self.failed_at.pop_front();
+        }
         self.failed_at.push_back(now);
-        // The length is at most `attempts_max + 1`, which is small.
         let failures = u32::try_from(self.failed_at.len()).unwrap_or(u32::MAX);
         if failures > policy.attempts_max {
             return RestartDecision::GiveUp { failures };
@@ -174,7 +184,7 @@ mod tests {
         assert_eq!(simulate(&constant, [None; 3], 1.0).0, [1000, 1000, 1000]);
     }
 
-    /// With the defaults, a unit retries through an outage for at least 44 minutes and gives up after at most 89.
+    /// With the defaults of `on-failure`, a unit is restarted for at least 44 minutes and gives up after at most 89.
     #[test]
     fn breaker_opens_when_max_attempts_is_exceeded() {
         // The first nine backoffs double from 1 s and add up to 511 s. The other 16 have the maximum length.
@@ -185,6 +195,16 @@ mod tests {
         assert_eq!(earliest_open, Some((511_000 + 16 * 300_000) / 2));
         let one = RestartOnFailure { attempts_max: 1, ..POLICY };
         assert_eq!(simulate(&one, [None; 2], 1.0), (vec![1000], Some(1000)));
+    }
+
+    #[test]
+    fn unlimited_restarts_do_not_count_against_the_limit_for_other_failures() {
+        let unlimited = RestartOnFailure { attempts_max: RestartOnFailure::UNLIMITED, ..POLICY };
+        let mut failures = FailureCounters::default();
+        let mut fail = |rule| failures.record_failure(false, Some(rule), None, Millis(5), 1.0).unwrap().0;
+
+        assert!((0..2000).all(|_| matches!(fail(&unlimited), RestartDecision::Wait { .. })));
+        assert_eq!(fail(&POLICY), RestartDecision::Wait { attempt: 1, wait_ms: 1000 });
     }
 
     #[test]

@@ -3,8 +3,8 @@
 //! A panic or error has the following effect in each component:
 //!
 //! - **Task runner:** its actor is notified once, with the phase, message and backtrace, and the status becomes FAILED
-//!   with the trace. The herder restarts the task according to `restart.policy` (by default never). It can also be
-//!   restarted manually.
+//!   with the trace. The herder restarts the task according to `restart.policy` (by default after an outage). It
+//!   can also be restarted manually.
 //! - **Connector runner:** as for a task runner, but the tasks keep running. A configuration change also restarts it.
 //! - **Task or connector actor:** the worker stops its runner. The status and restart are as for that runner.
 //! - **Offset committer:** the task continues. After [`BACKOFF`], the worker starts a new committer, which repeats an
@@ -46,7 +46,7 @@
 //!
 //! # Restart policy
 //!
-//! With `restart.policy=on-failure`, a failed unit is restarted after an exponential backoff with jitter. The backoff
+//! If `restart.policy` covers its failure, a unit is restarted after an exponential backoff with jitter. The backoff
 //! resets after a run that lasts as long as the maximum backoff. After more than `restart.max.attempts` failures within
 //! `restart.window.ms`, the circuit breaker opens and the unit must be restarted manually. The status record shows both
 //! the backoff and the breaker. `restart_policy.rs` makes the decision, `herder/restart_state.rs` applies it, and

@@ -4,6 +4,7 @@
 mod connectors;
 mod logins;
 mod migration;
+mod safe_defaults;
 
 use std::path::PathBuf;
 use std::sync::Arc;

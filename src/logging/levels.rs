@@ -7,8 +7,8 @@ use tracing::Level;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;
 
+use super::KAFKA_CLIENT_LEVELS;
 use super::names::{builtin_names, descendant_matcher, resolve_targets};
-use super::{HTTP_WIRE_TARGET, KAFKA_CLIENT_LEVELS};
 
 /// The name of the logger that holds the default level.
 const ROOT: &str = "root";
@@ -134,8 +134,7 @@ impl Levels {
     pub(super) fn new(startup_filter: &Targets) -> Self {
         let default = startup_filter.default_level().unwrap_or(LevelFilter::OFF);
         let targets: BTreeMap<_, _> = startup_filter.iter().map(|(target, level)| (target.to_owned(), level)).collect();
-        let filter_names =
-            targets.keys().filter(|target| ![HTTP_WIRE_TARGET, JAVA_PLUGIN_TARGET].contains(&target.as_str())).cloned();
+        let filter_names = targets.keys().filter(|target| *target != JAVA_PLUGIN_TARGET).cloned();
         let logger = |name: String| {
             let level = LoggerLevel::from_filter(effective_level(startup_filter, &resolve_targets(&name)[0]));
             let is_set = targets.contains_key(&name);
@@ -240,7 +239,7 @@ impl Levels {
         let targets = self.configured_targets();
         let explicit_levels = self.loggers.values().filter(|logger| logger.is_set).map(|logger| logger.level.filter());
         let plugin_level = explicit_levels.fold(effective_level(&targets, JAVA_PLUGIN_TARGET), Ord::max);
-        targets.with_target(JAVA_PLUGIN_TARGET, plugin_level).with_target(HTTP_WIRE_TARGET, LevelFilter::OFF)
+        targets.with_target(JAVA_PLUGIN_TARGET, plugin_level)
     }
 
     /// Returns the levels to apply in JVMs; the empty name is the root logger.
@@ -272,7 +271,7 @@ mod tests {
     /// Returns the levels that apply when no filter is set.
     fn levels() -> Levels {
         let quiet = Targets::new().with_default(LevelFilter::INFO).with_targets(KAFKA_CLIENT_LEVELS);
-        Levels::new(&quiet.with_target(HTTP_WIRE_TARGET, LevelFilter::OFF))
+        Levels::new(&quiet)
     }
 
     fn is_enabled(levels: &Levels, target: &str, level: Level) -> bool {
@@ -331,9 +330,6 @@ mod tests {
         assert!(
             is_enabled(&levels, "connect_node::rest", Level::TRACE) && !is_enabled(&levels, "librdkafka", Level::INFO)
         );
-        assert!(!is_enabled(&levels, HTTP_WIRE_TARGET, Level::ERROR), "this target would log credentials");
-        levels.set("ureq_proto", Trace, 3).unwrap();
-        assert!(!is_enabled(&levels, HTTP_WIRE_TARGET, Level::ERROR));
         levels.set("org.apache.kafka.clients", Debug, 4).unwrap();
         assert!(is_enabled(&levels, "librdkafka", Level::DEBUG));
         levels.set("", Off, 5).unwrap();

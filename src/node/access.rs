@@ -260,8 +260,13 @@ fn public_address(listeners: &[BoundListener]) -> Option<SocketAddr> {
 }
 
 /// Warns if other machines can reach a REST API that has no roles.
-pub(super) fn warn_if_unrestricted(control: &AccessControl, listeners: &[BoundListener]) {
-    if !control.has_roles()
+pub(super) fn warn_if_unrestricted(control: &AccessControl, config: &RestConfig, listeners: &[BoundListener]) {
+    if config.is_local_only {
+        tracing::info!(
+            "the REST API serves other machines only /, /health and /metrics; set a login or listeners to open it \
+             (docs/guides/access.md)"
+        );
+    } else if !control.has_roles()
         && let Some(address) = public_address(listeners)
     {
         tracing::warn!(

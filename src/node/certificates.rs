@@ -15,17 +15,14 @@ pub struct ListenerCertificates {
 }
 
 impl ListenerCertificates {
-    /// Loads the certificates. If those for `admin.listeners` are unusable, the worker still starts, with `/admin`
-    /// disabled. Version 0.1.0 ignored these settings, and a configuration that worked then must still start.
-    pub fn read(config: &mut RestConfig) -> Result<Self> {
-        let read = |tls: &Option<TlsConfig>| tls.clone().map(Certificates::read).transpose();
-        let main_api = read(&config.tls).map_err(anyhow::Error::msg)?;
-        let admin = read(&config.admin_tls).unwrap_or_else(|reason| {
-            tracing::warn!("admin.listeners: {reason}. The /admin endpoints are disabled");
-            config.admin_listeners = Some(vec![]);
-            None
-        });
-        Ok(ListenerCertificates { main_api, admin })
+    pub fn read(config: &RestConfig) -> Result<Self> {
+        let read =
+            |tls: &Option<TlsConfig>| tls.clone().map(Certificates::read).transpose().map_err(anyhow::Error::msg);
+
+        Ok(ListenerCertificates {
+            main_api: read(&config.tls)?,
+            admin: read(&config.admin_tls).context("admin.listeners")?,
+        })
     }
 
     /// Returns the TLS server configuration for a listener with these endpoints.

@@ -34,7 +34,7 @@ pub(crate) fn check_access_files(config: &WorkerConfig) -> Vec<Check> {
 /// Reads the certificates, and binds the REST ports for a moment. `may_be_in_use` accepts a port that is taken, as it
 /// is by the worker that is about to be replaced.
 pub(crate) fn check_listeners(config: &WorkerConfig, may_be_in_use: bool) -> Vec<Check> {
-    let certificates = ListenerCertificates::read(&mut config.rest.clone()).err();
+    let certificates = ListenerCertificates::read(&config.rest).err();
     let certificates = certificates
         .map(|error| Check::failure(LISTENERS, format!("{error:#}"), "Correct the listeners.https.ssl.* settings"));
     let ports = listeners::listen_all(config).err().and_then(|error| {

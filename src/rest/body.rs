@@ -190,30 +190,28 @@ fn declared_length(headers: &HeaderMap) -> u64 {
 /// Parses a JSON object. `shape` describes the expected format in error messages. Deep nesting cannot overflow the
 /// stack: serde_json limits the depth to 128, and skips raw values without recursion.
 pub(super) fn parse_object<T: DeserializeOwned>(body: &[u8], shape: &str) -> Result<T, ApiError> {
-    let text = text::decode(body).map_err(|error| ApiError::unreadable_body(format!("the body {error}")))?;
+    let text = text::decode(body).map_err(|error| ApiError::bad_request(format!("the body {error}")))?;
     match text.trim_start_matches([' ', '\t', '\r', '\n']).chars().next() {
-        None => return Err(ApiError::unreadable_body(format!("the body is empty; expected a JSON object: {shape}"))),
+        None => return Err(ApiError::bad_request(format!("the body is empty; expected a JSON object: {shape}"))),
         // Reject arrays explicitly, because serde would accept one as a struct.
         Some('[') => {
-            return Err(ApiError::unreadable_body(format!(
-                "the body is a JSON array; expected a JSON object: {shape}"
-            )));
+            return Err(ApiError::bad_request(format!("the body is a JSON array; expected a JSON object: {shape}")));
         }
         Some('"') => {
             let message = format!("the body is a JSON string; expected a JSON object: {shape}");
-            return Err(ApiError::unreadable_body(message));
+            return Err(ApiError::bad_request(message));
         }
         Some(_) => {}
     }
     serde_json::from_str(&text).map_err(|error| {
         if let Some(hint) = text::strimzi_hint(&text) {
-            return ApiError::unreadable_body(format!("the body {hint}"));
+            return ApiError::bad_request(format!("the body {hint}"));
         }
         let (problem, hint) = match error.is_data() {
             true => (format!("does not have the expected shape, {shape}"), ""),
             false => ("is not valid JSON".to_owned(), text::json_hint(&text, &error)),
         };
-        ApiError::unreadable_body(format!("the body {problem}: {}{hint}", text::json_error(&error)))
+        ApiError::bad_request(format!("the body {problem}: {}{hint}", text::json_error(&error)))
     })
 }
 

@@ -21,8 +21,6 @@ pub(super) struct ApiError {
     view_age_ms: Option<u64>,
     /// Whether to close the connection, because the rest of the request was not read.
     pub(super) close: bool,
-    /// Whether Kafka Connect responds with 500 where this error has a more specific status.
-    pub(super) is_internal_error_in_kafka: bool,
     /// Whether the response has a `Retry-After` header although its status does not imply one.
     is_temporary: bool,
 }
@@ -39,18 +37,12 @@ impl ApiError {
             challenge: None,
             view_age_ms: None,
             close: false,
-            is_internal_error_in_kafka: false,
             is_temporary: false,
         }
     }
 
     pub(super) fn bad_request(message: impl Into<String>) -> Self {
         ApiError::new(StatusCode::BAD_REQUEST, message)
-    }
-
-    /// Builds the error for a body that is not JSON of the expected shape.
-    pub(super) fn unreadable_body(message: impl Into<String>) -> Self {
-        ApiError { is_internal_error_in_kafka: true, ..ApiError::bad_request(message) }
     }
 
     pub(super) fn unauthorized(message: impl Into<String>, challenge: &'static str) -> Self {
@@ -74,11 +66,14 @@ impl ApiError {
         ApiError { view_age_ms, ..self }
     }
 
-    /// Changes the status to 500. A 503 keeps its `Retry-After` header.
-    pub(super) fn into_internal_error(self) -> Self {
-        let is_temporary = self.status == StatusCode::SERVICE_UNAVAILABLE;
-
-        ApiError { status: StatusCode::INTERNAL_SERVER_ERROR, is_temporary, ..self }
+    /// Turns a 503, which Kafka Connect never sends, into a 500 that keeps the `Retry-After` header.
+    pub(super) fn unavailable_as_internal_error(self) -> Self {
+        match self.status {
+            StatusCode::SERVICE_UNAVAILABLE => {
+                ApiError { status: StatusCode::INTERNAL_SERVER_ERROR, is_temporary: true, ..self }
+            }
+            _ => self,
+        }
     }
 
     pub(super) fn close_connection(self) -> Self {
@@ -125,8 +120,7 @@ impl From<HerderError> for ApiError {
             HerderError::Busy | HerderError::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
             HerderError::Timeout | HerderError::Lost | HerderError::Internal(_) => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        let is_internal_error_in_kafka = status == StatusCode::SERVICE_UNAVAILABLE;
 
-        ApiError { is_internal_error_in_kafka, ..ApiError::new(status, error.to_string()) }
+        ApiError::new(status, error.to_string())
     }
 }

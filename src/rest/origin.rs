@@ -7,7 +7,7 @@
 use std::net::IpAddr;
 
 use warp::http::uri::Authority;
-use warp::http::{HeaderMap, Method, StatusCode, header};
+use warp::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 
 use super::error::ApiError;
 use super::media;
@@ -47,7 +47,7 @@ fn skips_preflight(method: &Method, headers: &HeaderMap) -> bool {
 /// Returns whether `origin` is known to differ from the address that the browser sent the request to.
 fn is_other_host(origin: &str, headers: &HeaderMap) -> bool {
     let forwarded: Vec<&str> = forwarded_hosts(headers).collect();
-    if forwarded.is_empty() && PROXY_HEADERS.iter().any(|name| headers.contains_key(*name)) {
+    if forwarded.is_empty() && has_passed_proxy(headers) {
         // The proxy may have rewritten `Host`, and does not report the original.
         return false;
     }
@@ -73,23 +73,29 @@ fn forwarded_hosts(headers: &HeaderMap) -> impl Iterator<Item = &str> {
 /// Rejects a request whose `Host` is not an IP address, `localhost` or a name in `allowed`. An empty list turns the
 /// check off.
 pub(super) fn check_host(headers: &HeaderMap, allowed: &[HostPattern]) -> Result<(), ApiError> {
-    // Allow a request without a host. It cannot come from a browser, but some health checks omit the header.
-    let Some(host) = headers.get(header::HOST).filter(|host| !host.is_empty() && !allowed.is_empty()) else {
-        return Ok(());
-    };
-    let is_allowed = |name: &str| {
-        name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
-            || HostPattern::new("localhost").matches(name)
-            || allowed.iter().any(|pattern| pattern.matches(name))
-    };
-    if Authority::try_from(host.as_bytes()).is_ok_and(|authority| is_allowed(authority.host())) {
-        return Ok(());
-    }
+    let Some(host) = other_host(headers, allowed).filter(|_| !allowed.is_empty()) else { return Ok(()) };
     let message = format!(
         "the host {host:?} is not allowed; use localhost or an IP address, or add the name to the worker setting \
          rest.allowed.hosts"
     );
     Err(ApiError::new(StatusCode::FORBIDDEN, message))
+}
+
+/// Returns the `Host` of a request, unless it is an IP address, `localhost` or a name in `allowed`. A request without
+/// that header cannot come from a browser, but some health checks omit it.
+pub(super) fn other_host<'a>(headers: &'a HeaderMap, allowed: &[HostPattern]) -> Option<&'a HeaderValue> {
+    let is_allowed = |name: &str| {
+        name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+            || HostPattern::new("localhost").matches(name)
+            || allowed.iter().any(|pattern| pattern.matches(name))
+    };
+
+    let host = headers.get(header::HOST).filter(|host| !host.is_empty())?;
+    (!Authority::try_from(host.as_bytes()).is_ok_and(|authority| is_allowed(authority.host()))).then_some(host)
+}
+
+pub(super) fn has_passed_proxy(headers: &HeaderMap) -> bool {
+    PROXY_HEADERS.iter().any(|name| headers.contains_key(*name))
 }
 
 fn header_text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {

@@ -1,4 +1,4 @@
-//! Reduces responses to what Kafka Connect would send, for a worker with `strict.compatibility=true`.
+//! Reduces responses to what Kafka Connect would send.
 //!
 //! Kafka's own classes reject a body with an unknown field. A client that understands connect-node's additions, such as
 //! the command line or the web UI, asks for them with a header.
@@ -47,11 +47,11 @@ pub(super) enum ResponseForm {
 
 impl ResponseForm {
     /// Returns the form for a request to `route`, which is a path pattern of the route table.
-    pub(super) fn of(is_strict: bool, route: &str, headers: &HeaderMap) -> ResponseForm {
+    pub(super) fn of(route: &str, headers: &HeaderMap) -> ResponseForm {
         let header = headers.get(EXTENDED_RESPONSE_HEADER);
         let asks_for_extended = header.is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"true"));
 
-        match is_strict && !asks_for_extended && KAFKA_ROUTES.contains(&route) {
+        match !asks_for_extended && KAFKA_ROUTES.contains(&route) {
             true => ResponseForm::Kafka,
             false => ResponseForm::Extended,
         }
@@ -133,7 +133,7 @@ impl HasExtensions for ValidationResponse {
 
 impl HasExtensions for ApiError {
     fn without_extensions(self) -> Self {
-        if self.is_internal_error_in_kafka { self.into_internal_error() } else { self }
+        self.unavailable_as_internal_error()
     }
 }
 
@@ -150,20 +150,19 @@ mod tests {
     }
 
     #[test]
-    fn kafka_form_needs_the_setting_a_kafka_route_and_no_header() {
-        let form = |is_strict, route, header: Option<&str>| {
+    fn kafka_form_needs_a_kafka_route_and_no_header() {
+        let form = |route, header: Option<&str>| {
             let mut headers = HeaderMap::new();
             if let Some(value) = header {
                 headers.insert(EXTENDED_RESPONSE_HEADER, value.parse().unwrap());
             }
 
-            ResponseForm::of(is_strict, route, &headers)
+            ResponseForm::of(route, &headers)
         };
 
-        assert_eq!(form(true, "/connectors", None), ResponseForm::Kafka);
-        assert_eq!(form(true, "/connectors", Some("false")), ResponseForm::Kafka);
-        assert_eq!(form(true, "/connectors", Some("TRUE")), ResponseForm::Extended);
-        assert_eq!(form(true, "/overview", None), ResponseForm::Extended);
-        assert_eq!(form(false, "/connectors", None), ResponseForm::Extended);
+        assert_eq!(form("/connectors", None), ResponseForm::Kafka);
+        assert_eq!(form("/connectors", Some("false")), ResponseForm::Kafka);
+        assert_eq!(form("/connectors", Some("TRUE")), ResponseForm::Extended);
+        assert_eq!(form("/overview", None), ResponseForm::Extended);
     }
 }

@@ -329,8 +329,8 @@ struct Selected {
 
 /// Checks the request head and selects the endpoint. Sets the caller in `audit`.
 ///
-/// The checks run in this order: host (403), path (400, 404), method (405), origin of a write (403), credentials (401),
-/// role (403), content type (415), accepted types (406). The order of path, method and media types matches Java. The
+/// The checks run in this order: host (403), path (400, 404), method (405), origin of a write (403), client's
+/// machine (403), credentials (401), role (403), content type (415), accepted types (406). The order of path, method and media types matches Java. The
 /// origin is checked before the credentials, so that a foreign page cannot make the browser prompt for a password.
 /// OPTIONS needs no credentials, because browsers send preflight requests without them.
 async fn dispatch(
@@ -347,6 +347,7 @@ async fn dispatch(
     };
     audit.routed(matched.requirement, !method.is_safe(), matched.connector().or(matched.param("{copy}")));
     if matched.requirement != Requirement::Peer {
+        access.check_reach(client, matched.route.path, headers)?;
         audit.caller = Arc::new(access.identify(client, headers, audit).await?);
         access.authorize(&audit.caller, matched.requirement, matched.connector(), headers)?;
     }
@@ -518,6 +519,7 @@ async fn handle(
     if state.ui.serves(path) {
         let file = async {
             origin::check_host(&headers, &state.access.hosts)?;
+            state.access.check_reach(&client, "/ui/", &headers)?;
             state.ui.respond(method, path, &headers).await
         };
         return match file.await {
@@ -540,7 +542,7 @@ async fn handle(
     let _busy = slot.try_mark_busy().ok_or_else(too_many_connections)?;
     let ticket = admission.admit(&audit.caller, demand).await?;
     let service = state.service.clone().with_author(history::author(audit.caller.clone(), &headers)?);
-    let form = ResponseForm::of(state.strict_compatibility, route, &headers);
+    let form = ResponseForm::of(route, &headers);
     let caller = audit.caller.clone();
     let call = ApiCall { state, service: service.clone(), caller, params, query, headers, body, form };
     let result = tokio::time::timeout(REQUEST_TIMEOUT, endpoint(call)).await.map_err(|_| HerderError::Timeout)?;

@@ -108,8 +108,6 @@ pub struct RestState {
     /// Receives the frames of `POST /cluster/gossip`.
     pub gossip_inbox: GossipInbox,
     pub ui: WebUi,
-    /// Whether responses have only Kafka Connect's fields and status codes, unless a request asks for more.
-    pub strict_compatibility: bool,
 }
 
 impl RestState {
@@ -123,18 +121,6 @@ impl RestState {
         let plugins = plugins.into();
         let advertised_url = advertised_url.into().trim_end_matches('/').to_owned();
         let (limits, access, extra_headers, tls, gossip_inbox, ui) = Default::default();
-        RestState {
-            service,
-            plugins,
-            advertised_url,
-            metrics,
-            limits,
-            access,
-            extra_headers,
-            tls,
-            gossip_inbox,
-            ui,
-            strict_compatibility: false,
-        }
+        RestState { service, plugins, advertised_url, metrics, limits, access, extra_headers, tls, gossip_inbox, ui }
     }
 }

@@ -37,7 +37,7 @@ const LOOKUP_WRITER_BYTES: usize = 1;
 
 /// Returns the hooks of one of a connector's clients.
 pub fn of_client(config: &WorkerConfig, kind: ClientKind, connector: &Props) -> ClientHooks {
-    ClientHooks::of(kind, &config.client_props_of(kind, connector), config.strict_compatibility)
+    ClientHooks::of(kind, &config.client_props_of(kind, connector))
 }
 
 /// Builds the hooks of one task.

@@ -30,13 +30,10 @@ const BUFFER_MEMORY_BYTES: usize = 32 * 1024 * 1024;
 /// Default for `max.poll.records`, as in Java: the number of records in one `put`.
 const MAX_POLL_RECORDS: usize = 500;
 
-/// How often a sink checks for new topics and partitions, unless `metadata.max.age.ms` is set. Java's default is five
-/// minutes, but a check costs only one or two small requests, and a user who adds a topic is waiting for it.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
-
-/// The same with `strict.compatibility`. Java's consumer closes the partitions of a deleted topic as soon as a fetch
-/// fails, whereas librdkafka reports such a topic only after half a minute.
-const STRICT_REFRESH_INTERVAL: Duration = Duration::from_secs(5);
+/// How often a sink checks its topics, unless `metadata.max.age.ms` is set. Java's default is five minutes, but its
+/// consumer closes the partitions of a deleted topic as soon as a fetch fails, whereas librdkafka reports such a topic
+/// only after half a minute. A check costs one or two small requests.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The cluster that a producer writes to.
 pub struct TargetCluster {
@@ -298,8 +295,9 @@ pub(crate) fn consumer_settings(config: &WorkerConfig, name: &str, connector: &P
         })?),
     };
     let isolation = match resolved.settings.remove("isolation.level").as_deref() {
-        Some("read_committed") => Isolation::ReadCommitted,
-        _ => Isolation::ReadUncommitted,
+        Some("read_uncommitted") => Isolation::ReadUncommitted,
+        // Unlike in Java, a sink gets the records of aborted transactions only on request.
+        _ => Isolation::ReadCommitted,
     };
     resolved.settings.remove("group.id");
 
@@ -311,8 +309,7 @@ pub(crate) fn consumer_settings(config: &WorkerConfig, name: &str, connector: &P
 
     let max_poll_records = resolved.max_poll_records.unwrap_or(MAX_POLL_RECORDS);
     let max_age = resolved.settings.get("metadata.max.age.ms").and_then(|text| text.parse().ok());
-    let default_interval = if config.strict_compatibility { STRICT_REFRESH_INTERVAL } else { REFRESH_INTERVAL };
-    let refresh_interval = max_age.map_or(default_interval, Duration::from_millis);
+    let refresh_interval = max_age.map_or(REFRESH_INTERVAL, Duration::from_millis);
     let group = consumer_group(config, name, connector);
     Ok(SinkConsumer { settings: resolved.settings, isolation, group, reset, max_poll_records, refresh_interval })
 }
@@ -377,7 +374,7 @@ fn connector_client_settings(
     }
     let resolved = errors.finish(Some(resolved))?;
 
-    let warnings = with_hooks(kind, &props, config.strict_compatibility, &resolved.warnings);
+    let warnings = with_hooks(kind, &props, &resolved.warnings);
     for warning in override_warnings(kind, &warnings, connector) {
         let connector = connector.get("name").map(String::as_str).unwrap_or_default();
         tracing::warn!(connector, "{warning}");
@@ -393,10 +390,10 @@ pub(crate) fn plain_overrides(kind: ClientKind, connector: &Props) -> Props {
 }
 
 /// Returns the warnings that a task logs about the overrides for a client with the settings `client`.
-pub(crate) fn ignored_overrides(kind: ClientKind, client: &Props, connector: &Props, is_strict: bool) -> Vec<String> {
+pub(crate) fn ignored_overrides(kind: ClientKind, client: &Props, connector: &Props) -> Vec<String> {
     let (resolved, _errors) = client_settings::translate(kind, client);
 
-    override_warnings(kind, &with_hooks(kind, client, is_strict, &resolved.warnings), connector)
+    override_warnings(kind, &with_hooks(kind, client, &resolved.warnings), connector)
 }
 
 fn override_warnings(kind: ClientKind, warnings: &[SettingProblem], connector: &Props) -> Vec<String> {
@@ -423,15 +420,15 @@ mod tests {
     }
 
     #[test]
-    fn strict_sinks_check_their_topics_more_often_unless_configured() {
-        let seconds =
-            |settings| sink_consumer(&worker(settings), "a", &Props::new()).unwrap().refresh_interval.as_secs();
-        let strict = ("strict.compatibility", "true");
-        let configured = [strict, ("consumer.metadata.max.age.ms", "60000")];
+    fn sinks_read_committed_records_and_check_their_topics_often_unless_configured() {
+        let read = |settings| {
+            let consumer = sink_consumer(&worker(settings), "a", &Props::new()).unwrap();
+            (consumer.isolation, consumer.refresh_interval.as_secs())
+        };
+        let configured = [("consumer.isolation.level", "READ_UNCOMMITTED"), ("consumer.metadata.max.age.ms", "60000")];
 
-        assert_eq!(seconds(&[]), 30);
-        assert_eq!(seconds(&configured[..1]), 5);
-        assert_eq!(seconds(&configured), 60);
+        assert_eq!(read(&[]), (Isolation::ReadCommitted, 5));
+        assert_eq!(read(&configured), (Isolation::ReadUncommitted, 60));
     }
 
     #[test]
@@ -548,7 +545,7 @@ mod tests {
         assert_eq!(settings("one", &[]), settings("two", &[]));
         assert_eq!(settings("one", &[]), settings("two", &[("consumer.override.max.poll.records", "7")]));
         assert_ne!(settings("one", &[]), settings("two", &[("consumer.override.client.id", "mine")]));
-        assert_ne!(settings("one", &[]), settings("two", &[("consumer.override.isolation.level", "read_committed")]));
+        assert_ne!(settings("one", &[]), settings("two", &[("consumer.override.isolation.level", "read_uncommitted")]));
 
         let small_queue = [("consumer.override.queued.min.messages", "2000")];
         assert_eq!(settings("one", &small_queue).0["queued.min.messages"], "2000");

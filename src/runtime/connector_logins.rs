@@ -7,13 +7,12 @@ use std::sync::Arc;
 use connect_api::{ConnectError, Props, Result};
 
 use crate::runtime::clients::check_policy;
-use crate::runtime::sink_groups::{GROUP_OVERRIDE, consumer_group};
+use crate::runtime::sink_groups::GROUP_OVERRIDE;
 use connect_backend::{Backend, ClientSettings, with_group_fallbacks};
 use connect_config::WorkerConfig;
 use connect_config::client_settings::{self, ClientKind, is_security};
 use connect_config::teams::affects_login;
 use connect_config::worker::brokers;
-use connect_storage::replays::replay_group;
 use connect_storage::sink_positions::GroupClients;
 
 const OVERRIDE_PREFIXES: [&str; 3] = ["producer.override.", "consumer.override.", "admin.override."];
@@ -179,27 +178,25 @@ fn queue_reader(config: &WorkerConfig, connector: &Props) -> (ClientKind, Props)
     }
 }
 
-/// Like [`group_clients`], for the dead letter queue of the connector `name` and the group of its replays.
+/// Like [`group_clients`], for a connector's dead letter queue and the group of its replays.
 pub fn queue_clients(
     worker: &Arc<dyn Backend>,
     config: &WorkerConfig,
-    (name, connector): (&str, &Props),
-    group: &str,
+    connector: &Props,
     user: GroupUser,
 ) -> Result<GroupClients> {
     if has_separate_queue(config, connector) {
         return Ok(GroupClients::of(&queue_cluster(worker, config, connector)?));
     }
 
-    group_clients(worker, config, (name, connector), group, user)
+    group_clients(worker, config, connector, user)
 }
 
-/// Returns the clients with which the sink `name` accesses `group`.
+/// Returns the clients with which a sink accesses its group. A login that is denied never borrows the worker's.
 pub fn group_clients(
     worker: &Arc<dyn Backend>,
     config: &WorkerConfig,
-    (name, connector): (&str, &Props),
-    group: &str,
+    connector: &Props,
     user: GroupUser,
 ) -> Result<GroupClients> {
     let backend = cluster_of(worker, config, ClientKind::Consumer, connector)?;
@@ -212,23 +209,10 @@ pub fn group_clients(
         fallbacks.extend(admin.filter(|admin| !Arc::ptr_eq(admin, worker)));
     }
 
-    if may_borrow_worker_login(config, name, connector, group) {
-        fallbacks.push(worker.clone());
-    }
-
     fallbacks.retain(|fallback| !Arc::ptr_eq(fallback, &backend));
     let fallbacks = fallbacks.iter().map(|fallback| fallback.committed_offsets()).collect();
 
     Ok(GroupClients { offsets: with_group_fallbacks(backend.committed_offsets(), fallbacks), backend })
-}
-
-/// Returns whether a sink may use the worker's rights on a group that is denied to its own principal, which some
-/// clusters' ACLs rely on. A group that the connector has chosen could belong to another application.
-fn may_borrow_worker_login(config: &WorkerConfig, name: &str, connector: &Props, group: &str) -> bool {
-    let name_only = connector.get_key_value("name").map(|(setting, name)| (setting.clone(), name.clone()));
-    let is_own = group == consumer_group(config, name, &Props::from_iter(name_only)) || group == replay_group(name);
-
-    is_own && config.teams.login_of(connector).is_none() && !config.consumes_from_other_brokers(connector)
 }
 
 #[cfg(test)]
@@ -249,20 +233,6 @@ mod tests {
 
         let expected = [("bootstrap.servers", "b:1"), ("security.protocol", "SSL"), ("ssl.key.password", "a")];
         assert_eq!(login("consumer.override.ssl.key.password", "a"), Some(props(expected)));
-    }
-
-    #[test]
-    fn the_worker_lends_its_login_only_for_own_groups() {
-        let config = worker(&[("access.team.a.kafka.security.protocol", "SSL")]);
-        let may_borrow = |name, group| {
-            may_borrow_worker_login(&config, name, &props([("name", name), (GROUP_OVERRIDE, group)]), group)
-        };
-
-        assert!(may_borrow("x", "connect-x") && may_borrow("x", "connect-x-dlq-replay"));
-        assert!(!may_borrow("x", "connect-y") && !may_borrow("a-1", "connect-a-1"));
-
-        let remote = props([("name", "x"), (CONSUMER_BROKERS, "other:1")]);
-        assert!(!may_borrow_worker_login(&config, "x", &remote, "connect-x"));
     }
 
     const CONSUMER_BROKERS: &str = "consumer.override.bootstrap.servers";

@@ -44,12 +44,10 @@ pub fn offset_store(
     let Some(topic) = dedicated_topic(deps, connector) else { return Ok(worker_store.clone()) };
     let clients = Arc::new(TopicClients::new(deps, connector)?);
     let needs_own_writes = !clients.is_written_by_worker;
-    let copies_commits = deps.config.strict_compatibility;
     let deps = deps.clone();
     let open = move || create_and_open(deps.clone(), clients.clone(), topic.clone()).boxed();
-    let store = DedicatedOffsetStore::new(Box::new(open), worker_store.clone(), needs_own_writes);
 
-    Ok(Arc::new(if copies_commits { store.with_copies_in_worker_store() } else { store }))
+    Ok(Arc::new(DedicatedOffsetStore::new(Box::new(open), worker_store.clone(), needs_own_writes)))
 }
 
 /// Fails if [`offset_store`] could not use the logins that only a connector's own offset topic needs.
@@ -79,7 +77,7 @@ pub async fn has_offsets(deps: &Deps, name: &str, connector: &Props, worker_stor
     }
 
     let Some(topic) = dedicated_topic(deps, connector) else { return Some(false) };
-    let logins = TopicClients::new(deps, connector).ok()?.choose(&topic).await.ok()?;
+    let logins = TopicClients::new(deps, connector).ok()?.own;
     let description = logins.reader.backend.admin().describe_topic(&topic).await.ok()?;
     let Some(description) = description else { return Some(false) };
 
@@ -138,10 +136,7 @@ async fn create_and_open(
     let open = async {
         clients.create_or_check(&wanted).await?;
 
-        let logins = clients.choose(&topic).await;
-        let logins = logins.map_err(|error| LogError::Backend { topic: topic.as_str().into(), error })?;
-
-        Ok(open_existing(&logins, &deps.config, &topic).await?)
+        Ok(open_existing(&clients.own, &deps.config, &topic).await?)
     };
 
     deps.dedicated_offset_topics.get(&clients.key(), &topic, open).await

@@ -27,6 +27,8 @@ use connect_rest_model::ConnectorTaskId;
 const DLQ_TOPIC: &str = "errors.deadletterqueue.topic.name";
 const CONTEXT_HEADERS: &str = "errors.deadletterqueue.context.headers.enable";
 
+const RETRY_TIMEOUT: &str = "errors.retry.timeout";
+
 /// The setting that decides whether a record is skipped when its retries have timed out.
 const RETRIABLE_TOLERANCE: &str = "errors.retriable.tolerance";
 
@@ -54,7 +56,7 @@ pub struct SinkErrorPlan {
 impl SourceErrorPlan {
     /// Only skipped records go to the queue, so there is no queue unless `errors.tolerance=all`.
     pub fn new(worker: &WorkerConfig, connector: &Props) -> std::result::Result<Self, SettingErrors> {
-        let parsed = parse_for_worker(worker, connector)?;
+        let parsed = parse_error_props(connector)?;
         let has_queue = !parsed.string(DLQ_TOPIC).is_empty() && error_settings(&parsed).tolerates;
         let queue_admin = has_queue.then(|| clients::topic_admin_settings(worker, connector)).transpose()?;
 
@@ -64,7 +66,7 @@ impl SourceErrorPlan {
 
 impl SinkErrorPlan {
     pub fn new(worker: &WorkerConfig, connector: &Props) -> std::result::Result<Self, SettingErrors> {
-        let parsed = parse_for_worker(worker, connector)?;
+        let parsed = parse_error_props(connector)?;
         if parsed.string(DLQ_TOPIC).is_empty() {
             return Ok(SinkErrorPlan { parsed, queue_clients: None });
         }
@@ -115,13 +117,15 @@ pub fn for_sink(
 
 /// Returns whether a connector sets a retry timeout that does not end its retries, and has not chosen so itself.
 pub fn outlasts_retry_timeout(connector: &Props) -> bool {
-    let is_set = |name: &str| connector.get(name).is_some_and(|text| !text.trim().is_empty());
-    if !is_set("errors.retry.timeout") || is_set(RETRIABLE_TOLERANCE) {
-        return false;
-    }
-
     let settings = parse_error_props(connector).map(|parsed| error_settings(&parsed));
-    settings.is_ok_and(|settings| settings.tolerates && settings.retry_timeout.is_some())
+
+    is_set(connector, RETRY_TIMEOUT)
+        && !is_set(connector, RETRIABLE_TOLERANCE)
+        && settings.is_ok_and(|it| it.tolerates && it.retry_timeout.is_some() && !it.tolerates_retriable)
+}
+
+fn is_set(connector: &Props, name: &str) -> bool {
+    connector.get(name).is_some_and(|text| !text.trim().is_empty())
 }
 
 /// Returns the search for a bad record, if the task is being restarted for one.
@@ -156,7 +160,7 @@ fn source_queue(
 
 fn dead_letter_settings(parsed: &ParsedConfig, connector: &Props, id: &ConnectorTaskId) -> DeadLetterSettings {
     // The definition reports Kafka's default, which is false.
-    let is_unset = connector.get(CONTEXT_HEADERS).is_none_or(|value| value.trim().is_empty());
+    let is_unset = !is_set(connector, CONTEXT_HEADERS);
 
     DeadLetterSettings {
         topic: parsed.string(DLQ_TOPIC).into(),
@@ -185,23 +189,18 @@ fn sink_queue(
     Ok(DeadLetterQueue::new(settings, admin, delivery, make_reader))
 }
 
-/// Like [`parse_error_props`], but with `strict.compatibility=true` a configured retry timeout ends the retries.
-fn parse_for_worker(worker: &WorkerConfig, connector: &Props) -> Result<ParsedConfig> {
-    if !worker.strict_compatibility || !outlasts_retry_timeout(connector) {
-        return parse_error_props(connector);
-    }
-
-    let mut connector = connector.clone();
-    connector.insert(RETRIABLE_TOLERANCE.to_owned(), "all".to_owned());
-    parse_error_props(&connector)
-}
-
 /// Parses the `errors.*` settings and applies their defaults. Blank values count as unset. Java defines some of these
 /// only for sinks; here they apply to all connectors.
 fn parse_error_props(connector: &Props) -> Result<ParsedConfig> {
     let is_error_setting = |name: &str| name.starts_with("errors.");
     let configured = connector.iter().filter(|(name, text)| is_error_setting(name) && !text.trim().is_empty());
-    let configured: Props = configured.map(|(name, text)| (name.clone(), text.clone())).collect();
+    let mut configured: Props = configured.map(|(name, text)| (name.clone(), text.clone())).collect();
+
+    // As in Java, a record is skipped when its retries time out, but only if the queue keeps it.
+    if configured.contains_key(RETRY_TIMEOUT) && configured.contains_key(DLQ_TOPIC) {
+        configured.entry(RETRIABLE_TOLERANCE.to_owned()).or_insert_with(|| "all".to_owned());
+    }
+
     let definition = shared_definition(ConnectorKind::Sink, None);
     let keys = definition.keys().iter().filter(|key| is_error_setting(&key.name)).cloned();
     keys.fold(retriable_errors_definition(), ConfigDef::define).parse(&configured)
@@ -213,7 +212,7 @@ fn error_settings(parsed: &ParsedConfig) -> ErrorSettings {
     ErrorSettings {
         tolerates: parsed.string("errors.tolerance") == "all",
         tolerates_retriable: parsed.string(RETRIABLE_TOLERANCE) == "all",
-        retry_timeout: milliseconds("errors.retry.timeout"),
+        retry_timeout: milliseconds(RETRY_TIMEOUT),
         retry_delay_max: milliseconds("errors.retry.delay.max.ms").unwrap_or_default(),
         log: parsed.bool("errors.log.enable"),
         log_records: parsed.bool("errors.log.include.messages"),

@@ -164,11 +164,11 @@ fn producers_for(
 }
 
 /// Returns the settings that fence a previous task set, if they differ from the producer's. Java fences with the
-/// connector's admin client. With `strict.compatibility=true`, a login that the connector gives that client is
-/// therefore used, provided that it is for the producer's brokers.
+/// connector's admin client. A login that the connector gives that client is therefore used, provided that it is for
+/// the producer's brokers.
 fn fencing_settings(worker: &WorkerConfig, connector: &Props) -> connect_api::Result<Option<ClientSettings>> {
     let is_admin_login = |setting: &String| setting.starts_with("admin.") && is_login_override(setting);
-    if !worker.strict_compatibility || !connector.keys().any(is_admin_login) {
+    if !connector.keys().any(is_admin_login) {
         return Ok(None);
     }
 

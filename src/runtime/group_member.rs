@@ -43,7 +43,7 @@ pub fn membership(
         return Ok(Some(GroupMembership { task_defaults, task_commits_offsets: true, ..membership }));
     }
 
-    let is_requested = plugin.kind == JavaPluginKind::Sink && group_member::is_requested(connector);
+    let is_requested = plugin.kind == JavaPluginKind::Sink && group_member::is_requested(&plugin.class, connector);
     is_requested.then(|| describe(worker, id, task_count, connector)).transpose()
 }
 

@@ -83,7 +83,7 @@ impl TaskPlan {
             errors.take(exactly_once::check_boundary_support(worker, connector, can_define_boundaries));
         }
 
-        errors.take(super::strict::check_broker_ports(worker, kind_of(plugin), connector));
+        errors.take(super::start_checks::check_broker_ports(kind_of(plugin), connector));
         let records = errors.take(RecordPlan::new(worker, kind_of(plugin), name, connector, replay));
 
         errors.finish(rate_limit.zip(records).map(|(rate_limit, records)| TaskPlan { rate_limit, records }))

@@ -1,11 +1,11 @@
 //! Finds sinks that read the same topic with the same consumer group. Java workers divide the partitions between such
-//! sinks. Here a task knows only the tasks of its own connector, so each of the sinks gets every record.
-//! With `strict.compatibility`, only one of them may run.
+//! sinks. Here a task knows only the tasks of its own connector, so each of the sinks would get every record.
+//! Only one of them may run.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use connect_api::Props;
-use connect_config::worker::{STRICT_COMPATIBILITY, brokers};
+use connect_config::worker::brokers;
 use connect_config::{ClientKind, WorkerConfig};
 use connect_health::checks::list;
 use connect_pipeline::TopicSubscription;
@@ -17,15 +17,6 @@ use super::sink_groups::{GROUP_OVERRIDE, consumer_group, may_be_sink};
 use crate::plugins::Registry;
 
 pub const REMEDY: &str = "keep one sink and raise its tasks.max, or give each its own group if all need every record";
-
-/// Returns [`REMEDY`], and recommends `strict.compatibility` if the worker does not have it.
-pub fn remedy(worker: &WorkerConfig) -> String {
-    if worker.strict_compatibility {
-        return REMEDY.to_owned();
-    }
-
-    format!("{REMEDY}; {STRICT_COMPATIBILITY}=true prevents the duplicates by running only one of them")
-}
 
 /// The sinks of each consumer group that has more than one.
 pub struct SharedGroups(BTreeMap<String, Vec<(String, TopicSubscription)>>);
@@ -81,8 +72,8 @@ impl Overlap {
         let input = self.topic.as_ref().map_or("the same topics.regex".to_owned(), |topic| format!("topic {topic}"));
 
         format!(
-            "{sinks} read {input} with the consumer group {}, and each gets every record, whereas Java workers divide \
-             the partitions between them",
+            "{sinks} read {input} with the consumer group {}, so each would get every record, whereas Java workers \
+             divide the partitions between them",
             self.group
         )
     }
@@ -117,7 +108,7 @@ impl OverlapCheck<'_> {
         let own_rank = rank(name);
         let may_share = own_rank.is_some_and(|(chose, _)| chose || self.worker.consumer.contains_key("group.id"));
 
-        match self.state.connector(name).filter(|_| may_share && self.worker.strict_compatibility) {
+        match self.state.connector(name).filter(|_| may_share) {
             Some(entry) => self.against(name, non_null_settings(&entry.config), |it| rank(it) < own_rank, |_| vec![]),
             None => Ok(()),
         }
@@ -130,10 +121,6 @@ impl OverlapCheck<'_> {
         has_precedence: impl Fn(&str) -> bool,
         topics: impl Fn(&str) -> Vec<&'t str>,
     ) -> Result<(), String> {
-        if !self.worker.strict_compatibility {
-            return Ok(());
-        }
-
         let group = consumer_group(self.worker, name, &settings);
         let default_group = self.worker.consumer.get("group.id").map(|group| group.trim());
         let consumer = self.worker.client_props_of(ClientKind::Consumer, &settings);
@@ -165,10 +152,7 @@ impl OverlapCheck<'_> {
             return Ok(());
         };
 
-        Err(format!(
-            "{}. {STRICT_COMPATIBILITY}=true therefore allows only one of them to run; {REMEDY}",
-            overlap.describe(self.shows_names)
-        ))
+        Err(format!("{}. Only one of them may run; {REMEDY}", overlap.describe(self.shows_names)))
     }
 }
 

@@ -17,7 +17,6 @@ use crate::runtime::commit_target::CommitTarget;
 use crate::runtime::connector_logins::{GroupUser, group_clients, queue_clients};
 use crate::runtime::connector_plugin;
 use crate::runtime::deps::Deps;
-use crate::runtime::differences;
 use crate::runtime::error_handling;
 use crate::runtime::exactly_once::{self, TaskSetRef};
 use crate::runtime::executor::{self, RunnerResult, Threading};
@@ -132,7 +131,7 @@ pub fn prepare(
         Ok(TaskPlan::new(&deps.config, &selected, &inputs.id.connector, &inputs.connector_props, replay)?)
     })?;
     construct(|| mirror::check_stored_logins(&deps.config, plugin, &inputs.props))?;
-    construct(|| super::strict::check_task_count(&deps.config, &inputs.connector_props, inputs.task_count))?;
+    construct(|| super::start_checks::check_task_count(&inputs.connector_props, inputs.task_count))?;
     super::line_limit::apply_default(&deps.config, plugin, &inputs.connector_props, &mut inputs.props);
     super::path_keys::apply_default(&deps.config, plugin, &inputs.connector_props, &mut inputs.props);
     mirror::apply_default_converters(plugin, &mut inputs.connector_props);
@@ -148,7 +147,6 @@ pub fn prepare(
 
     if inputs.id.task == 0 {
         rate_limit::announce(rate_limit, metrics.health());
-        differences::announce(plugin, &inputs.connector_props, metrics.health());
     }
 
     let observers = || ChainObservers { tap: control.phase.tap().cloned(), health: metrics.health().clone() };
@@ -340,7 +338,7 @@ fn prepare_source(
     };
     let channels = UnitChannels::Source(delivery.clone());
     let writable_topics = TopicLimits::of(&deps.config, &id.connector).into_filter(TopicUse::Write);
-    let writable_topics = super::strict::protect_offset_topic(deps, &connector_props, writable_topics);
+    let writable_topics = super::start_checks::protect_offset_topic(deps, &connector_props, writable_topics);
     let deps = deps.clone();
     let make: MakeSourceRunner = Box::new(move || {
         control.phase.enter(Phase::Configure);
@@ -453,16 +451,6 @@ fn topic_creation(
     plan: Option<(TopicCreationGroups, TopicAdminSettings)>,
 ) -> connect_api::Result<TopicCreation> {
     let Some((groups, admin)) = plan else {
-        if deps.config.topic_creation_enable
-            && let Some(setting) = TopicCreationGroups::ineffective_setting(connector)
-        {
-            let connector = connector.get("name").map(String::as_str).unwrap_or_default();
-            tracing::warn!(
-                connector,
-                setting,
-                "the setting has no effect, because topic.creation.default.partitions is not set"
-            );
-        }
         return Ok(TopicCreation::disabled());
     };
     let admin = clients::open_topic_admin(deps, connector, admin)?;
@@ -502,7 +490,7 @@ fn prepare_sink(
     }
     let (group, reset) = (consumer.group.clone(), consumer.reset);
     let open_clients = if replay.is_some() { queue_clients } else { group_clients };
-    let clients = open_clients(&deps.backend, &deps.config, (&id.connector, &connector_props), &group, GroupUser::Task);
+    let clients = open_clients(&deps.backend, &deps.config, &connector_props, GroupUser::Task);
     let mut clients = clients.map_err(config_failure)?;
     let is_group_member = java.is_some_and(JavaTask::is_group_member);
     if let Some(java) = java.filter(|_| is_group_member) {
@@ -601,7 +589,7 @@ fn prepare_sink(
     })
 }
 
-/// With `strict.compatibility`, fails a sink that would get the same records as an earlier one.
+/// Fails a sink that would get the same records as an earlier one.
 fn reject_overlap(deps: &Deps, task_set: &TaskSetRef, connector: &str) -> Result<(), Failure> {
     let shows_names = !deps.access.has_roles();
     let check =

@@ -15,7 +15,6 @@ use std::time::Duration;
 
 use connect_config::jvm_options::OPEN_JMX_PORT;
 use connect_config::providers::hide;
-use connect_config::worker::STRICT_COMPATIBILITY;
 use connect_health::checks::{self, WorkerReport};
 use connect_rest_model::{Check, CheckOutcome, ClusterChecks};
 use connect_storage::records::non_null_settings;
@@ -138,7 +137,6 @@ impl RequestContext {
         checks.extend(self.check_plugins());
         checks.extend(self.check_access());
         checks.extend(self.check_jmx());
-        checks.extend(differences::check_worker(&self.deps.config));
         checks.extend(teams::check(&self.deps.access));
         checks.extend(self.check_history_writes());
         let members = self.cluster(None).await?.members;
@@ -223,9 +221,7 @@ impl RequestContext {
             ("history.enable", config.history.is_enabled.to_string()),
             ("history.topic", config.history.topic.clone()),
         ];
-        // Releases before 0.6.0 do not report this setting, and do not differ from a worker that has it off.
-        let strict = config.strict_compatibility.then(|| (STRICT_COMPATIBILITY, true.to_string()));
 
-        settings.into_iter().chain(strict).map(|(name, value)| (name.to_owned(), value)).collect()
+        settings.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
     }
 }

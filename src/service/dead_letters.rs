@@ -202,7 +202,7 @@ impl RequestContext {
     ) -> HerderResult<Unreplayed> {
         let filled = ranges.iter().filter(|range| range.from < range.to).map(|range| range.partition.clone());
         let filled: Vec<_> = filled.collect();
-        let clients = self.replay_clients(connector, settings)?;
+        let clients = self.replay_clients(settings)?;
         let positions = match self.replay_positions(clients, connector, filled).await {
             // A connector that may not read the queue cannot have replayed anything.
             Err(error) if !error.is_retriable() => Offsets::new(),

@@ -221,7 +221,7 @@ impl RequestContext {
         let (group, offsets) = (consumer_group(&self.deps.config, connector, &config), self.open_store(&config)?);
         let clients = if is_sink {
             check_shared_group(&self.deps, &self.author.caller, Role::Edit, &state, (connector, &config))?;
-            self.reachable_group_clients(connector, &config, &group).await?
+            self.reachable_group_clients(&config).await?
         } else {
             GroupClients::of(&self.deps.backend)
         };

@@ -87,9 +87,9 @@ impl RequestContext {
         let [group, former_group] = [(name, config), (former, &former_config)]
             .map(|(name, config)| consumer_group(&self.deps.config, name, config));
         let settings = self.resolve_group_settings(name, config.clone()).await?;
-        let committed = self.group_clients(name, &settings, &group)?.offsets;
+        let committed = self.group_clients(&settings)?.offsets;
         former_config.extend(settings.into_iter().filter(|(setting, _)| setting != "name"));
-        let former_clients = self.group_clients(former, &former_config, &former_group)?;
+        let former_clients = self.group_clients(&former_config)?;
         let inherit = async {
             if group != former_group && committed.all(&group).await?.is_empty() {
                 let former_offsets =
@@ -125,7 +125,7 @@ impl RequestContext {
         }
         let group = consumer_group(&self.deps.config, name, config);
         let settings = self.resolve_group_settings(name, config.clone()).await?;
-        let clients = self.reachable_group_clients(name, &settings, &group).await?;
+        let clients = self.reachable_group_clients(&settings).await?;
         let positions = self.resume_offsets(&clients, name, &group).await?;
         let to_response = |(partition, offset): (TopicPartition, i64)| {
             Ok(ConnectorOffset { partition: raw_partition(name, &partition)?, offset: raw_sink_offset(name, offset)? })

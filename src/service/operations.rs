@@ -459,7 +459,7 @@ impl ManagementApi for ConnectService {
 
     fn set_cluster_logger_level(&self, name: String, level: String) -> Pending<'_, ()> {
         // A standalone Java worker has applied the level by the time it responds.
-        if self.deps.config.strict_compatibility && self.deps.offset_file.is_some() {
+        if self.deps.offset_file.is_some() {
             return Box::pin(async move { self.set_logger_level(name, level).await.map(drop) });
         }
 

@@ -13,7 +13,6 @@ use crate::runtime::limits::{TopicLimits, TopicUse};
 use connect_backend::{Backend, BackendError};
 use connect_config::ClientKind;
 use connect_pipeline::TopicSubscription;
-use connect_storage::replays::replay_group;
 use connect_storage::sink_positions::GroupClients;
 
 impl RequestContext {
@@ -34,13 +33,8 @@ impl RequestContext {
     }
 
     /// Like [`Self::group_clients`], with the check of [`Self::reachable_consumer_backend`].
-    pub(super) async fn reachable_group_clients(
-        &self,
-        name: &str,
-        connector: &Props,
-        group: &str,
-    ) -> HerderResult<GroupClients> {
-        let clients = self.group_clients(name, connector, group)?;
+    pub(super) async fn reachable_group_clients(&self, connector: &Props) -> HerderResult<GroupClients> {
+        let clients = self.group_clients(connector)?;
         self.reachable_consumer_backend(connector).await?;
 
         Ok(clients)
@@ -63,12 +57,8 @@ impl RequestContext {
     }
 
     /// Returns the clients for the group of a connector's replays.
-    pub(super) fn replay_clients(&self, name: &str, connector: &Props) -> HerderResult<GroupClients> {
-        let group = replay_group(name);
-        let clients =
-            queue_clients(&self.deps.backend, &self.deps.config, (name, connector), &group, GroupUser::Request);
-
-        clients.map_err(invalid_settings)
+    pub(super) fn replay_clients(&self, connector: &Props) -> HerderResult<GroupClients> {
+        queue_clients(&self.deps.backend, &self.deps.config, connector, GroupUser::Request).map_err(invalid_settings)
     }
 
     async fn require_response(&self, backend: &Arc<dyn Backend>, which: &str) -> HerderResult<()> {
@@ -82,11 +72,8 @@ impl RequestContext {
     }
 
     /// Returns the clients for a group of a connector with these resolved settings.
-    pub(super) fn group_clients(&self, name: &str, connector: &Props, group: &str) -> HerderResult<GroupClients> {
-        let clients =
-            group_clients(&self.deps.backend, &self.deps.config, (name, connector), group, GroupUser::Request);
-
-        clients.map_err(invalid_settings)
+    pub(super) fn group_clients(&self, connector: &Props) -> HerderResult<GroupClients> {
+        group_clients(&self.deps.backend, &self.deps.config, connector, GroupUser::Request).map_err(invalid_settings)
     }
 
     /// Returns the partition count of each existing topic that the sink `name` would read. Listed topics must have been

@@ -148,8 +148,7 @@ fn validate_resolved(
     values: &ResolvedConfig,
 ) -> HerderResult<ConfigInfos> {
     let defaults = WorkerDefaults::new(worker.config, worker.is_distributed);
-    let is_strict = worker.config.strict_compatibility;
-    let checked = validate_settings(worker.registry, &defaults, resolved, worker.jar_validation, is_strict);
+    let checked = validate_settings(worker.registry, &defaults, resolved, worker.jar_validation);
     let mut checked = checked.map_err(|error| redact_failure(error, values))?;
 
     checked.remove_follow_up_errors();
@@ -333,9 +332,7 @@ pub fn validate_blocking(
     worker: &WorkerDefaults,
     config: &RawConfig,
 ) -> HerderResult<ConfigInfos> {
-    let is_strict = false;
-
-    validate_settings(registry, worker, config, JarValidation::Run, is_strict)
+    validate_settings(registry, worker, config, JarValidation::Run)
 }
 
 fn validate_settings(
@@ -343,7 +340,6 @@ fn validate_settings(
     worker: &WorkerDefaults,
     config: &RawConfig,
     jar_validation: JarValidation,
-    is_strict: bool,
 ) -> HerderResult<ConfigInfos> {
     let props = non_null_settings(config);
     let Some(class) = props.get(CONNECTOR_CLASS) else {
@@ -385,9 +381,7 @@ fn validate_settings(
     if is_sink && let Err(error) = block_sinks::reads_blocks(registry, worker.value_converter.as_deref(), &props) {
         infos.replace_errors(block_sinks::TRANSFORMS, vec![error.message().to_owned()]);
     }
-    if is_strict {
-        available.reject_broken_plugins(&props, &mut infos);
-    }
+    available.reject_broken_plugins(&props, &mut infos);
     if !skips_jars {
         available.validate_java_chain(&props, &mut infos)?;
     }
@@ -645,7 +639,7 @@ mod tests {
     }
 
     #[test]
-    fn strict_worker_rejects_a_chain_plugin_that_cannot_be_instantiated() {
+    fn chain_plugin_that_cannot_be_instantiated_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let rows = [
             r#""class": "a.Broken", "type": "converter", "version": "1", "error": "no default constructor""#,
@@ -663,13 +657,9 @@ mod tests {
             ("value.converter", "JsonConverter"),
         ];
         let settings = settings.iter().map(|(name, value)| ((*name).to_owned(), Some((*value).to_owned()))).collect();
-        let errors = |is_strict| {
-            let worker = WorkerDefaults::default();
-            let infos = validate_settings(&registry, &worker, &settings, JarValidation::Run, is_strict).unwrap();
-            infos.errors().map(str::to_owned).collect::<Vec<_>>()
-        };
+        let infos = validate_settings(&registry, &WorkerDefaults::default(), &settings, JarValidation::Run).unwrap();
 
-        assert_eq!(errors(true), ["key.converter: a.Broken cannot be instantiated: no default constructor"]);
-        assert_eq!(errors(false), Vec::<String>::new());
+        let errors: Vec<_> = infos.errors().collect();
+        assert_eq!(errors, ["key.converter: a.Broken cannot be instantiated: no default constructor"]);
     }
 }

@@ -78,7 +78,6 @@ async fn strimzi_worker_logs_json_and_reads_variables_only_through_providers() {
     ];
     let variables = [
         ("CONNECT_NODE_PREFER_FILE", "true"),
-        ("CONNECT_NODE_FILE_ONLY", "true"),
         ("CONNECT_NODE_LOG_FORMAT", "json"),
         ("CONNECT_REST_ADVERTISED_HOST_NAME", "127.0.0.1"),
         ("CONNECT_TOPIC_TRACKING_ENABLE", "invalid"),

@@ -73,13 +73,7 @@ async fn run(files: &[PathBuf], base_urls: &[&str], workdir: &Path, concurrency:
 test_on_durable_backends!(
     [kafka: ignore = "slow: runs in .ci/full"]
     single_worker_passes_all_scenarios,
-    [kafka: ignore = "slow: runs in .ci/full"]
-    strict_worker_passes_all_scenarios,
 );
-
-async fn strict_worker_passes_all_scenarios(setup: Setup) {
-    single_worker_passes_all_scenarios(setup.with("strict.compatibility", true)).await;
-}
 
 async fn single_worker_passes_all_scenarios(setup: Setup) {
     let node = setup.start().await;

@@ -1,8 +1,8 @@
 //! Tests for sink subscriptions by name or pattern, and for the sink's offsets, when topics are created late, gain
 //! partitions, or are deleted or recreated.
 
+mod assignment;
 mod other_cluster;
-mod strict;
 
 use std::time::SystemTime;
 

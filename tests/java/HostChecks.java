@@ -141,6 +141,14 @@ public final class HostChecks {
         expect(Blame.SETUP, new NoClassDefFoundError(), new OutOfMemoryError(), new ClassNotFoundException(),
             new ConfigException("wrong"));
         check(Blame.of(new StackOverflowError()) == Blame.SETUP, "an Error that is not wrapped");
+
+        for (Throwable outage : List.of(new UnknownHostException(), batch, new RestClientException(503, 1))) {
+            check(Blame.isOutage(new DataException("x", outage)), outage + " is an outage");
+        }
+        for (Throwable other : List.of(new SaslAuthenticationException("no"), new SQLException("denied", "28P01"),
+                new RestClientException(401, 1), new NumberFormatException())) {
+            check(!Blame.isOutage(new DataException("x", other)), other + " is no outage");
+        }
     }
 
     private static void expect(Blame expected, Throwable... causes) {

@@ -62,7 +62,6 @@ def java_worker(is_training: bool = False) -> Worker:
 
 def connect_node_worker(binary: Path, cache: Path) -> Worker:
     settings = {
-        "strict.compatibility": "true",
         "java.libs": str(BUILD / "worker-lib"),
         "java.cache.dir": str(cache),
         "java.options": " ".join(QUICK_START),

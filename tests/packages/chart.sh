@@ -4,7 +4,8 @@
 source tests/packages/lib.sh
 
 readonly CHART=packaging/helm/connect-node
-readonly REQUIRED=(--set image.repository=localhost/worker --set config.bootstrap.servers=kafka:9092)
+readonly REQUIRED=(--set image.repository=localhost/worker --set config.bootstrap.servers=kafka:9092
+    --set config.group.id=orders)
 
 export KUBECONFIG=$WORK/kubeconfig KUBECACHEDIR=$WORK/cache HELM_CACHE_HOME=$WORK/cache
 
@@ -87,7 +88,7 @@ create_network
 version=$("$DIST/connect-node" --version | cut -d ' ' -f 2)
 expect "the chart has the version of the binary" grep -qx "appVersion: \"$version\"" "$CHART/Chart.yaml"
 expect "it passes helm lint" logged helm helm lint --strict "$CHART" "${REQUIRED[@]}"
-expect "it requires an image" rejects 'image.repository is required' --set config.bootstrap.servers=kafka:9092
+expect "it requires an image" rejects 'image.repository is required' "${REQUIRED[@]:2}"
 expect "it requires brokers" rejects 'must set bootstrap.servers' --set image.repository=localhost/worker
 expect "it rejects a misspelt value" rejects replicaCount "${REQUIRED[@]}" --set replicaCount=3
 expect "a parent chart can enable it" test "$(count_subchart_deployments true)" = 1
@@ -99,8 +100,7 @@ for tag in 0 0.4 20250101; do
     expect "it accepts the tag $tag in an option" renders "worker:$tag\"" --set "image.tag=$tag"
 done
 expect "it warns that a numeric tag loses zeros" renders 'image.tag is a number' --values "$WORK/tag.yaml"
-expect "it warns about the default group" renders 'WARNING: config has no group.id'
-expect "it does not warn about a chosen group" not renders WARNING --set config.group.id=orders
+expect "it requires a group" rejects 'must set group.id' "${REQUIRED[@]:0:4}"
 expect "it tells the workers their deployment" renders '"shop/other-connect-node"' --namespace shop
 expect "the shutdown delay can be disabled" not renders preStop --set shutdownDelaySeconds=0
 expect "a preStop hook replaces the delay" not renders sleep --set lifecycle.preStop.httpGet.port=rest

@@ -74,8 +74,7 @@ set_variables BOOTSTRAP_SERVERS=kafka:9092 GROUP_ID=debezium CONNECT_GROUP_ID=ot
 check_overlay debezium "${variables[@]}"
 
 # Strimzi's workers take no settings from variables, except through a config provider.
-set_variables CONNECT_GROUP_ID=other CONNECT_BROKERS=kafka:9092 CONNECT_TOPIC_TRACKING_ENABLE=invalid \
-    CONNECT_NODE_FILE_ONLY=true
+set_variables CONNECT_GROUP_ID=other CONNECT_BROKERS=kafka:9092 CONNECT_TOPIC_TRACKING_ENABLE=invalid
 check_overlay strimzi "${variables[@]}" --perms 1777 --size $((5 << 20)) --tmpfs /tmp --remount-ro / \
     --ro-bind tests/packages/stand-ins/strimzi.properties /opt/kafka/custom-config/kafka-connect.properties \
     -- /opt/kafka/kafka_connect_run.sh

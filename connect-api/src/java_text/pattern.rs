@@ -54,6 +54,18 @@ pub fn rust_pattern(java: &str) -> Result<String, String> {
     Ok(pattern)
 }
 
+/// Compiles a Java pattern that must match a whole text, as in `Matcher.matches`. `compile` gets Rust's syntax.
+///
+/// # Errors
+///
+/// Returns the reason why the pattern cannot be translated or compiled.
+pub fn whole_pattern<T, E: ToString>(java: &str, compile: impl Fn(&str) -> Result<T, E>) -> Result<T, String> {
+    let pattern = rust_pattern(java)?;
+
+    // The pattern is compiled by itself first, because `a)|(b` would become valid inside the group.
+    compile(&pattern).and_then(|_| compile(&format!(r"\A(?:{pattern})\z"))).map_err(|error| error.to_string())
+}
+
 /// Returns the length of the opening of a character class: the `[`, an optional `^` and an optional `]`, which is a
 /// literal in this position.
 fn class_opening_len(text: &str) -> usize {

@@ -60,9 +60,15 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// Returns an anonymous caller that may do everything, like the clients of a worker without an access file.
+    /// Returns an anonymous caller that may do everything, like the local clients of a worker without an access file.
     pub fn unrestricted() -> Self {
         Caller { grants: vec![Grant::EVERYTHING], ..Caller::default() }
+    }
+
+    #[must_use]
+    pub fn without_records(mut self) -> Self {
+        self.grants.iter_mut().for_each(|grant| grant.records = false);
+        self
     }
 
     /// Returns the user name, or [`ANONYMOUS`].

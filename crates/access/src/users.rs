@@ -42,8 +42,7 @@ impl Token {
 
     /// Returns the value for the users file.
     pub fn hash(&self) -> String {
-        let hex: Vec<String> = sha256(self.0.as_bytes()).iter().map(|byte| format!("{byte:02x}")).collect();
-        format!("{HASH_PREFIX}{}", hex.concat())
+        format!("{HASH_PREFIX}{}", hex::encode(sha256(self.0.as_bytes())))
     }
 }
 
@@ -83,6 +82,9 @@ impl Users {
                 return invalid(
                     "expected a bcrypt hash of 60 characters with a cost of 4 to 17, as from `htpasswd -B`",
                 );
+            }
+            if let Some(kind) = password_hash::unsupported_kind(value) {
+                return invalid(&format!("{kind} hash is not supported; create a bcrypt hash with `htpasswd -B`"));
             }
         }
         let has_roles = true;
@@ -179,11 +181,7 @@ fn parse_hashes(value: &str) -> Option<Vec<Hash>> {
 }
 
 fn parse_hash(text: &str) -> Option<Hash> {
-    let digits = text.trim().strip_prefix(HASH_PREFIX)?.chars().map(|digit| digit.to_digit(16));
-    let digits: Vec<u32> = digits.collect::<Option<_>>()?;
-    let bytes: Vec<u8> =
-        digits.chunks(2).map(|pair| pair.iter().fold(0, |byte, digit| byte * 16 + *digit as u8)).collect();
-    bytes.try_into().ok().filter(|_| digits.len() == 2 * size_of::<Hash>())
+    hex::FromHex::from_hex(text.trim().strip_prefix(HASH_PREFIX)?).ok()
 }
 
 #[cfg(test)]
@@ -265,9 +263,12 @@ mod tests {
     }
 
     #[test]
-    fn other_hashes_remain_passwords_with_a_warning() {
+    fn other_hashes_are_rejected_except_in_kafkas_password_file() {
         for (value, kind) in [("$apr1$salt$canary", "MD5"), ("{SHA}canary=", "SHA-1"), ("$6$salt$canary", "SHA-512")] {
-            let users = parse(&[("ann", value), ("bob", "$2 a day")]).unwrap();
+            let reason = parse(&[("ann", value)]).unwrap_err().reason;
+            assert!(reason.contains(kind) && reason.contains("htpasswd -B") && !reason.contains("canary"), "{reason}");
+
+            let users = Users::parse_password_file(&file(&[("ann", value), ("bob", "$2 a day")]), false).unwrap();
             assert_eq!(users.verify("ann", value), Some(SignInMethod::Password));
 
             let [InvalidEntry { name, reason }] = users.warnings() else { panic!("{:?}", users.warnings()) };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use connect_api::java_text::rust_pattern;
+use connect_api::java_text::whole_pattern;
 use fancy_regex::Regex;
 
 use crate::prefixes::PrefixIndex;
@@ -102,9 +102,7 @@ pub fn first_names(mut names: impl Iterator<Item = String>) -> String {
 }
 
 fn compile(text: &str) -> Result<Regex, String> {
-    let translated =
-        rust_pattern(text).map_err(|reason| format!("{text:?} is not a valid regular expression: {reason}"))?;
-    let anchored = Regex::new(&translated).and_then(|_| Regex::new(&format!(r"(?i)\A(?:{translated})\z")));
+    let anchored = whole_pattern(text, |pattern| Regex::new(&format!("(?i){pattern}")));
     anchored.map_err(|error| format!("{text:?} is not a valid regular expression: {error}"))
 }
 

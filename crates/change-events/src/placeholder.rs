@@ -26,7 +26,8 @@ impl Placeholder {
 
     /// Parses the setting, which is either text, or `hex:` followed by hexadecimal digits.
     pub fn new(setting: &str) -> Placeholder {
-        let bytes = setting.strip_prefix("hex:").and_then(decode_hex).unwrap_or_else(|| setting.into());
+        let bytes =
+            setting.strip_prefix("hex:").and_then(|digits| hex::decode(digits).ok()).unwrap_or_else(|| setting.into());
         let text = String::from_utf8_lossy(&bytes).into_owned();
         let json = to_json(&vec![(Value::text(&*text), Value::text(&*text))].into());
 
@@ -80,8 +81,4 @@ impl Placeholder {
 
 fn byte(number: &Value) -> Option<u8> {
     if let Value::Date(day) = number { u8::try_from(*day).ok() } else { u8::try_from(number.as_i64()?).ok() }
-}
-
-fn decode_hex(digits: &str) -> Option<Vec<u8>> {
-    digits.as_bytes().chunks(2).map(|pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok()).collect()
 }

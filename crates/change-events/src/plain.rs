@@ -84,10 +84,7 @@ pub fn to_json(value: &Value) -> String {
         Value::Float32(number) if number.is_finite() => number.to_string(),
         Value::Float64(number) if number.is_finite() => number.to_string(),
         Value::Decimal(number) if number.scale.unsigned_abs() <= PLAIN_SCALE_MAX => number.to_plain_string(),
-        Value::Bytes(bytes) => {
-            let digits: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-            quote(&format!("\\x{digits}"))
-        }
+        Value::Bytes(bytes) => quote(&format!("\\x{}", hex::encode(bytes))),
         Value::Array(elements) => format!("[{}]", elements.iter().map(to_json).collect::<Vec<_>>().join(",")),
         Value::Map(entries) => object(entries.iter().map(|(name, value)| member(&name.to_string(), value)).collect()),
         Value::Struct(row) => {

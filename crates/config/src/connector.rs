@@ -39,7 +39,7 @@ pub use mistakes::{ConfigWarning, suspicious_values, unused_settings};
 pub use nested::aliases;
 pub use plugins::{CONNECTOR_VERSION, ConnectorKind, ConnectorPlugin, NestedKind, NestedPlugin, PluginLookup};
 pub use put_errors::{definition as put_errors_definition, max_consecutive_put_skips};
-pub use restart::{RestartOnFailure, definition as restart_definition};
+pub use restart::{RestartOnFailure, RestartPolicy, definition as restart_definition};
 use results::ValidationResults;
 pub use results::{ConfigInfo, ConfigInfos};
 pub use retriable_errors::definition as retriable_errors_definition;

@@ -173,7 +173,7 @@ mod tests {
             ("CONNECT_BOOTSTRAP_SERVERS", "a:1,\\\r\nb:2", "a:1,b:2"),
             ("CONNECT_CLIENT_ID", "\u{feff}c", "c"),
             ("CONNECT_SSL_KEYSTORE_PASSWORD", "a\r\n", "a"),
-            // These two settings must match on all workers, so they are read verbatim, as in version 0.1.0.
+            // These two settings must match on all workers, so they are read verbatim.
             ("CONNECT_GROUP_ID", r"a\:b", r"a\:b"),
             ("CONNECT_CLUSTER_SECRET", "\u{feff}s", "\u{feff}s"),
             ("CONNECT_KEY_CONVERTER_PATTERN", r"\d+\\:", r"\d+\\:"),

@@ -12,10 +12,9 @@ use super::names::{self, LineNumbers};
 use super::settings_file::{self, RawSettings};
 use super::{environment, properties, text};
 
-/// Settings that must be byte-identical on all workers of a group, including Kafka Connect and connect-node 0.1.0
-/// workers. Those decode a UTF-8 file as ISO-8859-1, so these settings are still decoded that way. Their environment
-/// variables are used verbatim. Otherwise an upgraded worker could join a different group or derive a different gossip
-/// key.
+/// Settings that must be byte-identical on all workers of a group, including Java workers. Those decode a UTF-8
+/// file as ISO-8859-1, so these settings are decoded that way too. Their environment variables are used verbatim.
+/// Otherwise a worker could join a different group or derive a different gossip key.
 pub(crate) const GROUP_WIDE_SETTINGS: [&str; 2] = ["group.id", "cluster.secret"];
 
 /// Loads the settings and converts them with `parse`. Also returns warnings about likely mistakes. If parsing fails,

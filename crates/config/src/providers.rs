@@ -12,6 +12,7 @@
 mod budget;
 mod files;
 mod java;
+mod own_secrets;
 mod provided;
 mod redaction;
 mod reference;
@@ -39,6 +40,7 @@ use budget::ValueBudget;
 use files::{AllowedPaths, DirectoryProvider, FileProvider};
 use java::LazyJavaProvider;
 pub use java::{JavaProviderFactory, JavaProviderSpec, set_java_provider_factory};
+use own_secrets::OwnSecrets;
 pub use provided::ErrorRedactor;
 use provided::ProvidedValue;
 use redaction::register_secret;
@@ -138,6 +140,8 @@ pub struct Providers {
     /// The settings that configure the providers.
     settings: Props,
     by_name: Arc<BTreeMap<String, NamedProvider>>,
+    /// Set once the worker's own settings are resolved.
+    withheld: Option<Arc<OwnSecrets>>,
 }
 
 /// Providers with equal settings are equal.
@@ -160,13 +164,38 @@ impl Providers {
         let settings: Props = provider_entries.map(|(name, value)| (name.clone(), value.clone())).collect();
         let create_provider = |name: &str| Ok((name.to_owned(), NamedProvider::new(source(name, worker, variables)?)));
         let by_name: BTreeMap<_, _> = provider_names(&settings).map(create_provider).collect::<Result<_>>()?;
-        Ok(Providers { settings, by_name: Arc::new(by_name) })
+        Ok(Providers { settings, by_name: Arc::new(by_name), withheld: None })
+    }
+
+    /// From now on, only a provider with an allowlist returns the secrets of the worker with this file and these
+    /// resolved settings.
+    pub(crate) fn withhold_own_secrets(&mut self, file: Option<&Path>, worker: &Props, variables: &Props) {
+        self.withheld = Some(Arc::new(OwnSecrets::new(file, worker, variables)));
+    }
+
+    /// Returns the reason why a reference has no value, if it names one of the worker's secrets.
+    fn withholding_reason(&self, Reference { text, provider, path, key, .. }: Reference<'_>) -> Option<String> {
+        let own = self.withheld.as_ref()?;
+        let name = |suffix: &str| format!("{PROVIDERS_SETTING}.{provider}.{suffix}");
+        let setting = |name: &str| self.settings.get(name).map_or("", |text| text.trim());
+
+        let (is_own, allowlist) = match setting(&name("class")) {
+            FILE_CLASS => (own.has_setting(Path::new(path), key), PATHS_PARAM),
+            DIRECTORY_CLASS => (own.has_file(&Path::new(path).join(key)), PATHS_PARAM),
+            ENV_VAR_CLASS => (OwnSecrets::has_variable(key), PATTERN_PARAM),
+            _ => return None,
+        };
+        let allowlist = name(&format!("param.{allowlist}"));
+
+        (is_own && setting(&allowlist).is_empty()).then(|| {
+            format!("{text} is one of the worker's own secrets; to share it with connectors, name it in {allowlist}")
+        })
     }
 
     /// Creates a set with one given provider, for tests.
     pub fn from_remote(name: &str, provider: Box<dyn RemoteProvider>) -> Self {
         let by_name = [(name.to_owned(), NamedProvider::new(Source::Remote(provider)))];
-        Providers { settings: Props::new(), by_name: Arc::new(by_name.into()) }
+        Providers { settings: Props::new(), by_name: Arc::new(by_name.into()), withheld: None }
     }
 
     /// Creates the providers from a worker config file and the environment, which takes precedence.
@@ -174,8 +203,8 @@ impl Providers {
         loader::load(path, variables, |props, _| Providers::new(&props, variables)).map(|(providers, _)| providers)
     }
 
-    /// Returns a warning for each unusable provider, and for the providers without an allowlist. As in Java, such a
-    /// provider lets connectors read every environment variable or every file.
+    /// Returns a warning for each unusable provider, and for the providers without an allowlist. Such a provider
+    /// lets connectors read every environment variable or every file, except for the worker's own secrets.
     pub fn warnings(&self) -> impl Iterator<Item = String> {
         let unusable = self.by_name.values().filter_map(|provider| provider.unusable_reason());
         let unusable =
@@ -305,12 +334,11 @@ impl Providers {
         let mut errors = ResolveErrors::new();
         let mut budget = ValueBudget::default();
 
-        let mut value_of = |setting: &str, setting_text: &str, reference: Reference<'_>| match lookup_value(
-            results,
-            setting,
-            reference,
-            &mut budget,
-        )? {
+        let mut value_of = |setting: &str, setting_text: &str, reference: Reference<'_>| match self
+            .withholding_reason(reference)
+            .map(Err)
+            .or_else(|| lookup_value(results, setting, reference, &mut budget))?
+        {
             Ok(value) => {
                 provided.push(ProvidedValue {
                     setting: setting.to_owned(),

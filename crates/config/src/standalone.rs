@@ -48,6 +48,7 @@ impl StandaloneConfig {
             Self::parse(props, lines, variables)
         })?;
         config.worker.warnings.extend(warnings);
+        config.worker.providers.withhold_own_secrets(Some(path), &config.worker.props, variables);
         Ok(config)
     }
 
@@ -190,7 +191,8 @@ mod tests {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../config/connect-standalone.properties");
         let config = StandaloneConfig::read(&path).unwrap();
         assert_eq!(config.worker.unknown_keys, Vec::<String>::new());
-        assert_eq!(config.offset_file, Path::new("/tmp/connect.offsets"));
+        assert_eq!(config.offset_file, Path::new("connect.offsets"));
+        assert!(config.worker.rest.is_local_only);
         let error = StandaloneConfig::read(Path::new("/no/such.properties")).unwrap_err();
         assert!(error.message().contains("/no/such.properties"), "{error}");
     }

@@ -39,7 +39,7 @@ pub mod rest;
 pub mod table;
 
 pub use access_names::check_access_spelling;
-use definition::definition;
+pub(crate) use definition::definition;
 pub use gossip::{GossipConfig, SECRET_MIN_BYTES};
 pub use history::HistoryConfig;
 pub use inspection::Inspection;
@@ -51,12 +51,8 @@ use metrics_listeners::MetricsListeners;
 pub use rejected::RejectedSetting;
 pub use rest::RestConfig;
 
-/// Smaller values of `session.timeout.ms` are raised to this one instead of being rejected, as earlier releases ignored
-/// the setting.
+/// Smaller values of `session.timeout.ms`, which Java accepts, are raised to this one.
 const SESSION_TIMEOUT_MIN_MS: i32 = 1_000;
-
-/// The name of the setting for [`WorkerConfig::strict_compatibility`].
-pub const STRICT_COMPATIBILITY: &str = "strict.compatibility";
 
 /// A converter class and its settings.
 #[derive(Debug, Clone, PartialEq)]
@@ -133,8 +129,6 @@ pub struct WorkerConfig {
     pub rest: RestConfig,
     /// The additional listeners that serve only `/metrics`, in place of a Java worker's exporter.
     pub metrics_listeners: Vec<MetricsListener>,
-    /// Whether Java's behaviour applies where the default behaviour differs from it.
-    pub strict_compatibility: bool,
     /// Whether sources may use transactions.
     pub exactly_once_source: ExactlyOnceSource,
     /// Whether a source can ask for transactions with `exactly.once.enable`. It cannot in standalone mode.
@@ -249,6 +243,18 @@ impl WorkerConfig {
         layer_settings(&inherited, overrides, isolated)
     }
 
+    /// Returns whether a connector's client logs in with credentials that are set only for the worker's own clients. A
+    /// Java worker would not pass them on.
+    pub fn lends_login(&self, kind: ClientKind, connector: &Props) -> bool {
+        const CREDENTIALS: [&str; 3] = ["sasl.jaas.config", "ssl.keystore.location", "ssl.keystore.key"];
+        let client = self.client_props_of(kind, connector);
+
+        CREDENTIALS.into_iter().any(|name| {
+            let own = self.client.get(name).filter(|text| !text.trim().is_empty());
+            own.is_some() && client.get(name) == own && !self.props.contains_key(&format!("{}{name}", kind.prefix()))
+        })
+    }
+
     /// Returns whether a sink with these settings would read from brokers other than the worker's.
     pub fn consumes_from_other_brokers(&self, connector: &Props) -> bool {
         brokers(&self.client_props_of(ClientKind::Consumer, connector)) != brokers(&self.client)
@@ -274,6 +280,7 @@ impl WorkerConfig {
             Self::parse_props(props, lines, variables)
         })?;
         config.warnings.extend(load_warnings);
+        config.providers.withhold_own_secrets(path, &config.props, variables);
         Ok(config)
     }
 
@@ -297,10 +304,9 @@ impl WorkerConfig {
         let (providers, props) = resolve(&unresolved, variables)?;
         let definition = definition();
         access_names::check_settings(&props, &definition)?;
-        let (mut props, metrics_listeners, environment_warnings) = apply_java_environment(props, variables);
-        let timeout_warning = remove_invalid_session_timeout(&mut props);
+        let (props, metrics_listeners, environment_warnings) = apply_java_environment(props, variables);
         let config = definition.parse(&without_empty_port(&props))?;
-        let (clients, client_problems, client_warnings) = build_client_props(&props, config.bool(STRICT_COMPATIBILITY));
+        let (clients, client_problems, client_warnings) = build_client_props(&props);
         rejected::fail_if_any(&rejected::find(&props, client_problems))?;
         let listeners = parse_listeners("listeners", config.list("listeners"))?;
         let teams = Teams::parse(&props)?;
@@ -308,9 +314,7 @@ impl WorkerConfig {
             .chain(providers.warnings())
             .chain(teams.check_logins(&clients.consumer)?)
             .chain(environment_warnings)
-            .chain(timeout_warning)
             .chain(access_names::variable_warnings(variables))
-            .chain(java::discovery_warning(&config))
             .chain(rest::collect_warnings(&config, &props, &listeners));
         let warnings = ignored_setting_warnings(&props).chain(value_warnings).chain(client_warnings).collect();
         let storage = |store_name: &str, fixed_partitions: Option<i32>| {
@@ -348,7 +352,6 @@ impl WorkerConfig {
                 _ => ExactlyOnceSource::Disabled,
             },
             allows_exactly_once_connectors: true,
-            strict_compatibility: config.bool(STRICT_COMPATIBILITY),
             may_create_internal_topics: config.bool("internal.topics.automatic.creation.enable"),
             topic_creation_enable: config.bool("topic.creation.enable"),
             topic_tracking_enable: config.bool("topic.tracking.enable"),
@@ -412,19 +415,6 @@ fn apply_java_environment(
     (props, listeners, warnings)
 }
 
-/// Removes a `session.timeout.ms` that is not a number, and returns a warning. It must not stop the worker, because
-/// earlier releases ignored the setting.
-fn remove_invalid_session_timeout(props: &mut Props) -> Option<String> {
-    const NAME: &str = "session.timeout.ms";
-
-    if props.get(NAME)?.trim().parse::<i32>().is_ok() {
-        return None;
-    }
-
-    props.remove(NAME);
-    Some(format!("{NAME} is not a 32-bit integer, so its default applies; write it in milliseconds, such as 10000"))
-}
-
 /// Returns a warning for each ignored setting whose value would have an effect in Java.
 fn ignored_setting_warnings(props: &Props) -> impl Iterator<Item = String> {
     table::ignored_settings(props).map(|setting| format!("{} has no effect: {}", setting.name, setting.note))
@@ -449,7 +439,7 @@ struct AllClientProps {
 }
 
 /// Returns the settings of all clients, followed by their errors and warnings.
-fn build_client_props(props: &Props, is_strict: bool) -> (AllClientProps, Vec<RejectedSetting>, Vec<String>) {
+fn build_client_props(props: &Props) -> (AllClientProps, Vec<RejectedSetting>, Vec<String>) {
     let worker: Props = props
         .iter()
         .filter(|(name, _)| table::is_client_setting(name))
@@ -476,7 +466,7 @@ fn build_client_props(props: &Props, is_strict: bool) -> (AllClientProps, Vec<Re
         problems.extend(own_errors.map(|problem| RejectedSetting::of_client(prefix, problem)));
         let is_set_for_this_client =
             |warning: &&SettingProblem| prefix.is_empty() || props.contains_key(&format!("{prefix}{}", warning.name));
-        let own_warnings = client_settings::hooks::with_hooks(kind, settings, is_strict, &translated.warnings);
+        let own_warnings = client_settings::hooks::with_hooks(kind, settings, &translated.warnings);
         warnings.extend(own_warnings.iter().filter(is_set_for_this_client).map(|warning| format!("{prefix}{warning}")));
     }
     (clients, problems, warnings)

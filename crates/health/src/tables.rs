@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use connect_api::tables::MarkCause;
 use connect_api::{Difference, Remedy, TableState};
 use connect_rest_model::{ConditionSeverity, ConditionView, LastVerification, TableMark, TableView};
 
@@ -94,7 +95,9 @@ pub fn conditions(marks: &Marks) -> Vec<ConditionView> {
 
     for (name, marks) in marks.iter().take(DESCRIBED_TABLES_MAX) {
         let messages: Vec<&str> = marks.iter().map(|mark| mark.message.as_str()).collect();
-        conditions.push(warning(format!("table {name}: {}", messages.join("; ")), marks.iter()));
+        let is_partition = marks.iter().all(|mark| mark.cause.as_deref() == Some(MarkCause::DeletedRecords.name()));
+        let kind = if is_partition { "partition" } else { "table" };
+        conditions.push(warning(format!("{kind} {name}: {}", messages.join("; ")), marks.iter()));
     }
 
     if marks.len() > DESCRIBED_TABLES_MAX {

@@ -1,4 +1,5 @@
-//! A blocking HTTP client for token endpoints, cloud metadata services, the Kubernetes API and the command line.
+//! A blocking HTTP client for token endpoints, cloud metadata services, schema registries, the Kubernetes API and the
+//! command line.
 //!
 //! These requests are rare and carry credentials. So every request has a time limit, every response has a size
 //! limit, redirects are returned instead of followed, and errors contain no headers, bodies, queries or user info.
@@ -14,12 +15,13 @@ mod tls;
 
 use std::error::Error as _;
 use std::net::IpAddr;
-use std::sync::OnceLock;
+use std::sync::{LazyLock, OnceLock, mpsc};
 use std::time::Duration;
-use std::{fmt, iter, thread};
+use std::{fmt, io, iter, thread};
 
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Proxy, redirect};
+use tokio::runtime::{Builder, Runtime};
 
 pub use reqwest::{Method, Url};
 pub use tls::Tls;
@@ -65,7 +67,12 @@ pub enum Error {
     Invalid(String),
     /// No connection could be established, so the server has not seen the request.
     #[error("the request to {url} failed: {cause}")]
-    Connect { url: String, cause: String },
+    Connect {
+        url: String,
+        cause: String,
+        /// Whether the server's certificate was rejected.
+        is_untrusted: bool,
+    },
     #[error("the request to {url} failed: {cause}")]
     Transport { url: String, cause: String },
     #[error("the request to {url} timed out")]
@@ -171,7 +178,7 @@ impl fmt::Debug for Response {
 pub struct Client {
     options: Options,
     material: tls::Material,
-    /// Zero for blocking requests, because a connection cannot outlive the runtime of its request.
+    /// Zero if each request has a runtime of its own, which its connection cannot outlive.
     max_idle_connections: usize,
     direct: OnceLock<Result<reqwest::Client, Error>>,
     proxied: OnceLock<Result<reqwest::Client, Error>>,
@@ -184,10 +191,20 @@ impl Client {
         Ok(Client { options, material, max_idle_connections: 0, direct: OnceLock::new(), proxied: OnceLock::new() })
     }
 
+    /// Like [`Client::new`], for frequent requests. It keeps one connection, on a thread that all such clients share.
+    pub fn keeping_connection(options: Options) -> Result<Client, Error> {
+        Ok(Client { max_idle_connections: 1, ..Client::new(options)? })
+    }
+
     /// Sends a request once, and waits for the whole response.
     pub fn send(&self, request: Request) -> Result<Response, Error> {
         let url = parse_url(&request.url)?;
         let shown = without_secrets(&url);
+
+        if self.max_idle_connections > 0 {
+            let builder = self.prepare(request, url, &shown)?;
+            return exchange_on_shared_thread(builder, &shown, self.options.max_response_bytes);
+        }
 
         if let Some(uri) = plain::target(&url, &self.options, self.uses_proxy(&url)) {
             return block_on(plain::exchange(request, uri, &shown, &self.options), &shown);
@@ -270,7 +287,7 @@ fn block_on(exchange: impl Future<Output = Result<Response, Error>> + Send, url:
     let failed = |cause: String| Error::Transport { url: url.to_owned(), cause };
 
     let run = || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| failed(error.to_string()))?;
         let response = runtime.block_on(exchange);
 
@@ -286,10 +303,24 @@ fn block_on(exchange: impl Future<Output = Result<Response, Error>> + Send, url:
     })
 }
 
+fn exchange_on_shared_thread(request: reqwest::RequestBuilder, url: &str, limit: usize) -> Result<Response, Error> {
+    static RUNTIME: LazyLock<io::Result<Runtime>> =
+        LazyLock::new(|| Builder::new_multi_thread().worker_threads(1).thread_name("http-client").enable_all().build());
+
+    let failed = |cause: &dyn fmt::Display| Error::Transport { url: url.to_owned(), cause: cause.to_string() };
+    let runtime = RUNTIME.as_ref().map_err(|error| failed(error))?;
+    let ((sender, receiver), shown) = (mpsc::sync_channel(1), url.to_owned());
+
+    runtime.spawn(async move { sender.send(exchange(request, &shown, limit).await) });
+    receiver.recv().map_err(|_| failed(&"the HTTP client panicked"))?
+}
+
 async fn exchange(request: reqwest::RequestBuilder, url: &str, limit: usize) -> Result<Response, Error> {
     let failed = |error: reqwest::Error| match (error.is_connect(), error.is_timeout()) {
-        (true, true) => Error::Connect { url: url.to_owned(), cause: CONNECT_TIMED_OUT.into() },
-        (true, false) => Error::Connect { url: url.to_owned(), cause: root_cause(error) },
+        (true, true) => Error::Connect { url: url.to_owned(), cause: CONNECT_TIMED_OUT.into(), is_untrusted: false },
+        (true, false) => {
+            Error::Connect { url: url.to_owned(), is_untrusted: tls::is_untrusted(&error), cause: root_cause(error) }
+        }
         (false, true) => Error::Timeout { url: url.to_owned() },
         (false, false) => Error::Transport { url: url.to_owned(), cause: root_cause(error) },
     };

@@ -45,7 +45,7 @@ pub(crate) async fn exchange(request: Request, uri: Uri, shown: &str, options: &
 
     let work = async {
         let connected = connect(uri, options.connect_timeout).await;
-        let stream = connected.map_err(|cause| Error::Connect { url: shown.to_owned(), cause })?;
+        let stream = connected.map_err(|cause| Error::Connect { url: shown.to_owned(), cause, is_untrusted: false })?;
 
         send(stream, request, shown, options.max_response_bytes).await
     };

@@ -1,7 +1,9 @@
 //! Trusted certificates and client certificates.
 
-use std::fmt;
+use std::error::Error;
+use std::{fmt, iter};
 
+use openssl::error::ErrorStack;
 use openssl::pkey::PKey;
 use reqwest::{Certificate, ClientBuilder, Identity};
 
@@ -54,6 +56,15 @@ impl Material {
             .tls_danger_accept_invalid_hostnames(self.skip_hostname_verification)
             .tls_danger_accept_invalid_certs(self.skip_verification)
     }
+}
+
+/// Returns whether a request failed because the server's certificate did not pass verification.
+pub(crate) fn is_untrusted(error: &reqwest::Error) -> bool {
+    /// OpenSSL's `SSL_R_CERTIFICATE_VERIFY_FAILED`.
+    const VERIFY_FAILED: i32 = 134;
+
+    let stacks = iter::successors(error.source(), |&cause| cause.source()).filter_map(|it| it.downcast_ref());
+    stacks.flat_map(ErrorStack::errors).any(|error| error.reason_code() == VERIFY_FAILED)
 }
 
 fn parse_trusted(pem: &str) -> Result<Vec<Certificate>, String> {

@@ -138,6 +138,10 @@ impl Lags {
         undated.collect()
     }
 
+    pub(super) fn oldest(&self, partition: &TopicPartition) -> Option<OldestRecord> {
+        self.lock().get(partition)?.age.oldest()
+    }
+
     pub(super) fn set_oldest(&self, partition: &TopicPartition, oldest: OldestRecord) {
         if let Some(offsets) = self.lock().get_mut(partition) {
             offsets.age.set_oldest(oldest);

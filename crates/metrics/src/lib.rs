@@ -363,6 +363,11 @@ impl TaskMetrics {
         self.lags.set_oldest(partition, oldest);
     }
 
+    /// Returns what [`TaskMetrics::set_oldest_record`] has last reported.
+    pub fn oldest_record(&self, partition: &TopicPartition) -> Option<OldestRecord> {
+        self.lags.oldest(partition)
+    }
+
     /// Returns the lag of a sink, or `None` if it is not known for any partition. Call [`Metrics::refresh`] first. A
     /// source has a lag only if its plugin reports one.
     pub fn lag(&self) -> Option<TaskLag> {

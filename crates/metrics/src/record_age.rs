@@ -82,6 +82,10 @@ impl RecordAge {
         self.oldest = Some(oldest);
     }
 
+    pub(super) fn oldest(&self) -> Option<OldestRecord> {
+        self.oldest
+    }
+
     /// Returns whether the age is uncertain enough to justify reading the record at `from`.
     pub(super) fn needs_reading(&self, from: i64, end: i64, now: Instant) -> bool {
         let from = self.skip_gap(from);

@@ -44,6 +44,8 @@ pub struct Failure {
     pub exceeded_timeout: Option<Duration>,
     /// Whether another producer has taken over the task's transactional id.
     pub was_fenced: bool,
+    /// Whether the cause ends when another system recovers, so that neither a record nor a setting has to change.
+    pub is_outage: bool,
     /// The facts in `message`, to which `error_start` refers. [`Failure::status`] completes them.
     pub details: Box<FailureStatus>,
 }
@@ -77,6 +79,7 @@ impl Failure {
             is_restart_exempt: false,
             exceeded_timeout: None,
             was_fenced: false,
+            is_outage: false,
             details: Box::default(),
         }
     }
@@ -84,7 +87,14 @@ impl Failure {
     /// Takes the kind and the remedy from an error that the message quotes.
     #[must_use]
     pub fn with_diagnosis_of(mut self, error: &(dyn Error + 'static)) -> Self {
-        self.details.diagnosis = diagnose(error);
+        let diagnosis = diagnose(error);
+
+        self.is_outage = match diagnosis.remedy.as_deref().and_then(Remedy::from_name) {
+            Some(Remedy::Wait) => true,
+            None | Some(Remedy::Guess) => diagnosis.is_external,
+            Some(_) => false,
+        };
+        self.details.diagnosis = diagnosis;
         self
     }
 
@@ -194,6 +204,24 @@ mod tests {
         assert_eq!((&*status.phase, status.step.as_deref()), ("transform", Some("é")));
         assert_eq!(status.diagnosis.setting.as_deref(), Some("field"));
         assert_eq!(&failure.trace()[status.error_start..], "cannot cast\nCaused by: no such field");
+    }
+
+    #[test]
+    fn outage_needs_no_change_of_a_record_or_setting() {
+        let refused =
+            || ConnectError::fatal("no").caused_by(std::io::Error::from(std::io::ErrorKind::ConnectionRefused));
+
+        for (error, expected) in [
+            (ConnectError::retriable("busy"), true),
+            (refused(), true),
+            (ConnectError::fatal("gave up").with_remedy(Remedy::Wait), true),
+            (ConnectError::retriable("denied").with_remedy(Remedy::EditCredentials), false),
+            (refused().with_remedy(Remedy::Unknown), false),
+            (ConnectError::data("not JSON"), false),
+            (ConnectError::config("no such class"), false),
+        ] {
+            assert_eq!(Failure::new(Phase::Put, &error).is_outage, expected, "{error}");
+        }
     }
 
     #[test]

@@ -170,7 +170,7 @@ async fn refresh(backend: Arc<dyn Backend>, sinks: Vec<MonitoredSink>) {
             partitions.iter().map(|partition| (partition.clone(), ends.get(partition).copied())).collect();
         metrics.refresh_lag(&ends, &resume_at);
     }
-    date_unwritten_records(&*backend, readers).await;
+    date_unwritten_records(&*backend, readers, &ends).await;
 }
 
 /// Finds the partitions and committed offsets of tasks that are not running. These are requested from the brokers,

@@ -1,13 +1,15 @@
 //! Reads the timestamp of the oldest unwritten record of lagging sinks, for their lag in seconds.
 //!
 //! The records are read with the sinks' own consumer settings, because the worker itself may not be allowed to read
-//! their topics. The reader is not shared with running tasks, so it cannot slow them down.
+//! their topics. The reader is not shared with running tasks, so it cannot slow them down. A read that ends
+//! before the end of its partition has met an open transaction.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use connect_api::TopicPartition;
+use connect_api::sink::Offsets;
+use connect_api::{Condition, TopicPartition};
 use futures_util::{StreamExt, stream};
 use tokio::time::Instant;
 
@@ -36,17 +38,31 @@ const READER_SETTINGS: [(&str, &str); 5] = [
     ("queued.min.messages", "1"),
 ];
 
+/// The key of the condition that names the partitions with an open transaction.
+const OPEN_TRANSACTION: &str = "worker.open transaction";
+
+/// How many partitions that condition names.
+const NAMED_PARTITIONS_MAX: usize = 5;
+
 /// The settings with which a sink reads its topics.
 pub type SinkReaderSettings = (Arc<ClientSettings>, Isolation);
 
 /// For each partition and offset to read from, the tasks that want the result.
 type Lookups = BTreeMap<TopicPartition, BTreeMap<i64, Vec<Arc<TaskMetrics>>>>;
 
-/// Reads the records whose age the tasks need to know, and reports them to the tasks' metrics.
-pub(super) async fn date_unwritten_records(backend: &dyn Backend, tasks: Vec<(SinkReaderSettings, Arc<TaskMetrics>)>) {
+/// Reads the records whose age the tasks need to know, and reports them to the tasks' metrics. `ends` are the high
+/// watermarks from before this call.
+pub(super) async fn date_unwritten_records(
+    backend: &dyn Backend,
+    tasks: Vec<(SinkReaderSettings, Arc<TaskMetrics>)>,
+    ends: &Offsets,
+) {
     let mut groups: Vec<(SinkReaderSettings, Lookups)> = Vec::new();
+    let mut undated = Vec::new();
     for (settings, task) in tasks {
-        for (partition, from) in task.undated_records() {
+        let partitions = task.undated_records();
+        undated.push((task.clone(), Vec::from_iter(partitions.iter().map(|(partition, _)| partition.clone()))));
+        for (partition, from) in partitions {
             let index = groups.iter().position(|(known, _)| *known == settings).unwrap_or_else(|| {
                 groups.push((settings.clone(), Lookups::new()));
                 groups.len() - 1
@@ -66,6 +82,33 @@ pub(super) async fn date_unwritten_records(backend: &dyn Backend, tasks: Vec<(Si
         });
     }
     stream::iter(reads).buffer_unordered(READERS_MAX).collect::<()>().await;
+
+    for (task, partitions) in undated {
+        let held_back = partitions.into_iter().filter_map(|partition| {
+            let oldest = task.oldest_record(&partition).filter(|oldest| oldest.timestamp.is_none())?;
+            (oldest.offset < *ends.get(&partition)?).then_some((partition, oldest.offset))
+        });
+
+        match open_transaction_condition(held_back.collect()) {
+            Some(condition) => task.health().set(OPEN_TRANSACTION, condition),
+            None => task.health().clear(OPEN_TRANSACTION),
+        }
+    }
+}
+
+/// `held_back` has the first offset of each partition's oldest open transaction.
+fn open_transaction_condition(held_back: Offsets) -> Option<Condition> {
+    let named =
+        held_back.iter().take(NAMED_PARTITIONS_MAX).map(|(partition, at)| format!("{partition} from offset {at}"));
+    let named = named.collect::<Vec<_>>().join(", ");
+    let others = if held_back.len() > NAMED_PARTITIONS_MAX { " and of other partitions" } else { "" };
+
+    (!held_back.is_empty()).then(|| {
+        Condition::info(format!(
+            "an open transaction holds back the records of {named}{others}; they are read when it ends. If it hangs, \
+             find and abort it with kafka-transactions.sh"
+        ))
+    })
 }
 
 /// A reader has one position in each partition, so sinks at different offsets of a partition take turns.

@@ -706,6 +706,10 @@ impl SinkLoop {
         let mut blocker = self.partitions.reset_lost_positions(&mut self.control, &mut self.backoff).await?;
         self.task.context().add_resets(self.partitions.resets.drain(..));
 
+        for (partition, gap) in self.partitions.gaps.drain(..).filter(|_| !self.task.context().reports_gaps()) {
+            partitions::mark_gap(&self.control.phase.stall_reasons.health().tables(), &partition, gap);
+        }
+
         for (partition, offset) in self.partitions.take_truncation_points() {
             self.dead_letters.forget_from(&partition, offset);
             self.batch.forget_skipped(&[partition]);

@@ -1,6 +1,6 @@
 //! Compiles `topics.regex`, and matches it against whole topic names.
 
-use connect_api::java_text::rust_pattern;
+use connect_api::java_text::whole_pattern;
 use connect_api::{ConnectError, Result};
 
 const SETTING: &str = "topics.regex";
@@ -17,7 +17,7 @@ pub struct TopicPattern(Engine);
 enum Engine {
     Linear(regex::Regex),
     /// For look-around, backreferences and atomic groups.
-    Backtracking(Box<lookbehind_regex::Regex>),
+    Backtracking(Box<fancy_regex::Regex>),
 }
 
 impl TopicPattern {
@@ -29,21 +29,16 @@ impl TopicPattern {
             );
             ConnectError::config(message).with_setting(SETTING)
         };
-        let translated = rust_pattern(pattern).map_err(|reason| invalid(&reason))?;
-        let whole = format!(r"\A(?:{translated})\z");
-
-        // Validate the pattern by itself first, because `a)|(b` would become valid inside the group.
-        let engine = match regex::Regex::new(&translated).and_then(|_| regex::Regex::new(&whole)) {
-            Ok(linear) => Engine::Linear(linear),
+        let compile = |text: &str| match regex::Regex::new(text) {
+            Ok(linear) => Ok(Engine::Linear(linear)),
             Err(regex::Error::Syntax(_)) => {
-                let compile = |text| lookbehind_regex::RegexBuilder::new(text).backtrack_limit(BACKTRACK_LIMIT).build();
-                let compiled = compile(&translated).and_then(|_| compile(&whole));
-                Engine::Backtracking(Box::new(compiled.map_err(|error| invalid(&error.to_string()))?))
+                let compiled = fancy_regex::RegexBuilder::new(text).backtrack_limit(BACKTRACK_LIMIT).build();
+                compiled.map(|regex| Engine::Backtracking(Box::new(regex))).map_err(|error| error.to_string())
             }
-            Err(error) => return Err(invalid(&error.to_string())),
+            Err(error) => Err(error.to_string()),
         };
 
-        Ok(TopicPattern(engine))
+        whole_pattern(pattern, compile).map(TopicPattern).map_err(|reason| invalid(&reason))
     }
 
     /// Returns the translated pattern.

@@ -117,6 +117,7 @@ impl<S: Store> Replica<S> {
         let decoder = Arc::<Mutex<BlockDecoder>>::default();
         let shared = decoder.clone();
         context.on_prefetch(move |records| shared.lock().decode_ahead(records.iter().filter_map(|it| block::of(it))));
+        context.report_gaps_itself();
 
         Replica {
             context,

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use connect_api::{ConnectError, Result};
+use connect_api::{ConnectError, Remedy, Result};
 use connect_process::Lifeline;
 use connect_program::protocol::{
     Decoder, FrameLengths, FromProgram, MAGIC, ToProgram, VERSION, encode_frame, external_cause, malformed, to_millis,
@@ -252,6 +252,7 @@ pub(crate) fn unexpected_response() -> ConnectError {
 pub(crate) fn broken_protocol(error: &ConnectError) -> ConnectError {
     ConnectError::fatal("the plugin's program has sent an invalid response")
         .caused_by(external_cause(error.to_string()))
+        .with_remedy(Remedy::Unknown)
 }
 
 fn start_process(program: &Program) -> io::Result<(UnixStream, Arc<Process>)> {
@@ -293,7 +294,8 @@ async fn exit_error(process: &Process) -> ConnectError {
     let report = process.wait_for_exit().await;
     let cause = external_cause(report.lines().next().unwrap_or_default().replace("; last output:", ""));
 
-    ConnectError::fatal(report).caused_by(cause)
+    // A record may still have crashed the program, so this is no outage.
+    ConnectError::fatal(report).caused_by(cause).with_remedy(Remedy::Unknown)
 }
 
 struct Reader {

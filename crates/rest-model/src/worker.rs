@@ -8,8 +8,8 @@ use crate::lenient;
 /// is outdated.
 pub const VIEW_AGE_HEADER: &str = "view-age-ms";
 
-/// The request header that, with the value `true`, gets connect-node's additional fields and status codes even from a
-/// worker with `strict.compatibility=true`.
+/// The request header that, with the value `true`, gets connect-node's additional fields and status codes from the
+/// endpoints that Kafka Connect has too.
 pub const EXTENDED_RESPONSE_HEADER: &str = "extended-response";
 
 /// The response to `GET /`.

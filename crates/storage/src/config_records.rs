@@ -223,7 +223,6 @@ impl MemberRecord {
 
 /// A config topic record. A `None` value is a tombstone.
 #[derive(Debug, Clone, PartialEq)]
-#[expect(clippy::large_enum_variant, reason = "records are decoded one at a time, and are not kept")]
 pub enum ConfigRecord {
     /// `connector-NAME`: the connector's configuration. A tombstone deletes the connector.
     Connector(String, Option<RawConfig>),

@@ -70,33 +70,21 @@ impl DedicatedTopicCache {
     }
 }
 
-/// An offset store that writes to a dedicated topic and falls back to the worker's topic for reads.
+/// An offset store that writes to a dedicated topic and falls back to the worker's topic for reads. That topic is its
+/// [secondary](OffsetStore::secondary) store, so the offsets outlast the removal of `offsets.storage.topic`.
 pub struct DedicatedOffsetStore {
     open: OpenTopic,
     /// Keeps the topic open, so that it is not read again from the beginning.
     cached_store: Mutex<Option<Arc<TopicOffsetStore>>>,
     worker_offsets: Arc<dyn OffsetStore>,
     in_other_cluster: bool,
-    /// Whether committed offsets are copied to `worker_offsets`.
-    makes_copies: bool,
 }
 
 impl DedicatedOffsetStore {
     /// Creates a store that opens its topic on first use. `in_other_cluster` is set if the worker's transactions cannot
     /// include the topic, because it is in another cluster or is written with another login.
     pub fn new(open: OpenTopic, worker_offsets: Arc<dyn OffsetStore>, in_other_cluster: bool) -> Self {
-        DedicatedOffsetStore {
-            open,
-            cached_store: Mutex::default(),
-            worker_offsets,
-            in_other_cluster,
-            makes_copies: false,
-        }
-    }
-
-    /// Makes the worker's store the [secondary](OffsetStore::secondary) one.
-    pub fn with_copies_in_worker_store(self) -> Self {
-        DedicatedOffsetStore { makes_copies: true, ..self }
+        DedicatedOffsetStore { open, cached_store: Mutex::default(), worker_offsets, in_other_cluster }
     }
 
     async fn dedicated_store(&self) -> Result<Arc<TopicOffsetStore>, OffsetError> {
@@ -142,10 +130,6 @@ impl DedicatedOffsetStore {
         entries: &[OffsetEntry],
         scope: ChangeScope,
     ) -> Result<Option<Vec<ProducerRecord>>, OffsetError> {
-        if !self.makes_copies {
-            return self.worker_topic_deletions(connector, entries).await;
-        }
-
         if self.in_other_cluster {
             self.worker_offsets.change(connector, entries, scope, DELETE_TIMEOUT).await?;
             return Ok(Some(Vec::new()));
@@ -192,13 +176,7 @@ impl OffsetStore for DedicatedOffsetStore {
         timeout: Duration,
     ) -> Result<(), OffsetError> {
         let dedicated = self.dedicated_store().await?;
-
-        if self.makes_copies {
-            self.worker_offsets.change(connector, entries, scope, timeout).await?;
-        } else {
-            self.delete_from_worker_topic(connector, entries, timeout).await?;
-        }
-
+        self.worker_offsets.change(connector, entries, scope, timeout).await?;
         dedicated.change(connector, entries, scope, timeout).await
     }
 
@@ -254,7 +232,7 @@ impl OffsetStore for DedicatedOffsetStore {
     }
 
     fn secondary(&self) -> Option<&dyn OffsetStore> {
-        self.makes_copies.then_some(&*self.worker_offsets)
+        Some(&*self.worker_offsets)
     }
 
     fn is_in_other_cluster(&self) -> bool {

@@ -42,6 +42,16 @@ impl Identity {
         &self.certificates
     }
 
+    /// Returns the unencrypted key, followed by the certificate chain.
+    pub fn to_pem(&self) -> Result<String, ErrorStack> {
+        let mut pem = self.key.private_key_to_pem_pkcs8()?;
+        for certificate in &self.certificates {
+            pem.extend(certificate.to_pem()?);
+        }
+
+        Ok(String::from_utf8_lossy(&pem).into_owned())
+    }
+
     /// Configures `context` to present this identity to its peers.
     pub fn apply_to(&self, context: &mut SslContextBuilder) -> Result<(), ErrorStack> {
         for (index, certificate) in self.certificates.iter().enumerate() {

@@ -12,10 +12,10 @@ replicas: 2
 # The port of the REST API (TCP) and of gossip (UDP).
 port: 8083
 
-# Worker settings. bootstrap.servers is required. The internal topics default to group.id followed by -configs, -offsets
-# and -status. These values end up in a ConfigMap, so pass secrets through `env` or a config provider.
+# Worker settings. bootstrap.servers and group.id are required. The internal topics default to group.id followed by
+# -configs, -offsets and -status. These values end up in a ConfigMap, so pass secrets through `env` or a config provider.
 config:
-  # Choose a name that is unique on the brokers. The default is the name of the Deployment, without its namespace.
+  # Choose a name that is unique on the brokers. Releases with the same one run each other's connectors.
   # group.id: shop-prod-connect
   key.converter: org.apache.kafka.connect.json.JsonConverter
   value.converter: org.apache.kafka.connect.json.JsonConverter

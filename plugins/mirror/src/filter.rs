@@ -1,6 +1,6 @@
 //! Matches the names of topics, groups and topic settings against lists of Java regular expressions.
 
-use connect_api::java_text::rust_pattern;
+use connect_api::java_text::whole_pattern;
 use fancy_regex::Regex;
 
 /// A list of patterns, each of which must match a whole name. An empty list matches nothing.
@@ -12,11 +12,10 @@ impl Patterns {
         if patterns.is_empty() {
             return Ok(Patterns(None));
         }
-        let invalid = |reason: String| format!("must be a list of regular expressions, but {reason}");
-        let pattern = rust_pattern(&patterns.join("|")).map_err(invalid)?;
-        // Compile the pattern by itself first, because `a)|(b` would become valid inside the group.
-        let regex = Regex::new(&pattern).and_then(|_| Regex::new(&format!(r"\A(?:{pattern})\z")));
-        regex.map(|regex| Patterns(Some(regex))).map_err(|error| invalid(format!("one is invalid: {error}")))
+        let regex = whole_pattern(&patterns.join("|"), Regex::new);
+        let invalid = |reason| format!("must be a list of regular expressions, but one is invalid: {reason}");
+
+        regex.map(|regex| Patterns(Some(regex))).map_err(invalid)
     }
 
     pub fn matches(&self, name: &str) -> bool {

@@ -1,7 +1,7 @@
 //! Renames topics that match a pattern (Java: `RegexRouter`).
 
 use bytestring::ByteString;
-use connect_api::java_text::rust_pattern;
+use connect_api::java_text::{rust_pattern, whole_pattern};
 use connect_api::{
     ConfigDef, ConfigKey, ConnectError, Importance, ParsedValue, Plugin, Props, Record, Result, Transformation, Type,
     Validator,
@@ -66,7 +66,9 @@ pub(crate) struct TopicPattern(Regex);
 
 impl TopicPattern {
     pub(crate) fn new(pattern: &str) -> Result<Self> {
-        compile_pattern(&format!("^(?:{})$", translate_pattern(pattern)?)).map(TopicPattern)
+        whole_pattern(pattern, Regex::new)
+            .map(TopicPattern)
+            .map_err(|reason| ConnectError::config(format!("{pattern:?} is not a valid regular expression: {reason}")))
     }
 
     pub(crate) fn matches(&self, topic: &str) -> Result<bool> {

@@ -119,7 +119,7 @@ impl Herder {
             let mut unreachable = Vec::new();
             for (group, connector, settings) in sinks {
                 let reads_other_brokers = deps.config.consumes_from_other_brokers(&settings);
-                let clients = match sink_clients(&deps, &connector, settings, &group).await {
+                let clients = match sink_clients(&deps, &connector, settings).await {
                     Ok(clients) => clients,
                     Err(error) => {
                         // The connector's status has the same error.
@@ -167,13 +167,13 @@ impl Herder {
     }
 }
 
-async fn sink_clients(deps: &Deps, name: &str, settings: Props, group: &str) -> Result<GroupClients, ResolveError> {
+async fn sink_clients(deps: &Deps, name: &str, settings: Props) -> Result<GroupClients, ResolveError> {
     // A task uses the consumer's login.
     let is_needed = |setting: &str| selects_group_clients(setting) && !setting.starts_with("admin.");
     let resolving = limits::resolve_allowed_part(deps, name, settings, is_needed);
     let settings = SecretScope::for_connector(name).wrap(resolving).await?;
 
-    Ok(group_clients(&deps.backend, &deps.config, (name, &settings), group, GroupUser::Task)?)
+    Ok(group_clients(&deps.backend, &deps.config, &settings, GroupUser::Task)?)
 }
 
 /// Writes the missing offset backups of a sink and returns their number.

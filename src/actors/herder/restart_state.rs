@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use super::restart_schedule::RestartSchedule;
 use crate::actors::restart_policy::{
-    FailureCounters, LOST_JVM_POLICY, RestartDecision, STRICT_DELAY_AFTER_FENCING_MS, delay_after_transaction_timeout,
+    DELAY_AFTER_FENCING_MS, FailureCounters, LOST_JVM_POLICY, RestartDecision, delay_after_transaction_timeout,
 };
 use crate::runtime::lease;
 use crate::runtime::wall_clock::wall_clock_ms;
 use connect_cluster::Millis;
-use connect_config::connector::RestartOnFailure;
+use connect_config::connector::{RestartOnFailure, RestartPolicy};
 use connect_pipeline::{Failure, Phase};
 use connect_storage::ClusterState;
 use connect_storage::config_records::TargetState;
@@ -41,6 +41,18 @@ struct LastFailure {
     exceeded_transaction_timeout: Option<Duration>,
     /// Whether another producer has taken over the task's transactional id.
     was_fenced: bool,
+    is_outage: bool,
+}
+
+impl LastFailure {
+    /// Returns the delay that the kind of failure requires, whatever the policy says.
+    fn min_wait_ms(&self) -> u64 {
+        if self.was_fenced {
+            return DELAY_AFTER_FENCING_MS;
+        }
+
+        self.exceeded_transaction_timeout.map_or(0, delay_after_transaction_timeout)
+    }
 }
 
 /// The connector's settings that determine whether its units are restarted.
@@ -48,9 +60,7 @@ pub(super) struct RestartSettings {
     /// Whether the unit is supposed to run. A failure from before a pause is evaluated when the unit is resumed.
     should_run: bool,
     is_paused: bool,
-    policy: Option<RestartOnFailure>,
-    /// The worker's `strict.compatibility`.
-    is_strict: bool,
+    policy: RestartPolicy,
 }
 
 impl RestartSettings {
@@ -60,13 +70,8 @@ impl RestartSettings {
         self.should_run || (self.is_paused && failure.is_restart_exempt)
     }
 
-    /// Returns the delay that the kind of failure requires, whatever the policy says.
-    fn min_wait_ms(&self, failure: &LastFailure) -> u64 {
-        if failure.was_fenced && self.is_strict {
-            return STRICT_DELAY_AFTER_FENCING_MS;
-        }
-
-        failure.exceeded_transaction_timeout.map_or(0, delay_after_transaction_timeout)
+    fn rule_for(&self, failure: &LastFailure) -> Option<&RestartOnFailure> {
+        if failure.is_outage { self.policy.after_outage.as_ref() } else { self.policy.after_other_failure.as_ref() }
     }
 }
 
@@ -130,6 +135,7 @@ impl RestartState {
             is_restart_exempt: failure.is_restart_exempt,
             exceeded_transaction_timeout: failure.exceeded_timeout,
             was_fenced: failure.was_fenced,
+            is_outage: failure.is_outage,
         }));
         true
     }
@@ -148,12 +154,12 @@ impl RestartState {
             return self.schedule_restart(now, 0, unit, schedule);
         }
         let ran_ms = self.running_since.map(|since| now.since(since));
-        let (lost_jvm, policy) = (failed.lost_jvm.is_some(), settings.policy.as_ref());
+        let (lost_jvm, policy) = (failed.lost_jvm.is_some(), settings.rule_for(failed));
         let failures = self.failures.get_or_insert_default();
         let decided = failures.record_failure(lost_jvm, policy, ran_ms, now, fastrand::f64());
         let Some((decision, rule)) = decided else { return };
         let restart_status = status(decision, &rule, failed, unit);
-        let min_wait_ms = settings.min_wait_ms(failed);
+        let min_wait_ms = failed.min_wait_ms();
         match decision {
             RestartDecision::Wait { wait_ms, .. } => {
                 let wait_ms = wait_ms.max(min_wait_ms);
@@ -183,7 +189,7 @@ impl RestartState {
         let Some(failed) = self.failed.as_ref().filter(|failed| settings.may_restart(failed)) else {
             return DueAction::Nothing;
         };
-        match &settings.policy {
+        match settings.rule_for(failed) {
             Some(policy) if failed.hung && too_many_zombies => {
                 self.schedule_restart(now, policy.backoff_max_ms, unit, schedule);
                 DueAction::KeepWaiting
@@ -245,8 +251,8 @@ impl RestartState {
 }
 
 /// Reads the restart settings for a unit from its connector's configuration and target state.
-pub(super) fn restart_settings(state: &ClusterState, unit: &UnitId, is_strict: bool) -> RestartSettings {
-    let no_restart = RestartSettings { should_run: false, is_paused: false, policy: None, is_strict };
+pub(super) fn restart_settings(state: &ClusterState, unit: &UnitId) -> RestartSettings {
+    let no_restart = RestartSettings { should_run: false, is_paused: false, policy: RestartPolicy::default() };
     let Some(connector) = state.connector(unit.connector()) else { return no_restart };
     if state.target_state(unit.connector()) != TargetState::Started {
         return RestartSettings {
@@ -254,12 +260,12 @@ pub(super) fn restart_settings(state: &ClusterState, unit: &UnitId, is_strict: b
             ..no_restart
         };
     }
-    let policy = RestartOnFailure::from_props(&non_null_settings(&connector.config)).unwrap_or_else(|error| {
+    let policy = RestartPolicy::from_props(&non_null_settings(&connector.config)).unwrap_or_else(|error| {
         // This worker's validation rejects an invalid policy, so another program must have written this configuration.
         tracing::warn!(%unit, connector = unit.connector(), %error, "ignoring the connector's invalid restart policy");
-        None
+        RestartPolicy::default()
     });
-    RestartSettings { should_run: true, is_paused: false, policy, is_strict }
+    RestartSettings { should_run: true, is_paused: false, policy }
 }
 
 /// Returns the first line, truncated to [`REASON_MAX_BYTES`].
@@ -275,7 +281,10 @@ fn status(decision: RestartDecision, rule: &RestartOnFailure, last: &LastFailure
     let lost_jvm = last.lost_jvm.as_ref().filter(|_| *rule == LOST_JVM_POLICY);
     let (breaker_open, attempt, reason) = match decision {
         RestartDecision::Wait { attempt, .. } => {
-            let count = format!("{attempt} of at most {attempts_max} within {window_ms} ms");
+            let count = match *attempts_max {
+                RestartOnFailure::UNLIMITED => format!("{attempt} of an outage"),
+                _ => format!("{attempt} of at most {attempts_max} within {window_ms} ms"),
+            };
             let reason = match lost_jvm {
                 // This reason stays in the status once the unit is running again.
                 Some(cause) => format!("was restarted because {cause}; restart {count}"),

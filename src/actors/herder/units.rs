@@ -617,7 +617,7 @@ impl RunningUnits {
     }
 
     fn decide_restart(&mut self, unit: &UnitId, context: &UnitContext<'_>) {
-        let settings = restart_settings(&context.topic_state.state, unit, self.deps.config.strict_compatibility);
+        let settings = restart_settings(&context.topic_state.state, unit);
         let Some(running) = self.running.get_mut(unit) else { return };
         let had_restart_status = running.restart_state.status().is_some();
         running.restart_state.decide(&settings, unit, &mut self.restart_schedule);
@@ -664,7 +664,7 @@ impl RunningUnits {
     pub(super) fn restart_due_units(&mut self, now: Millis, context: &mut UnitContext<'_>) {
         let abandoned = self.deps.executor.zombies().count_from_units();
         while let Some(unit) = self.restart_schedule.take_due(now) {
-            let settings = restart_settings(&context.topic_state.state, &unit, self.deps.config.strict_compatibility);
+            let settings = restart_settings(&context.topic_state.state, &unit);
             let Some(running) = self.running.get_mut(&unit) else { continue };
             let too_many_zombies = abandoned >= ZOMBIE_THREADS_MAX;
             match running.restart_state.on_backoff_expired(

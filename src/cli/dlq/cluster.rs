@@ -92,8 +92,7 @@ impl ClusterReader {
         let settings = limits::resolve_part(&self.config, name, settings, selects_group_clients).await.ok()?;
 
         let login = own_login(&self.config, ClientKind::Consumer, &settings).ok()??;
-        let clients =
-            group_clients(&self.backend, &self.config, (name, &settings), &replay_group(name), GroupUser::Task);
+        let clients = group_clients(&self.backend, &self.config, &settings, GroupUser::Task);
         let clients = clients.ok()?;
 
         // A connector needs no right to read its queue unless it replays it.

@@ -13,7 +13,7 @@ use crate::plugins::{InstalledPlugin, LookupError, PluginCategory};
 use crate::runtime::chain_plugins::ChainPlugin;
 use crate::runtime::differences::Difference;
 use crate::runtime::dry_start::DryStart;
-use crate::runtime::{connector_runner, differences, panics};
+use crate::runtime::{connector_runner, panics};
 use crate::service::checks::plugins::{referenced, usable};
 use crate::service::validation::{JarValidation, SettingError, ValidatingWorker, check_write};
 
@@ -83,9 +83,6 @@ fn examine_unguarded(worker: &Worker, name: &str, resolved: &ResolvedConfig) -> 
         } else {
             add_new(&mut errors, invalid);
         }
-
-        let missing_member = differences::missing_group_member(plugin, settings);
-        errors.extend(missing_member.map(|message| SettingError { setting: None, message }));
     }
 
     let Some(selected) = selected.filter(|_| errors.is_empty()) else {

@@ -21,7 +21,7 @@ use tokio::runtime::Runtime;
 
 use super::connectors::{self, Blocked, CHANGE_SETTINGS, Runnable};
 use super::logins::Logins;
-use super::{BROKER_TIMEOUT, Worker};
+use super::{BROKER_TIMEOUT, Worker, safe_defaults};
 use crate::runtime::differences::{self, Difference};
 use crate::runtime::sink_groups::may_be_sink;
 use crate::runtime::sink_overlaps::{self, SharedGroups};
@@ -31,7 +31,6 @@ use crate::service::checks::ordering;
 use crate::service::checks::plugins::PLUGINS;
 
 pub const GROUP: &str = "group";
-const REST_CLIENTS: &str = "REST clients";
 
 /// The maximum number of topics of one connector whose rights are looked up.
 const TOPICS_MAX: usize = 20;
@@ -179,11 +178,6 @@ pub fn check_connectors(
     report.checks.extend(warnings(all_differences));
     report.checks.extend(runtime.block_on(check_overlaps(worker, source, backend).boxed_local()));
 
-    if source.kind == ServerKind::Java && !worker.config.strict_compatibility {
-        let message = "the REST clients are not checked; those that use Kafka's own classes cannot read every response";
-        report.checks.push(Check::skipped(REST_CLIENTS, message, "If you have any, set strict.compatibility=true"));
-    }
-
     if !worker.is_standalone {
         let configs = source.connectors.values().filter_map(|connector| Some(connector.info.as_ref()?.config.clone()));
         report.checks.extend(ordering::check(&worker.registry, &worker.config, configs));
@@ -197,7 +191,7 @@ fn is_stopped(connector: &ExpandedConnector) -> bool {
     connector.status.as_ref().is_some_and(|status| status.connector.state == "STOPPED")
 }
 
-/// Reports sinks that would get the same records, or that a strict worker would not run together.
+/// Reports sinks that would get the same records, and which a worker therefore does not run together.
 async fn check_overlaps(worker: &Worker, source: &SourceCluster, backend: Option<&dyn Backend>) -> Vec<Check> {
     let active = source.connectors.iter().filter(|(_, connector)| !is_stopped(connector));
     let settings =
@@ -221,14 +215,8 @@ async fn check_overlaps(worker: &Worker, source: &SourceCluster, backend: Option
 
     for overlap in groups.overlaps(&topics.keys().map(AsRef::as_ref).collect()) {
         let shows_names = true;
-        let message = overlap.describe(shows_names);
-
-        checks.push(if worker.config.strict_compatibility {
-            let message = format!("{message}. With strict.compatibility=true, only one of them runs");
-            Check::failure(CONNECTORS, message, sink_overlaps::REMEDY)
-        } else {
-            Check::warning(CONNECTORS, message, sink_overlaps::remedy(&worker.config))
-        });
+        let message = format!("{}. Only one of them may run", overlap.describe(shows_names));
+        checks.push(Check::failure(CONNECTORS, message, sink_overlaps::REMEDY));
     }
 
     checks
@@ -258,13 +246,12 @@ fn differences_of(worker: &Worker, resolved: &ResolvedConfig) -> Vec<Difference>
     let settings = resolved.settings();
     let kind = if may_be_sink(&worker.registry, settings) { ConnectorKind::Sink } else { ConnectorKind::Source };
 
-    let is_strict = worker.config.strict_compatibility;
-    let mut found =
-        differences::of_settings(kind, settings, is_strict, |client| worker.config.client_props_of(client, settings));
+    let mut found = differences::of_settings(kind, settings, |client| worker.config.client_props_of(client, settings));
+    found.extend(safe_defaults::of(&worker.config, limits::class_of(&worker.registry, settings), kind, settings));
+
     for difference in &mut found {
         difference.message = resolved.error_redactor().redact(None, &difference.message);
     }
-    found.extend(differences::of_default_mode(&worker.config, kind, settings));
 
     found
 }

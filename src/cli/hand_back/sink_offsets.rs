@@ -32,7 +32,7 @@ pub(super) async fn restore_expired_offsets(
         let settings = non_null_settings(&entry.config);
         let group = consumer_group(config, connector, &settings);
         let brokers = config.client_props_of(ClientKind::Consumer, &settings).remove("bootstrap.servers");
-        let clients = sink_clients(backend, config, connector, settings, &group).await;
+        let clients = sink_clients(backend, config, connector, settings).await;
         let clients = clients.unwrap_or_else(|| GroupClients::of(backend));
         let sink = SinkOffsets { clients: clients.clone(), store, connector, group: &group };
         let sink_offsets = sink.expired().await;
@@ -60,11 +60,10 @@ async fn sink_clients(
     config: &WorkerConfig,
     name: &str,
     settings: Props,
-    group: &str,
 ) -> Option<GroupClients> {
     let settings = limits::resolve_part(config, name, settings, selects_group_clients).await.ok()?;
 
-    group_clients(backend, config, (name, &settings), group, GroupUser::Request).ok()
+    group_clients(backend, config, &settings, GroupUser::Request).ok()
 }
 
 /// Merges the offsets of another sink in the same group. The lower offset wins, so that no record is skipped.

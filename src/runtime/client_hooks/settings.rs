@@ -26,7 +26,7 @@ pub(super) fn for_hooks(
     let mut settings = config.client_props_of(client, connector);
     let overrides = with_prefix(connector, &format!("{}override.", client.prefix()));
 
-    let is_controlled = is_controlled_by_connector(config, client, &overrides);
+    let is_controlled = is_controlled_by_connector(client, &overrides);
     let has_own_login = overrides.keys().any(|name| is_security(name));
 
     let is_withheld = |name: &String, value: &mut String| {
@@ -49,8 +49,8 @@ pub(super) fn for_hooks(
 }
 
 /// Returns whether a connector names a class, or could make one of the worker's classes send a secret elsewhere.
-fn is_controlled_by_connector(config: &WorkerConfig, client: ClientKind, overrides: &Props) -> bool {
-    let own_hooks = ClientHooks::of(client, overrides, config.strict_compatibility);
+fn is_controlled_by_connector(client: ClientKind, overrides: &Props) -> bool {
+    let own_hooks = ClientHooks::of(client, overrides);
     let names_class = own_hooks.classes().next().is_some();
 
     let tunes_client = |name: &str| {
@@ -109,7 +109,6 @@ mod tests {
 
     fn settings(name: &str, overrides: &[(&str, &str)]) -> Props {
         let config = worker(&[
-            ("strict.compatibility", "true"),
             ("security.protocol", "SASL_PLAINTEXT"),
             ("sasl.mechanism", "PLAIN"),
             ("sasl.jaas.config", JAAS),

@@ -7,7 +7,7 @@ use connect_api::Props;
 use crate::runtime::clients::{self, TargetCluster};
 use crate::runtime::connector_logins::{backend_of, own_login};
 use crate::runtime::deps::Deps;
-use connect_backend::{Backend, BackendError, TopicAdmin, TopicRights};
+use connect_backend::{Backend, TopicAdmin};
 use connect_config::client_settings::ClientKind;
 use connect_storage::topics::{InternalTopic, TopicError, create_or_check};
 
@@ -17,17 +17,6 @@ pub(super) struct Login {
     pub backend: Arc<dyn Backend>,
     /// The client settings, under their Java names.
     pub client: Props,
-}
-
-impl Login {
-    /// Returns whether the brokers are known to deny a right on a topic.
-    async fn lacks(&self, topic: &str, right: fn(TopicRights) -> bool) -> Result<bool, BackendError> {
-        match self.backend.admin().topic_rights(topic).await {
-            Ok(rights) => Ok(rights.is_some_and(|rights| !right(rights))),
-            Err(error) if error.is_retriable() => Err(error),
-            Err(_) => Ok(true),
-        }
-    }
 }
 
 /// The logins of a topic's reader and writer.
@@ -41,20 +30,12 @@ impl ReaderAndWriter {
     pub fn same(login: Login) -> Self {
         ReaderAndWriter { reader: login.clone(), writer: login }
     }
-
-    async fn are_denied(&self, topic: &str) -> Result<bool, BackendError> {
-        let cannot_write = self.writer.lacks(topic, |rights| rights.write).await?;
-
-        Ok(cannot_write || self.reader.lacks(topic, |rights| rights.read).await?)
-    }
 }
 
 /// The clients of a connector for its offset topic.
 pub(super) struct TopicClients {
     admin: Arc<dyn TopicAdmin>,
-    own: ReaderAndWriter,
-    /// The worker's login, for clusters whose ACLs give the topic to the worker and not to the connector.
-    fallback: Option<Login>,
+    pub own: ReaderAndWriter,
     /// Whether the worker's transactions can include the topic.
     pub is_written_by_worker: bool,
 }
@@ -70,7 +51,7 @@ impl TopicClients {
             let admin = backend.admin();
             let own = ReaderAndWriter::same(Login { backend, client });
 
-            return Ok(TopicClients { admin, own, fallback: None, is_written_by_worker: false });
+            return Ok(TopicClients { admin, own, is_written_by_worker: false });
         }
 
         let login = |kind| -> connect_api::Result<Login> {
@@ -80,26 +61,16 @@ impl TopicClients {
         let admin = login(ClientKind::Admin)?;
         let own = ReaderAndWriter { reader: login(ClientKind::Consumer)?, writer: login(ClientKind::Producer)? };
 
-        let has_own_login = [&admin, &own.reader, &own.writer].iter().any(|login| login.client != config.client);
-        let may_fall_back = has_own_login && config.teams.login_of(connector).is_none();
-        let fallback = may_fall_back.then(|| Login { backend: backend.clone(), client: config.client.clone() });
-
         let is_written_by_worker = own.writer.client == config.client;
-        Ok(TopicClients { admin: admin.backend.admin(), own, fallback, is_written_by_worker })
+        Ok(TopicClients { admin: admin.backend.admin(), own, is_written_by_worker })
     }
 
     /// Returns settings that are equal only for connectors that may share an open topic.
     pub fn key(&self) -> Props {
-        let logins = [
-            ("reader", Some(&self.own.reader)),
-            ("writer", Some(&self.own.writer)),
-            ("fallback", self.fallback.as_ref()),
-        ];
         let mut key = Props::new();
 
-        for (role, login) in logins {
-            let settings = login.into_iter().flat_map(|login| &login.client);
-            key.extend(settings.map(|(name, value)| (format!("{role}.{name}"), value.clone())));
+        for (role, login) in [("reader", &self.own.reader), ("writer", &self.own.writer)] {
+            key.extend(login.client.iter().map(|(name, value)| (format!("{role}.{name}"), value.clone())));
         }
 
         key
@@ -107,23 +78,6 @@ impl TopicClients {
 
     /// Creates the topic if it is missing, and checks its settings.
     pub async fn create_or_check(&self, topic: &InternalTopic) -> Result<(), TopicError> {
-        match (create_or_check(&*self.admin, topic).await, &self.fallback) {
-            (Err(error), Some(worker)) if !error.is_retriable() => {
-                create_or_check(&*worker.backend.admin(), topic).await.map(drop).map_err(|_| error)
-            }
-            (result, _) => result.map(drop),
-        }
-    }
-
-    /// Returns the connector's own logins, unless only the worker's has the rights on the topic.
-    pub async fn choose(&self, topic: &str) -> Result<ReaderAndWriter, BackendError> {
-        if let Some(worker) = self.fallback.clone().map(ReaderAndWriter::same)
-            && self.own.are_denied(topic).await?
-            && !worker.are_denied(topic).await?
-        {
-            return Ok(worker);
-        }
-
-        Ok(self.own.clone())
+        create_or_check(&*self.admin, topic).await.map(drop)
     }
 }

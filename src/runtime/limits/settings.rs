@@ -5,9 +5,9 @@ use std::sync::Arc;
 use connect_access::Forbidden;
 use connect_access::settings::trim_value;
 use connect_api::Props;
-use connect_config::WorkerConfig;
 use connect_config::connector::group_member;
 use connect_config::teams::Team;
+use connect_config::{ClientKind, WorkerConfig};
 
 use super::topics::{TopicLimits, TopicUse};
 use crate::logins::override_for_team_handler;
@@ -62,7 +62,7 @@ pub fn check_settings(
     check_task_settings(team, resolved)?;
 
     // The member subscribes by itself, so it would not skip the topics of other teams.
-    if group_member::is_requested(resolved) && !value(resolved, "topics.regex").is_empty() {
+    if group_member::is_requested(purpose.class, resolved) && !value(resolved, "topics.regex").is_empty() {
         let reason = format!("a member cannot limit topics.regex to {}", team.setting("topics"));
         return Err(not_allowed(group_member::GROUP_MEMBER, &reason));
     }
@@ -96,7 +96,10 @@ fn check_topics(
         topic => limits.check(topic, usage).map_err(|Forbidden(reason)| Forbidden(format!("{setting}: {reason}"))),
     };
 
-    if purpose.is_sink && (team.is_some() || !purpose.has_trusted_topics) {
+    let may_list_internal_topics =
+        team.is_none() && purpose.has_trusted_topics && !config.lends_login(ClientKind::Consumer, resolved);
+
+    if purpose.is_sink && !may_list_internal_topics {
         value(resolved, "topics").split(',').try_for_each(|topic| check("topics", topic, TopicUse::Read))?;
     }
 

@@ -62,6 +62,34 @@ fn a_team_is_limited_to_its_topics_and_internal_topics_are_protected() {
 }
 
 #[tokio::test]
+async fn inherited_login_does_not_reach_the_internal_topics() {
+    let jaas = |user| {
+        format!(r#"org.apache.kafka.common.security.plain.PlainLoginModule required username="{user}" password="p";"#)
+    };
+    let (own, other) = (jaas("worker"), jaas("sink"));
+    let login = [
+        ("access.file", ""),
+        ("security.protocol", "SASL_SSL"),
+        ("sasl.mechanism", "PLAIN"),
+        ("sasl.jaas.config", &own),
+    ];
+    let lending = worker(&login);
+
+    assert!(is_allowed(&lending, "s", "topics", "orders").await);
+    assert!(!is_allowed(&lending, "s", "topics", "orders,connect-configs").await);
+    for usage in [TopicUse::Read, TopicUse::Write] {
+        assert!(!TopicLimits::of(&lending, "s").into_filter(usage).allows("connect-configs"));
+    }
+
+    // The brokers decide about a login that is meant for the connector.
+    let explicit = worker(&[&login[..], &[("consumer.sasl.jaas.config", own.as_str())]].concat());
+    assert!(is_allowed(&explicit, "s", "topics", "connect-configs").await);
+
+    let backup = props([("name", "s"), ("topics", "connect-configs"), ("consumer.override.sasl.jaas.config", &other)]);
+    assert!(resolve_part(&lending, "s", backup, |_| true).await.is_ok());
+}
+
+#[tokio::test]
 async fn stored_settings_must_fit_the_binding() {
     let config = worker(&[("access.team.a.kafka.security.protocol", "SSL")]);
 

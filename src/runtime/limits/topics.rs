@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use connect_access::Forbidden;
-use connect_config::WorkerConfig;
+use connect_api::Props;
 use connect_config::teams::Team;
+use connect_config::{ClientKind, WorkerConfig};
 use connect_pipeline::TopicFilter;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,7 +29,7 @@ impl TopicLimits {
     }
 
     pub fn of_team(config: &WorkerConfig, team: Option<&Arc<Team>>) -> Self {
-        let is_protected = team.is_some() || config.rest.access.file.is_some();
+        let is_protected = team.is_some() || protects_internal_topics(config);
         let protected = if is_protected { internal_topics(config).map(str::to_owned).into() } else { Vec::new() };
 
         TopicLimits { team: team.cloned(), protected }
@@ -71,6 +72,14 @@ impl TopicLimits {
 
         TopicFilter::new(move |topic| self.check(topic, usage).map_err(|Forbidden(reason)| reason))
     }
+}
+
+/// Returns whether the worker's internal topics are closed to connectors outside a team. They are if the editors of
+/// connectors are not administrators, or if connectors would use them with the worker's own login.
+pub(super) fn protects_internal_topics(config: &WorkerConfig) -> bool {
+    let lends_login = |kind| config.lends_login(kind, &Props::new());
+
+    config.rest.access.file.is_some() || lends_login(ClientKind::Consumer) || lends_login(ClientKind::Producer)
 }
 
 /// Returns the names of the config, offset, status and history topics.

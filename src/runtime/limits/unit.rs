@@ -9,6 +9,7 @@ use connect_pipeline::{Failure, Phase};
 
 use super::files::check_files;
 use super::settings::{Purpose, check_references, check_settings, check_task_count};
+use super::topics::protects_internal_topics;
 use super::{check_unresolved, class_of, lists_topics_literally};
 use crate::plugins::{PluginFactory, Registry};
 use crate::runtime::deps::Deps;
@@ -50,7 +51,7 @@ impl UnitLimits {
 
     /// Checks the resolved unit, apart from its files and from an override policy in a JAR.
     pub fn check(&self, spec: &UnitSpec) -> Result<(), Failure> {
-        if self.team.is_none() && self.deps.config.rest.access.file.is_none() {
+        if self.team.is_none() && !protects_internal_topics(&self.deps.config) {
             return Ok(());
         }
 

@@ -144,9 +144,9 @@ mod tests {
     #[test]
     fn batches_are_not_copied_past_interceptors() {
         let connector = props([("producer.override.interceptor.classes", "a.Mask")]);
-        let reason = |is_strict| need_for_records(&worker(&[("strict.compatibility", is_strict)]), &connector, false);
+        let reason = |connector| need_for_records(&worker(&[]), connector, false);
 
-        assert_eq!([reason("false"), reason("true")], [None, Some("the producer has interceptors")]);
+        assert_eq!([reason(&props([])), reason(&connector)], [None, Some("the producer has interceptors")]);
     }
 
     #[test]

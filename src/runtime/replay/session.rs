@@ -59,7 +59,7 @@ pub(super) async fn run(host: &ReplayHost, request: RequestedReplay, parent: &mu
     let id = request.id.clone();
     let stored = ReplayProgress { positions: request.starts.clone(), request, ..ReplayProgress::default() };
     let group = replay_group(&host.connector);
-    let clients = match replay_clients(host, &group) {
+    let clients = match replay_clients(host) {
         Ok(clients) => clients,
         Err(error) => return tracing::error!(%error, "cannot create the Kafka clients of the replay"),
     };
@@ -86,9 +86,9 @@ pub(super) async fn run(host: &ReplayHost, request: RequestedReplay, parent: &mu
 
 /// Returns the clients for the queue and the replay's group. The group is optional, because the progress is stored in
 /// the offset topic too, and ACLs that were written for Kafka Connect do not know it.
-fn replay_clients(host: &ReplayHost, group: &str) -> connect_api::Result<GroupClients> {
-    let ReplayHost { deps, connector, connector_props, .. } = host;
-    let clients = queue_clients(&deps.backend, &deps.config, (connector, connector_props), group, GroupUser::Task)?;
+fn replay_clients(host: &ReplayHost) -> connect_api::Result<GroupClients> {
+    let ReplayHost { deps, connector_props, .. } = host;
+    let clients = queue_clients(&deps.backend, &deps.config, connector_props, GroupUser::Task)?;
 
     let offsets = with_group_fallbacks(clients.offsets, vec![Arc::new(TransientOffsets::default())]);
     Ok(GroupClients { backend: clients.backend, offsets })

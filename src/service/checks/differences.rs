@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use connect_access::Role;
-use connect_config::client_settings::hooks::strict_only_settings;
-use connect_config::{ClientKind, ConnectorKind, WorkerConfig};
+use connect_config::ConnectorKind;
 use connect_rest_model::Check;
 use connect_storage::records::non_null_settings;
 
@@ -28,29 +27,11 @@ pub fn warnings<'a>(differences: impl IntoIterator<Item = (&'a str, Difference)>
     connectors.into_iter().map(warning).collect()
 }
 
-/// Warns about the settings of a worker's own clients that it would apply with `strict.compatibility=true`.
-pub(super) fn check_worker(config: &WorkerConfig) -> Vec<Check> {
-    let mut checks = Vec::new();
-    if config.strict_compatibility {
-        return checks;
-    }
-
-    for (kind, client) in [(ClientKind::Producer, &config.producer), (ClientKind::Consumer, &config.consumer)] {
-        for name in strict_only_settings(kind, client) {
-            let message = format!("the worker's {}{name} has no effect", kind.prefix());
-            checks.push(Check::warning(CONNECTORS, message, differences::SET_STRICT));
-        }
-    }
-
-    checks
-}
-
 /// Checks the connectors that the caller may see. This resolves no references and reads no files, so it skips the
 /// settings that have a reference, and the overrides for TLS and logins.
 pub(super) fn check(context: &RequestContext) -> Vec<Check> {
     let registry = context.deps.registry();
     let providers = &context.deps.config.providers;
-    let is_strict = context.deps.config.strict_compatibility;
     let mut found = Vec::new();
 
     for (name, entry) in context.state.connectors().filter(|(name, _)| context.author.caller.can(Role::View, name)) {
@@ -58,11 +39,7 @@ pub(super) fn check(context: &RequestContext) -> Vec<Check> {
         let kind = if may_be_sink(&registry, &settings) { ConnectorKind::Sink } else { ConnectorKind::Source };
         settings.retain(|_, value| providers.references_in(value).next().is_none());
 
-        let by_default = differences::of_default_mode(&context.deps.config, kind, &settings);
-        found.extend(by_default.into_iter().map(|difference| (name, difference)));
-
-        let differences =
-            differences::of_settings(kind, &settings, is_strict, |client| plain_overrides(client, &settings));
+        let differences = differences::of_settings(kind, &settings, |client| plain_overrides(client, &settings));
         found.extend(differences.into_iter().map(|difference| (name, difference)));
     }
 

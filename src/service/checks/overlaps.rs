@@ -1,4 +1,5 @@
-//! Shows in the health of a sink that another sink gets the same records, and rejects that in strict mode.
+//! Rejects a sink that would get the same records as another, and shows in the health where that cannot be proven
+//! beforehand, as for two patterns.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -12,7 +13,7 @@ use connect_storage::status_store::StatusState;
 
 use crate::runtime::deps::Deps;
 use crate::runtime::sink_groups::GROUP_OVERRIDE;
-use crate::runtime::sink_overlaps::{Overlap, OverlapCheck, SharedGroups, remedy};
+use crate::runtime::sink_overlaps::{Overlap, OverlapCheck, REMEDY, SharedGroups};
 use crate::service::{HerderError, HerderResult, RequestContext};
 
 /// How long a result is reused while no configuration changes. A pattern may have matched a new topic by then.
@@ -25,7 +26,7 @@ pub(in crate::service) fn needs_all_connectors(
     state: &ClusterState,
     settings: &RawConfig,
 ) -> bool {
-    worker.strict_compatibility && (settings.contains_key(GROUP_OVERRIDE) || may_share_groups(worker, state))
+    settings.contains_key(GROUP_OVERRIDE) || may_share_groups(worker, state)
 }
 
 /// Each sink has its own group by default.
@@ -34,7 +35,7 @@ fn may_share_groups(worker: &WorkerConfig, state: &ClusterState) -> bool {
         || state.connectors().any(|(_, entry)| entry.config.get(GROUP_OVERRIDE).is_some())
 }
 
-/// With `strict.compatibility`, fails if a sink with these settings would get the same records as another.
+/// Fails if a sink with these settings would get the same records as another.
 pub(in crate::service) fn reject_overlap(
     deps: &Deps,
     (state, statuses): (&ClusterState, &StatusState),
@@ -61,7 +62,7 @@ impl RequestContext {
             let mut messages = BTreeMap::new();
 
             for overlap in self.overlaps() {
-                let message = format!("{}; {}", overlap.describe(shows_names), remedy(&self.deps.config));
+                let message = format!("{}; {REMEDY}", overlap.describe(shows_names));
 
                 for sink in overlap.sinks {
                     let since = known.messages.get(&sink).map_or(now, |(_, since)| *since);

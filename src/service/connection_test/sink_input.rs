@@ -159,7 +159,7 @@ impl TestRun<'_> {
     /// Returns the offsets at which the sink would resume. If they cannot be read, it is assumed to start over.
     async fn committed_offsets(&self, settings: &Props, deadline: Instant) -> Offsets {
         let group = consumer_group(&self.context.deps.config, self.name, settings);
-        let Ok(clients) = self.context.group_clients(self.name, settings, &group) else { return Offsets::new() };
+        let Ok(clients) = self.context.group_clients(settings) else { return Offsets::new() };
         let read = timeout_at(deadline, self.context.resume_offsets(&clients, self.name, &group)).await;
 
         read.ok().and_then(Result::ok).unwrap_or_default()

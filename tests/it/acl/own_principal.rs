@@ -219,7 +219,7 @@ async fn all_clients_of_a_team_use_its_login() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: runs in .ci/full"]
-async fn the_rights_of_the_worker_serve_only_the_own_group_and_offset_topic() {
+async fn denied_connector_does_not_borrow_the_rights_of_the_worker() {
     let cluster = Cluster::start(&["data"], false).await;
     cluster.allow("connector", "--operation Read --operation Write --topic ~-data").await;
     cluster.allow("worker", "--operation All --resource-pattern-type prefixed --topic ~- --group connect-~-").await;
@@ -228,20 +228,17 @@ async fn the_rights_of_the_worker_serve_only_the_own_group_and_offset_topic() {
     cluster.put_source().await;
     cluster.put_sink("~-sink", &[]).await;
 
-    cluster.wait_for("/connectors/~-source/offsets", r#""position":2"#).await;
-    cluster.wait_for("/connectors/~-sink/offsets", r#""kafka_offset":1"#).await;
+    cluster.wait_for("/connectors/~-source/status", "uthoriz").await;
+    cluster.wait_for("/connectors/~-sink/tasks/0/status", "Group authorization failed").await;
 
-    cluster.put_sink("~-intruder", &[("consumer.override.group.id", "connect-~-application")]).await;
-    cluster.wait_for("/connectors/~-intruder/tasks/0/status", "Group authorization failed").await;
-
-    let offsets = cluster.send("GET", "/connectors/~-intruder/offsets", Value::Null).await;
+    let offsets = cluster.send("GET", "/connectors/~-sink/offsets", Value::Null).await;
     assert!(offsets.status >= 400, "{offsets:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: runs in .ci/full"]
-async fn strict_worker_fences_previous_tasks_with_the_login_of_the_admin_client() {
-    let settings = [("strict.compatibility", "true"), ("exactly.once.source.support", "enabled")];
+async fn worker_fences_previous_tasks_with_the_login_of_the_admin_client() {
+    let settings = [("exactly.once.source.support", "enabled")];
     let cluster = Cluster::start_with(&["data"], false, &settings).await;
     let group = cluster.worker.setting("group.id");
     let transactions = format!("--transactional-id {group}-~-source");

@@ -241,95 +241,45 @@ async fn differences_from_java_are_warnings() {
     let timeout = [orders, ("errors.tolerance", "all"), ("errors.retry.timeout", "1000")];
     for (name, settings) in [
         ("first", &[orders, (GROUP, "shared")][..]),
-        ("second", &[("topics.regex", "ord.*"), (GROUP, "shared")]),
         ("apart", &[("topics", "users"), (GROUP, "shared")]),
         ("retrying", &timeout),
         ("skipping", &[&timeout[..], &[("errors.retriable.tolerance", "all")]].concat()),
         ("failing", &[orders, ("errors.retry.timeout", "1000")]),
-        ("traced", &[orders, ("consumer.override.interceptor.classes", "a.Tracing")]),
+        ("measured", &[orders, ("consumer.override.metric.reporters", "a.Reporter")]),
     ] {
         start_sink(&worker, name, "FileStreamSink", settings).await;
     }
 
-    let overlap = "the sinks first, second read topic orders with the consumer group shared";
-    for (name, is_expected) in [("first", true), ("second", true), ("apart", false)] {
-        wait_for_notice(&worker, name, overlap, is_expected).await;
-    }
-
     let url = format!("--url {}", worker.url());
     let expected = [
-        overlap,
         "warn  retrying: errors.retry.timeout does not end the retries",
-        "Set errors.retriable.tolerance=all",
-        "warn  traced: consumer.override.interceptor.classes: this setting has no effect",
-        "Set strict.compatibility=true on every worker",
+        "errors.retriable.tolerance=all",
+        "warn  measured: consumer.override.metric.reporters: this setting has no effect",
     ];
-    check_file(&worker, &url).await.expect(0, &expected).expect(0, &["0 blocked"]);
-    run(worker.directory(), &format!("doctor --skip-test {url}")).await.expect(0, &expected);
+    let safe_default = "apart, failing, first, measured, retrying, skipping: without consumer.override.isolation.level=read_uncommitted";
+    check_file(&worker, &url).await.expect(0, &expected).expect(0, &[safe_default, "0 blocked"]);
+
+    let running = run(worker.directory(), &format!("doctor --skip-test {url}")).await.expect(0, &expected);
+    assert!(!running.stdout.contains("isolation.level"), "{}", running.stdout);
+}
+
+/// No topic shows that the patterns overlap until both sinks run.
+#[tokio::test]
+async fn sinks_that_come_to_share_a_topic_get_a_notice() {
+    let worker = start_in_memory(&[]).await;
+
+    start_sink(&worker, "first", "FileStreamSink", &[("topics.regex", ".*ers"), (GROUP, "shared")]).await;
+    start_sink(&worker, "second", "FileStreamSink", &[("topics.regex", "ord.*"), (GROUP, "shared")]).await;
+    create_topics(&worker, &["orders"]).await;
+    let record = json!({"records": [{"value": "a"}]});
+    assert_eq!(worker.call("POST", "/topics/orders/records", Some(&record)).await.unwrap().status, 204);
+
+    let overlap = "the sinks first, second read topic orders with the consumer group shared";
+    wait_for_notice(&worker, "first", overlap, true).await;
+    check_file(&worker, &format!("--url {}", worker.url())).await.expect(3, &[overlap, "Only one of them may run"]);
 
     worker.call_ok("PUT", "/connectors/second/stop").await;
     wait_for_notice(&worker, "first", overlap, false).await;
-}
-
-#[tokio::test]
-async fn strict_compatibility_is_recommended_until_it_is_set() {
-    const ASSIGNOR: &str = "org.apache.kafka.clients.consumer.RoundRobinAssignor";
-
-    let running = start_in_memory(&[("producer.interceptor.classes", "a.Tracing")]).await;
-    create_topics(&running, &["orders", "users"]).await;
-
-    let orders = ("topics", "orders");
-    for (name, settings) in [
-        ("first", &[orders, (GROUP, "shared")][..]),
-        ("second", &[orders, (GROUP, "shared")]),
-        ("retrying", &[orders, ("errors.tolerance", "all"), ("errors.retry.timeout", "1000")]),
-        ("balanced", &[("topics", "orders,users"), ("consumer.override.partition.assignment.strategy", ASSIGNOR)]),
-    ] {
-        start_sink(&running, name, "FileStreamSink", settings).await;
-    }
-
-    let duplicates = "strict.compatibility=true prevents the duplicates";
-    wait_for_notice(&running, "first", duplicates, true).await;
-
-    let url = format!("--url {}", running.url());
-    let expected = [
-        duplicates,
-        "warn  retrying: errors.retry.timeout",
-        "With strict.compatibility=true, a worker skips them",
-        "producer.interceptor.classes",
-        "warn  balanced: partition.assignment.strategy",
-        "Set strict.compatibility=true on every worker",
-    ];
-    check_file(&running, &url).await.expect(0, &expected);
-    run(running.directory(), &format!("doctor --skip-test {url}")).await.expect(0, &expected);
-
-    let strict = Worker::new("memory:unused", &[("strict.compatibility", "true")]);
-    let run = check_file(&strict, &url).await.expect(3, &["FAIL  the sinks first, second", "only one of them runs"]);
-
-    for text in expected {
-        assert!(!run.stdout.contains(text), "{text}: {}", run.stdout);
-    }
-}
-
-#[tokio::test]
-#[ignore = "slow: compiles a plugin and starts JVMs"]
-async fn sink_that_needs_a_group_member_is_blocked_and_gets_a_notice() {
-    const CLASS: &str = "io.tabular.iceberg.connect.IcebergSinkConnector";
-
-    let directory = tempfile::tempdir().unwrap();
-    let settings = java_plugins::settings(&[&java_plugins::tabular_sink(directory.path()).unwrap()]);
-    let settings: Vec<_> = settings.iter().map(|(name, value)| (*name, value.as_str())).collect();
-    let worker = start_in_memory(&settings).await;
-    create_topics(&worker, &["orders"]).await;
-
-    start_sink(&worker, "lake", CLASS, &[("topics", "orders")]).await;
-
-    let message = format!("{CLASS} commits nothing");
-    wait_for_notice(&worker, "lake", &message, true).await;
-
-    let url = format!("--url {}", worker.url());
-    run(worker.directory(), &format!("doctor --skip-test {url}")).await.expect(0, &[&message]);
-    check_file(&worker, &url).await.expect(3, &[&message, "consumer.group.member=true", "1 blocked"]);
 }
 
 #[tokio::test]

@@ -109,13 +109,6 @@ pub const GUARDS: &[Guard] = &[
         test: "config::teams::tests::references_cannot_leave_their_pattern",
     },
     Guard {
-        name: "a sink cannot use the worker's login for a group that it has chosen",
-        file: "src/runtime/connector_logins.rs",
-        guard: "is_own && config.teams.login_of(connector).is_none()",
-        removed: "is_own || config.teams.login_of(connector).is_none()",
-        test: "runtime::connector_logins::tests::the_worker_lends_its_login_only_for_own_groups",
-    },
-    Guard {
         name: "an editor cannot send the worker's cloud token to another server",
         file: "crates/access/src/settings/stores.rs",
         guard: "self.check_token_destination(family, resolved)",

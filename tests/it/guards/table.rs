@@ -531,8 +531,8 @@ pub(super) const GUARDS: &[Guard] = &[
     Guard {
         name: "restart.policy is applied",
         file: "src/actors/herder/restart_state.rs",
-        guard: "RestartSettings { should_run: true, is_paused: false, policy, is_strict }",
-        removed: "RestartSettings { should_run: true, is_paused: false, policy: policy.filter(|_| false), is_strict }",
+        guard: "RestartSettings { should_run: true, is_paused: false, policy }",
+        removed: "RestartSettings { should_run: true, is_paused: false, policy: RestartPolicy { after_other_failure: None, ..policy } }",
         test: "actors::herder::tests::policy::failed_unit_restarts_after_backoff_under_same_claim",
     },
     Guard {

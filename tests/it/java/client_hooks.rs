@@ -15,7 +15,6 @@ use crate::support::process::Worker;
 const FILE_SOURCE: &str = "FileStreamSource";
 const FILE_SINK: &str = "FileStreamSink";
 
-const STRICT: (&str, &str) = ("strict.compatibility", "true");
 const PARTITIONER: &str = "producer.override.partitioner.class";
 const INTERCEPTORS: &str = "producer.override.interceptor.classes";
 const ROUND_ROBIN: &str = "org.apache.kafka.clients.producer.RoundRobinPartitioner";
@@ -103,41 +102,38 @@ async fn kafkas_partitioners_and_skipped_interceptors_need_no_jvm() {
     // A JVM could not start.
     let no_java = ("java.home", "/nonexistent");
 
-    for (mode, interceptor) in [("false", PRODUCING), ("true", monitoring)] {
-        let settings = [no_java, (STRICT.0, mode), ("producer.interceptor.classes", interceptor)];
-        let mut worker = Worker::new(crate::support::broker().await.bootstrap(), &settings);
-        worker.start();
-        worker.ready().await;
-        let worker = Arc::new(worker);
-        let [spread, missing, keyless] = ["spread", "missing", "keyless"].map(|name| Probe::on(&worker, name));
+    let settings = [no_java, ("producer.interceptor.classes", monitoring)];
+    let mut worker = Worker::new(crate::support::broker().await.bootstrap(), &settings);
+    worker.start();
+    worker.ready().await;
+    let worker = Arc::new(worker);
+    let [spread, missing, keyless] = ["spread", "missing", "keyless"].map(|name| Probe::on(&worker, name));
 
-        spread.cluster().create_topic(&spread.topic, 3).await;
-        spread.put_numbers(FILE_SOURCE, &[(PARTITIONER, ROUND_ROBIN)]).await;
-        missing.put_numbers(FILE_SOURCE, &[(PARTITIONER, ROUND_ROBIN)]).await;
+    spread.cluster().create_topic(&spread.topic, 3).await;
+    spread.put_numbers(FILE_SOURCE, &[(PARTITIONER, ROUND_ROBIN)]).await;
+    missing.put_numbers(FILE_SOURCE, &[(PARTITIONER, ROUND_ROBIN)]).await;
 
-        let one_key = [
-            ("transforms", "wrap,key"),
-            ("transforms.wrap.type", "org.apache.kafka.connect.transforms.HoistField$Key"),
-            ("transforms.wrap.field", "same"),
-            ("transforms.key.type", "org.apache.kafka.connect.transforms.InsertField$Key"),
-            ("transforms.key.static.field", "same"),
-            ("transforms.key.static.value", "key"),
-        ];
-        let ignore_keys =
-            [("producer.override.partitioner.ignore.keys", "true"), ("producer.override.batch.size", "1")];
-        keyless.cluster().create_topic(&keyless.topic, 3).await;
-        keyless.put_numbers(FILE_SOURCE, &[&one_key[..], &ignore_keys].concat()).await;
+    let one_key = [
+        ("transforms", "wrap,key"),
+        ("transforms.wrap.type", "org.apache.kafka.connect.transforms.HoistField$Key"),
+        ("transforms.wrap.field", "same"),
+        ("transforms.key.type", "org.apache.kafka.connect.transforms.InsertField$Key"),
+        ("transforms.key.static.field", "same"),
+        ("transforms.key.static.value", "key"),
+    ];
+    let ignore_keys = [("producer.override.partitioner.ignore.keys", "true"), ("producer.override.batch.size", "1")];
+    keyless.cluster().create_topic(&keyless.topic, 3).await;
+    keyless.put_numbers(FILE_SOURCE, &[&one_key[..], &ignore_keys].concat()).await;
 
-        assert_spread_by_remainder(&spread.wait_for_records(&spread.topic, 3).await);
-        assert_spread_by_remainder(&missing.wait_for_records(&missing.topic, 1).await);
+    assert_spread_by_remainder(&spread.wait_for_records(&spread.topic, 3).await);
+    assert_spread_by_remainder(&missing.wait_for_records(&missing.topic, 1).await);
 
-        let partitions = keyless.wait_for_records(&keyless.topic, 3).await;
-        let used = partitions.iter().filter(|records| !records.is_empty()).count();
-        assert_eq!(used, if mode == "true" { 3 } else { 1 });
+    let partitions = keyless.wait_for_records(&keyless.topic, 3).await;
+    let used = partitions.iter().filter(|records| !records.is_empty()).count();
+    assert_eq!(used, 3);
 
-        assert_eq!(children(worker.pid()), [0; 0]);
-        assert!(worker.log().contains("producer.interceptor.classes: "), "{}", worker.log_tail());
-    }
+    assert_eq!(children(worker.pid()), [0; 0]);
+    assert!(worker.log().contains("producer.interceptor.classes: "), "{}", worker.log_tail());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -145,7 +141,6 @@ async fn kafkas_partitioners_and_skipped_interceptors_need_no_jvm() {
 async fn producer_hooks_run_for_built_in_and_jar_sources() {
     for exactly_once in ["disabled", "enabled"] {
         let settings = [
-            STRICT,
             ("exactly.once.source.support", exactly_once),
             ("producer.interceptor.classes", PRODUCING),
             ("producer.vault.password", "hunter2"),
@@ -193,7 +188,7 @@ async fn producer_hooks_run_for_built_in_and_jar_sources() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: compiles classes and starts JVMs"]
 async fn consumer_interceptor_changes_and_drops_records_of_built_in_and_jar_sinks() {
-    let worker = start(&[&jars().await.probe], &[STRICT, ("consumer.interceptor.classes", CONSUMING)]).await;
+    let worker = start(&[&jars().await.probe], &[("consumer.interceptor.classes", CONSUMING)]).await;
 
     for class in [FILE_SINK, SINK] {
         let probe = Probe::on(&worker, "intercepted");
@@ -226,7 +221,7 @@ async fn consumer_interceptor_changes_and_drops_records_of_built_in_and_jar_sink
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: compiles classes and starts JVMs"]
 async fn broken_hook_fails_only_its_task() {
-    let worker = start(&[&jars().await.probe], &[STRICT, ("task.callback.timeout.ms", "20000")]).await;
+    let worker = start(&[&jars().await.probe], &[("task.callback.timeout.ms", "20000")]).await;
     let neighbor = Probe::on(&worker, "neighbor");
     neighbor.put_numbers(SOURCE, &[(INTERCEPTORS, PRODUCING)]).await;
     neighbor.wait_for_records(&neighbor.topic, 1).await;
@@ -278,7 +273,6 @@ async fn interceptor_cannot_leave_the_topics_of_its_team() {
     fs::write(&input, "0\n").unwrap();
 
     let settings = [
-        STRICT,
         ("access.file", access.to_str().unwrap()),
         ("access.team.shop.connectors", "*shop*"),
         ("access.team.shop.topics", "*shop*"),
@@ -305,7 +299,7 @@ async fn opentelemetry_traces_built_in_and_jar_sources() {
     let options = "-Dotel.java.global-autoconfigure.enabled=true \
                    -Dotel.traces.exporter=none -Dotel.metrics.exporter=none -Dotel.logs.exporter=none";
     let interceptor = "io.opentelemetry.instrumentation.kafkaclients.v2_6.TracingProducerInterceptor";
-    let settings = [STRICT, ("java.options", options), ("producer.interceptor.classes", interceptor)];
+    let settings = [("java.options", options), ("producer.interceptor.classes", interceptor)];
     let mut worker = worker(&[&jars().await.probe], &settings).await;
     worker.environment.push(("CLASSPATH", format!("{}/*", lib.display())));
     worker.start();

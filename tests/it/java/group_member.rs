@@ -52,7 +52,6 @@ async fn sink_elects_its_leader_and_the_worker_commits_through_its_member() {
         ("tasks.max", "2"),
         ("brokers", &setup.bootstrap),
         ("file", file.to_str().unwrap()),
-        ("consumer.group.member", "true"),
     ];
     write(&setup, &name, 0, 0..10).await;
     write(&setup, &name, 1, 10..20).await;

@@ -172,7 +172,9 @@ impl Server {
     pub async fn send(&self, method: &str, target: &str, headers: &str, body: impl AsRef<[u8]>) -> HttpResponse {
         let body = body.as_ref();
         let length = if body.is_empty() { String::new() } else { format!("Content-Length: {}\r\n", body.len()) };
-        let head = format!("{method} {target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{length}{headers}\r\n");
+        let head = format!(
+            "{method} {target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\nExtended-Response: true\r\n{length}{headers}\r\n"
+        );
         self.raw([head.as_bytes(), body].concat()).await
     }
 

@@ -72,9 +72,7 @@ async fn ui_may_contact_only_the_sign_in_origins() {
 
 #[tokio::test]
 async fn worker_serves_the_ui_unless_it_is_disabled() {
-    for (settings, status) in
-        [(&[][..], 200), (&[("ui.enabled", "false")][..], 404), (&[("ui.enable", "false")][..], 404)]
-    {
+    for (settings, status) in [(&[][..], 200), (&[("ui.enabled", "false")][..], 404)] {
         let mut worker = Worker::new(&format!("memory:{}", unique("ui")), settings);
         worker.start();
         worker.ready().await;

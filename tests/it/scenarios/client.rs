@@ -1,8 +1,10 @@
-//! Provides a minimal HTTP client for tests, which opens a new connection for each request.
+//! Provides a minimal HTTP client for tests, which opens a new connection for each request. Like the command line, it
+//! asks for extended responses unless a test sets that header itself.
 
 use std::time::Duration;
 
 use bytes::Bytes;
+use connect_rest_model::EXTENDED_RESPONSE_HEADER;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{Request, header};
 use hyper_util::rt::TokioIo;
@@ -114,6 +116,9 @@ async fn exchange(
     request = request.header(header::HOST, host).header(header::CONNECTION, "close");
     for (name, value) in headers {
         request = request.header(name, value);
+    }
+    if !headers.iter().any(|(name, _)| name.eq_ignore_ascii_case(EXTENDED_RESPONSE_HEADER)) {
+        request = request.header(EXTENDED_RESPONSE_HEADER, "true");
     }
     let request = request.body(Full::new(Bytes::from(body.unwrap_or_default())))?;
     let exchange = async {

@@ -293,7 +293,7 @@ impl ScenarioRun<'_> {
     }
 
     async fn call(&self, request: &RequestStep) -> Result<Reply, String> {
-        let mut headers: Vec<(String, String)> = Vec::new();
+        let mut headers = vec![("Extended-Response".to_owned(), "false".to_owned())];
         for (name, value) in &request.headers {
             headers.push((name.clone(), self.variables.expand_text(value.as_str().unwrap_or_default())));
         }

@@ -74,7 +74,7 @@ function headersFor(options: RequestOptions, authorization: string | null): Reco
     Accept: 'application/json',
     // With this header, the worker's 401 does not make the browser show its own password prompt.
     'X-Requested-With': 'fetch',
-    // Without this header, a worker with strict.compatibility=true sends only Kafka Connect's fields.
+    // Without this header, a worker sends only Kafka Connect's fields.
     'Extended-Response': 'true',
     Authorization: authorization,
     'Content-Type': options.body === undefined ? null : 'application/json',

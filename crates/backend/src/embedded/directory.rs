@@ -1,7 +1,8 @@
 //! Creates the directory of an embedded store, and locks it so that only one process uses the store at a time.
 
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs::{DirBuilder, File, OpenOptions, Permissions, TryLockError};
 use std::io::{Read, Seek, SeekFrom, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use crate::{BackendError, Result};
@@ -12,6 +13,23 @@ const LOCK_FILE_NAME: &str = "lock";
 const STORE_FILE_NAME: &str = "store.redb";
 /// Maximum number of bytes read from the lock file.
 const MAX_LOCK_FILE_BYTES: u64 = 64;
+
+/// A store has passwords and records, so only its owner may read it.
+const DIRECTORY_MODE: u32 = 0o700;
+const FILE_MODE: u32 = 0o600;
+
+/// Opens or creates a file of the store. An existing one that everyone can read becomes private.
+pub(super) fn open_private(path: &Path) -> std::io::Result<File> {
+    let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(FILE_MODE).open(path)?;
+
+    if file.metadata()?.permissions().mode() & 0o004 != 0
+        && let Err(error) = file.set_permissions(Permissions::from_mode(FILE_MODE))
+    {
+        tracing::warn!(file = %path.display(), %error, "other users can read the embedded store; run chmod 600 on it");
+    }
+
+    Ok(file)
+}
 
 /// A store directory locked by this process. The lock is released on drop, or when the process exits for any reason.
 #[derive(Debug)]
@@ -36,7 +54,11 @@ pub(super) fn create_and_canonicalize(path: &Path) -> Result<PathBuf> {
         return Err(BackendError::Rejected("`embedded:` is missing a directory; use embedded:DIR".into()));
     }
     let missing: Vec<&Path> = path.ancestors().take_while(|path| !path.exists()).collect();
-    fs::create_dir_all(path).map_err(|error| directory_error(path, "cannot be created", &error))?;
+    DirBuilder::new()
+        .recursive(true)
+        .mode(DIRECTORY_MODE)
+        .create(path)
+        .map_err(|error| directory_error(path, "cannot be created", &error))?;
     for created in missing {
         // A new directory entry is only durable once its parent directory is synced.
         let parent = created.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
@@ -50,8 +72,7 @@ impl LockedDirectory {
     /// Locks the directory. If it is already locked, the error names the process that holds the lock.
     pub(super) fn lock(path: PathBuf) -> Result<LockedDirectory> {
         let lock_path = path.join(LOCK_FILE_NAME);
-        let opened = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&lock_path);
-        let mut lock = opened.map_err(|error| directory_error(&path, "cannot be locked", &error))?;
+        let mut lock = open_private(&lock_path).map_err(|error| directory_error(&path, "cannot be locked", &error))?;
         match lock.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => return Err(already_locked_error(&path, &mut lock)),
@@ -108,6 +129,20 @@ mod tests {
         drop(locked);
         LockedDirectory::lock(path).unwrap();
         assert!(matches!(create_and_canonicalize(Path::new("")), Err(BackendError::Rejected(_))));
+    }
+
+    #[test]
+    fn other_users_cannot_read_a_new_or_existing_store() {
+        let root = tempfile::tempdir().unwrap();
+        let directory = create_and_canonicalize(&root.path().join("new")).unwrap();
+        let (new, old) = (directory.join("new"), directory.join("old"));
+        File::create(&old).unwrap().set_permissions(Permissions::from_mode(0o644)).unwrap();
+
+        open_private(&new).unwrap();
+        open_private(&old).unwrap();
+
+        let mode = |path: PathBuf| path.metadata().unwrap().permissions().mode() & 0o777;
+        assert_eq!([directory, new, old].map(mode), [0o700, 0o600, 0o600]);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //! can simulate power loss, torn writes and a full disk.
 
 use std::fmt::Debug;
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
@@ -40,7 +40,7 @@ impl FileDisk {
 
 impl Disk for FileDisk {
     fn open(&self) -> io::Result<Box<dyn StorageBackend>> {
-        let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&self.path)?;
+        let file = super::directory::open_private(&self.path)?;
         if let Some(directory) = self.path.parent() {
             // The directory entry must survive a power loss too, even if the process that created the file crashed
             // before syncing it.

@@ -43,14 +43,13 @@ pub struct ClientHooks {
 }
 
 impl ClientHooks {
-    /// Returns the hooks that run for a client with these Java-style settings. `is_strict` is the worker's
-    /// `strict.compatibility`.
-    pub fn of(kind: ClientKind, client: &Props, is_strict: bool) -> ClientHooks {
-        let runs_interceptors = is_strict && kind != ClientKind::Admin;
+    /// Returns the hooks that run for a client with these Java-style settings.
+    pub fn of(kind: ClientKind, client: &Props) -> ClientHooks {
+        let runs_interceptors = kind != ClientKind::Admin;
         let interceptors = listed_interceptors(client).filter(|class| runs_interceptors && !is_monitoring(class));
 
         ClientHooks {
-            partitioner: if kind == ClientKind::Producer { partitioner(client, is_strict) } else { Partitioner::ByKey },
+            partitioner: if kind == ClientKind::Producer { partitioner(client) } else { Partitioner::ByKey },
             interceptors: interceptors.map(str::to_owned).collect(),
         }
     }
@@ -70,48 +69,23 @@ impl ClientHooks {
     }
 }
 
-/// Returns the names of a client's settings that give it other hooks with `strict.compatibility` than without.
-pub fn strict_only_settings(kind: ClientKind, client: &Props) -> Vec<&'static str> {
-    let [default, strict] = [false, true].map(|is_strict| ClientHooks::of(kind, client, is_strict));
-    let differs = [
-        (INTERCEPTOR_CLASSES, default.interceptors != strict.interceptors),
-        (IGNORE_KEYS, default.partitioner != strict.partitioner),
-    ];
-
-    differs.into_iter().filter_map(|(name, differs)| differs.then_some(name)).collect()
-}
-
 /// Corrects the warnings from [`translate`](super::translate) for the client of a task, which runs hooks.
-pub fn with_hooks(
-    kind: ClientKind,
-    client: &Props,
-    is_strict: bool,
-    warnings: &[SettingProblem],
-) -> Vec<SettingProblem> {
-    let has_classes = ClientHooks::of(kind, client, is_strict).classes().next().is_some();
+pub fn with_hooks(kind: ClientKind, client: &Props, warnings: &[SettingProblem]) -> Vec<SettingProblem> {
+    let has_classes = ClientHooks::of(kind, client).classes().next().is_some();
+    // A Java class may define any setting.
+    let is_for_class = |warning: &SettingProblem| has_classes && support_level(kind, &warning.name).is_none();
 
-    let corrected = |warning: &SettingProblem| match warning.name.as_str() {
-        // A Java class may define any setting.
-        name if support_level(kind, name).is_none() => (!has_classes).then(|| warning.clone()),
-        INTERCEPTOR_CLASSES if is_strict => listed_interceptors(client)
-            .any(is_monitoring)
-            .then(|| SettingProblem { name: warning.name.clone(), reason: MONITORING_NOTE.to_owned() }),
-        IGNORE_KEYS if is_strict && ignores_keys(client) => None,
-        _ => Some(warning.clone()),
-    };
+    let skips_monitoring = kind != ClientKind::Admin && listed_interceptors(client).any(is_monitoring);
+    let monitoring = skips_monitoring
+        .then(|| SettingProblem { name: INTERCEPTOR_CLASSES.to_owned(), reason: MONITORING_NOTE.to_owned() });
 
-    warnings.iter().filter_map(corrected).collect()
+    monitoring.into_iter().chain(warnings.iter().filter(|warning| !is_for_class(warning)).cloned()).collect()
 }
 
-fn partitioner(client: &Props, is_strict: bool) -> Partitioner {
-    let class = value(client, PARTITIONER_CLASS);
-    // Earlier releases accepted `false` for no class.
-    let is_unset = class.is_empty() || class.eq_ignore_ascii_case("false");
-
-    match class {
-        _ if is_unset && is_strict && ignores_keys(client) => Partitioner::Sticky,
-        _ if is_unset => Partitioner::ByKey,
-        DEFAULT_PARTITIONER => Partitioner::ByKey,
+fn partitioner(client: &Props) -> Partitioner {
+    match value(client, PARTITIONER_CLASS) {
+        "" if ignores_keys(client) => Partitioner::Sticky,
+        "" | DEFAULT_PARTITIONER => Partitioner::ByKey,
         ROUND_ROBIN_PARTITIONER => Partitioner::RoundRobin,
         UNIFORM_STICKY_PARTITIONER => Partitioner::Sticky,
         class => Partitioner::Class(class.to_owned()),
@@ -152,64 +126,48 @@ mod tests {
         use Partitioner::{ByKey, Class, RoundRobin, Sticky};
 
         for (class, ignore_keys, expected) in [
-            ("", "false", [ByKey, ByKey]),
-            ("false", "false", [ByKey, ByKey]),
-            ("", " TRUE", [ByKey, Sticky]),
-            (DEFAULT_PARTITIONER, "true", [ByKey, ByKey]),
-            (ROUND_ROBIN_PARTITIONER, "true", [RoundRobin, RoundRobin]),
-            (UNIFORM_STICKY_PARTITIONER, "false", [Sticky, Sticky]),
-            (" a.Last ", "true", [Class("a.Last".into()), Class("a.Last".into())]),
+            ("", "false", ByKey),
+            ("", " TRUE", Sticky),
+            (DEFAULT_PARTITIONER, "true", ByKey),
+            (ROUND_ROBIN_PARTITIONER, "true", RoundRobin),
+            (UNIFORM_STICKY_PARTITIONER, "false", Sticky),
+            (" a.Last ", "true", Class("a.Last".into())),
         ] {
             let client = props([(PARTITIONER_CLASS, class), (IGNORE_KEYS, ignore_keys)]);
-            let found = [false, true].map(|is_strict| ClientHooks::of(ClientKind::Producer, &client, is_strict));
 
-            assert_eq!(found.map(|hooks| hooks.partitioner), expected, "{class}");
-            assert!(ClientHooks::of(ClientKind::Consumer, &client, true).is_empty());
+            assert_eq!(ClientHooks::of(ClientKind::Producer, &client).partitioner, expected, "{class}");
+            assert!(ClientHooks::of(ClientKind::Consumer, &client).is_empty());
         }
     }
 
     #[test]
-    fn strict_mode_matters_only_for_hooks_that_would_run() {
-        let names = |name, value| strict_only_settings(ClientKind::Producer, &props([(name, value)]));
-
-        assert_eq!(names(INTERCEPTOR_CLASSES, "a.Tracing"), [INTERCEPTOR_CLASSES]);
-        assert_eq!(names(IGNORE_KEYS, "true"), [IGNORE_KEYS]);
-        assert!(names(INTERCEPTOR_CLASSES, MONITORING).is_empty());
-    }
-
-    #[test]
-    fn interceptors_run_only_in_strict_mode() {
+    fn interceptors_run_except_for_monitoring() {
         let client = props([(INTERCEPTOR_CLASSES, &*format!("a.First, {MONITORING},,a.Second"))]);
 
-        assert!(ClientHooks::of(ClientKind::Producer, &client, false).is_empty());
-        assert!(ClientHooks::of(ClientKind::Admin, &client, true).is_empty());
-        assert_eq!(ClientHooks::of(ClientKind::Consumer, &client, true).interceptors, ["a.First", "a.Second"]);
+        assert!(ClientHooks::of(ClientKind::Admin, &client).is_empty());
+        assert_eq!(ClientHooks::of(ClientKind::Consumer, &client).interceptors, ["a.First", "a.Second"]);
     }
 
     #[test]
     fn repeated_interceptor_runs_once() {
         let client = props([(INTERCEPTOR_CLASSES, "b.First,a.Second, b.First")]);
 
-        assert_eq!(ClientHooks::of(ClientKind::Producer, &client, true).interceptors, ["b.First", "a.Second"]);
+        assert_eq!(ClientHooks::of(ClientKind::Producer, &client).interceptors, ["b.First", "a.Second"]);
     }
 
     #[test]
     fn only_settings_without_effect_cause_warnings() {
-        let warnings = |interceptors: &str, is_strict| {
+        let warnings = |interceptors: &str| {
             let client = props([(INTERCEPTOR_CLASSES, interceptors), (IGNORE_KEYS, "true"), ("mask.fields", "a")]);
             let translated = translate(ClientKind::Producer, &client).0;
-            let warnings = with_hooks(ClientKind::Producer, &client, is_strict, &translated.warnings);
+            let warnings = with_hooks(ClientKind::Producer, &client, &translated.warnings);
 
             warnings.iter().map(ToString::to_string).collect::<Vec<_>>()
         };
 
-        assert!(warnings("a.Mask", true).is_empty());
-
-        let default = warnings("a.Mask", false);
-        assert_eq!(default.len(), 3, "{default:?}");
-        assert_eq!(default.iter().filter(|text| text.contains("strict.compatibility=true")).count(), 2);
+        assert!(warnings("a.Mask").is_empty());
 
         let expected = [format!("{INTERCEPTOR_CLASSES}: {MONITORING_NOTE}"), "mask.fields: unknown setting".into()];
-        assert_eq!(warnings(MONITORING, true), expected);
+        assert_eq!(warnings(MONITORING), expected);
     }
 }

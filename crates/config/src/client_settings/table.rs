@@ -72,10 +72,9 @@ const WAIT_MIN_MS: i64 = 10;
 const METADATA_AGE_MIN_MS: i64 = 100;
 const PARTITIONER_CLASS_NOTE: &str = "Kafka's partitioners are built in, and any other class runs in a JVM. See \
                                       [Partitioners and interceptors](../guides/client-hooks.md).";
-const IGNORE_KEYS_NOTE: &str =
-    "records with a key are partitioned by key unless the worker has strict.compatibility=true";
-const INTERCEPTORS_NOTE: &str =
-    "interceptors run only if the worker has strict.compatibility=true, and Confluent's monitoring ones never run";
+const IGNORE_KEYS_NOTE: &str = "With `true`, keys do not select the partition.";
+const INTERCEPTORS_NOTE: &str = "The classes run in a JVM, except for Confluent's monitoring interceptors. See \
+                                 [Partitioners and interceptors](../guides/client-hooks.md).";
 const CONTROLLERS_NOTE: &str = "clients can only connect to brokers, not to controllers; use bootstrap.servers instead";
 const TWO_PHASE_COMMIT_NOTE: &str = "two-phase commit is not supported; remove the setting";
 const METRICS_NOTE: &str = "Java client metrics are not used; the worker serves its metrics at GET /metrics";
@@ -174,12 +173,12 @@ const PRODUCER: &[Rule] = &[
         Action::NoEffect("Topic metadata is dropped when the task that wrote to the topic stops."),
     ),
     new_rule("partitioner.class", Action::Runtime(PARTITIONER_CLASS_NOTE)),
-    new_rule("partitioner.ignore.keys", Action::Fixed(&["false"], IGNORE_KEYS_NOTE)),
+    new_rule("partitioner.ignore.keys", Action::Runtime(IGNORE_KEYS_NOTE)),
     new_rule("partitioner.adaptive.partitioning.enable", Action::NoEffect(PARTITIONER_NOTE)),
     new_rule("partitioner.availability.timeout.ms", Action::NoEffect(PARTITIONER_NOTE)),
     new_rule("partitioner.rack.aware", Action::Fixed(&["false"], "records without a key go to partitions in any rack")),
     new_rule("client.rack", Action::NoEffect(PARTITIONER_NOTE)),
-    new_rule("interceptor.classes", Action::Ignored(INTERCEPTORS_NOTE)),
+    new_rule("interceptor.classes", Action::Runtime(INTERCEPTORS_NOTE)),
     new_rule("key.serializer", Action::NoEffect(SERIALIZERS_NOTE)),
     new_rule("value.serializer", Action::NoEffect(SERIALIZERS_NOTE)),
 ];
@@ -224,7 +223,7 @@ const CONSUMER: &[Rule] = &[
     ),
     new_rule("share.acknowledgement.mode", Action::NoEffect(SHARE_GROUPS_NOTE)),
     new_rule("share.acquire.mode", Action::NoEffect(SHARE_GROUPS_NOTE)),
-    new_rule("interceptor.classes", Action::Ignored(INTERCEPTORS_NOTE)),
+    new_rule("interceptor.classes", Action::Runtime(INTERCEPTORS_NOTE)),
     new_rule("key.deserializer", Action::NoEffect(SERIALIZERS_NOTE)),
     new_rule("value.deserializer", Action::NoEffect(SERIALIZERS_NOTE)),
 ];

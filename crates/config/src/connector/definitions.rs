@@ -2,7 +2,7 @@
 
 use connect_api::java_text::rust_pattern;
 use connect_api::{ConfigDef, ConfigKey, Importance, ParsedValue, Type, Validator, Width};
-use lookbehind_regex::Regex;
+use fancy_regex::Regex;
 
 use super::limits::alias_list_validator;
 use super::{ConnectorKind, WorkerDefaults};

@@ -12,7 +12,8 @@ const BACKOFF_MAX_SETTING: &str = "restart.backoff.max.ms";
 const ATTEMPTS_MAX_SETTING: &str = "restart.max.attempts";
 const WINDOW_SETTING: &str = "restart.window.ms";
 
-/// The `restart.policy` value that enables automatic restarts.
+const NEVER: &str = "never";
+const ON_OUTAGE: &str = "on-outage";
 const ON_FAILURE: &str = "on-failure";
 
 /// The lower bound for a backoff and for the window. Each failure logs a stack trace, so faster restarts would flood
@@ -29,7 +30,15 @@ const WINDOW_UPPER_BOUND_MS: f64 = 604_800_000.0;
 /// task.
 const ATTEMPTS_UPPER_BOUND: f64 = 1000.0;
 
-/// The parameters of `restart.policy=on-failure`.
+/// The rules that a connector's `restart.*` settings give. Without a rule, a unit stays failed.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct RestartPolicy {
+    /// The rule for a failure that ends when another system recovers.
+    pub after_outage: Option<RestartOnFailure>,
+    pub after_other_failure: Option<RestartOnFailure>,
+}
+
+/// When, and how often, a failed unit is restarted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RestartOnFailure {
     /// The initial backoff in ms. It doubles after each failure.
@@ -37,32 +46,44 @@ pub struct RestartOnFailure {
     /// The maximum backoff in ms. Never less than the initial backoff.
     pub backoff_max_ms: u64,
     /// The maximum number of restarts within the window, at least 1. The next failure opens the circuit breaker, which
-    /// stops automatic restarts.
+    /// stops automatic restarts. It may be [`RestartOnFailure::UNLIMITED`].
     pub attempts_max: u32,
     /// The window in which failures are counted, in ms.
     pub window_ms: u64,
 }
 
 impl RestartOnFailure {
-    /// Parses the restart policy. Returns `None` if automatic restarts are disabled, and an error if the settings are
-    /// invalid, which can happen if another program stored them.
-    pub fn from_props(props: &Props) -> Result<Option<RestartOnFailure>, ConnectError> {
+    /// The `attempts_max` of a rule whose circuit breaker never opens.
+    pub const UNLIMITED: u32 = u32::MAX;
+}
+
+impl RestartPolicy {
+    /// Fails if the settings are invalid, which can happen if another program stored them.
+    pub fn from_props(props: &Props) -> Result<RestartPolicy, ConnectError> {
         let parsed = definition().parse(props)?;
-        if parsed.string(POLICY_SETTING) != ON_FAILURE {
-            return Ok(None);
+        if parsed.string(POLICY_SETTING) == NEVER {
+            return Ok(RestartPolicy::default());
         }
         // The validators guarantee that all values are positive.
         let ms = |name: &str| parsed.long(name).unsigned_abs();
-        let policy = RestartOnFailure {
+        let rule = RestartOnFailure {
             backoff_initial_ms: ms(BACKOFF_INITIAL_SETTING),
             backoff_max_ms: ms(BACKOFF_MAX_SETTING),
             attempts_max: parsed.int(ATTEMPTS_MAX_SETTING).unsigned_abs(),
             window_ms: ms(WINDOW_SETTING),
         };
-        match backoff_order_error(policy.backoff_initial_ms, policy.backoff_max_ms) {
-            Some(reason) => Err(ConnectError::config(format!("{BACKOFF_MAX_SETTING}: {reason}"))),
-            None => Ok(Some(policy)),
+        if let Some(reason) = backoff_order_error(rule.backoff_initial_ms, rule.backoff_max_ms) {
+            return Err(ConnectError::config(format!("{BACKOFF_MAX_SETTING}: {reason}")));
         }
+
+        // An outage may last for any time, so only a limit that the user has chosen applies to it.
+        let has_limit = props.contains_key(ATTEMPTS_MAX_SETTING);
+        let attempts_max = if has_limit { rule.attempts_max } else { RestartOnFailure::UNLIMITED };
+
+        Ok(RestartPolicy {
+            after_outage: Some(RestartOnFailure { attempts_max, ..rule }),
+            after_other_failure: (parsed.string(POLICY_SETTING) == ON_FAILURE).then_some(rule),
+        })
     }
 }
 
@@ -71,15 +92,14 @@ fn backoff_order_error(initial_ms: u64, max_ms: u64) -> Option<String> {
         .then(|| format!("the maximum backoff ({max_ms} ms) is less than the initial backoff ({initial_ms} ms)"))
 }
 
-/// Returns the definitions of the `restart.*` settings. With the defaults, a connector recovers from any outage of up
-/// to 44 minutes. In a longer outage, restarts stop after 44 to 89 minutes.
+/// Returns the definitions of the `restart.*` settings.
 pub fn definition() -> ConfigDef {
     let key = |name, setting_type, documentation| ConfigKey::new(name, setting_type, Importance::Medium, documentation);
     ConfigDef::new()
         .define(
-            key(POLICY_SETTING, Type::String, "Whether a failed connector or task is restarted automatically.")
-                .default_value("never")
-                .validator(Validator::one_of(&["never", ON_FAILURE]))
+            key(POLICY_SETTING, Type::String, "After which failures a connector or task is restarted automatically.")
+                .default_value(ON_OUTAGE)
+                .validator(Validator::one_of(&[NEVER, ON_OUTAGE, ON_FAILURE]))
                 .group(GROUP, 1, Width::Short, "Restart policy"),
         )
         .define(
@@ -103,7 +123,7 @@ pub fn definition() -> ConfigDef {
                 ATTEMPTS_MAX_SETTING,
                 Type::Int,
                 "The maximum number of restarts within restart.window.ms. Any further failure stops automatic \
-                 restarts.",
+                 restarts. The default does not apply to outages.",
             )
             .default_value(25)
             .validator(Validator::between(1, ATTEMPTS_UPPER_BOUND))
@@ -159,18 +179,17 @@ mod tests {
     }
 
     #[test]
-    fn restarts_are_disabled_by_default() {
-        for settings in [&[][..], &[("restart.policy", "never")], &[("restart.max.attempts", "5")]] {
-            assert_eq!(RestartOnFailure::from_props(&props(settings)).unwrap(), None);
-        }
-        let on = RestartOnFailure::from_props(&props(&[("restart.policy", " on-failure ")])).unwrap();
-        let expected = RestartOnFailure {
-            backoff_initial_ms: 1000,
-            backoff_max_ms: 300_000,
-            attempts_max: 25,
-            window_ms: 7_200_000,
+    fn outages_are_retried_by_default_and_without_a_limit() {
+        let limits = |settings| {
+            let policy = RestartPolicy::from_props(&props(settings)).unwrap();
+            [policy.after_outage, policy.after_other_failure].map(|rule| rule.map(|rule| rule.attempts_max))
         };
-        assert_eq!(on, Some(expected));
+        let unlimited = Some(RestartOnFailure::UNLIMITED);
+
+        assert_eq!(limits(&[]), [unlimited, None]);
+        assert_eq!(limits(&[("restart.max.attempts", "5")]), [Some(5), None]);
+        assert_eq!(limits(&[("restart.policy", "never")]), [None, None]);
+        assert_eq!(limits(&[("restart.policy", " on-failure ")]), [unlimited, Some(25)]);
     }
 
     #[test]
@@ -189,7 +208,7 @@ mod tests {
             (&[on, ("restart.window.ms", "604800001")], "restart.window.ms"),
             (&[on, ("restart.window.ms", "-1")], "restart.window.ms"),
         ] {
-            assert!(RestartOnFailure::from_props(&props(settings)).is_err(), "{settings:?}");
+            assert!(RestartPolicy::from_props(&props(settings)).is_err(), "{settings:?}");
             let infos = validate_settings(settings);
             let found = infos.configs.iter().filter(|info| !info.value.errors.is_empty());
             let found: Vec<&str> = found.map(|info| &*info.value.name).collect();

@@ -4,9 +4,9 @@
 use std::collections::HashSet;
 
 use connect_api::config_def::{HIDDEN, parse_type};
-use connect_api::java_text::rust_pattern;
+use connect_api::java_text::whole_pattern;
 use connect_api::{ConfigDef, ConfigKey, ConfigValue, ExactlyOnceSupport, ParsedValue, Props, Type};
-use lookbehind_regex::Regex;
+use fancy_regex::Regex;
 
 use super::{ConfigInfo, ConnectorKind, ValidationResults, WorkerDefaults, enables_exactly_once};
 use crate::client_settings::{
@@ -135,8 +135,7 @@ pub fn invalid_topic_errors(props: &Props) -> Vec<String> {
 /// Equivalent to Java's `Pattern.matches`. A pattern that is invalid or too slow matches nothing. Invalid patterns are
 /// reported elsewhere.
 fn matches_whole(pattern: &str, text: &str) -> bool {
-    let Ok(pattern) = rust_pattern(pattern) else { return false };
-    Regex::new(&format!("^(?:{pattern})$")).is_ok_and(|regex| regex.is_match(text).unwrap_or(false))
+    whole_pattern(pattern, Regex::new).is_ok_and(|regex| regex.is_match(text).unwrap_or(false))
 }
 
 /// Checks that the worker and the plugin meet a source's exactly-once requirements. As in Java,

@@ -7,7 +7,7 @@
 use std::str::FromStr;
 
 use connect_api::config_def::parse_type;
-use connect_api::java_text::rust_pattern;
+use connect_api::java_text::whole_pattern;
 use connect_api::{ConnectError, ParsedValue, Props, Result, Type};
 use fancy_regex::Regex;
 
@@ -59,7 +59,7 @@ impl TopicCreationGroups {
     /// setting.
     pub fn from_props(props: &Props) -> Result<Option<TopicCreationGroups>> {
         let names = aliases(props, GROUPS);
-        if names.is_empty() && with_prefix(props, &setting_name(DEFAULT_GROUP, "")).is_empty() {
+        if names.is_empty() && !props.keys().any(|name| name.starts_with("topic.creation.") && name != GROUPS) {
             return Ok(None);
         }
         if names.len() > ALIASES_MAX {
@@ -76,14 +76,6 @@ impl TopicCreationGroups {
             by_pattern.push(PatternGroup { include, exclude, group: parse_group(props, name, Some(&default))? });
         }
         Ok(Some(TopicCreationGroups { by_pattern, default }))
-    }
-
-    /// Returns the first `topic.creation.*` setting other than the group list. Call this if `from_props` returned
-    /// `None`, in which case the setting has no effect. Java rejects such a setting, but connect-node 0.1.0 accepted
-    /// it, so it is not an error here.
-    pub fn ineffective_setting(props: &Props) -> Option<&str> {
-        let is_ineffective = |name: &&str| name.starts_with("topic.creation.") && *name != GROUPS;
-        props.keys().map(String::as_str).find(is_ineffective)
     }
 
     /// Returns the first group that includes the topic and does not exclude it, or else the default group.
@@ -143,8 +135,7 @@ fn compile_patterns(props: &Props, setting: &str) -> Result<Regex> {
         Some(Ok(ParsedValue::List(java_patterns))) => java_patterns,
         _ => Vec::new(),
     };
-    let mut translated = Vec::with_capacity(java_patterns.len());
-    // Compile each pattern separately first, because `a)|(b` would become valid inside parentheses.
+    // Each pattern is checked by itself, so that an error names it.
     for pattern in &java_patterns {
         if pattern.rfind('{').is_some_and(|open| !pattern[open..].contains('}')) {
             return Err(invalid_pattern(
@@ -152,12 +143,10 @@ fn compile_patterns(props: &Props, setting: &str) -> Result<Regex> {
                 "the pattern has a { without its }, because commas separate patterns",
             ));
         }
-        let rust_syntax = rust_pattern(pattern).map_err(|reason| invalid_pattern(pattern, &reason))?;
-        Regex::new(&rust_syntax).map_err(|error| invalid_pattern(pattern, &error.to_string()))?;
-        translated.push(rust_syntax);
+        whole_pattern(pattern, Regex::new).map_err(|reason| invalid_pattern(pattern, &reason))?;
     }
-    let combined = translated.join("|");
-    Regex::new(&format!(r"\A(?:{combined})\z")).map_err(|error| invalid_pattern(&combined, &error.to_string()))
+    let combined = java_patterns.join("|");
+    whole_pattern(&combined, Regex::new).map_err(|reason| invalid_pattern(&combined, &reason))
 }
 
 #[cfg(test)]
@@ -244,15 +233,10 @@ mod tests {
         assert!(error.message().starts_with(GROUPS), "{error}");
     }
 
-    /// Version 0.1.0 accepted all of these.
     #[test]
     fn source_without_groups_leaves_creation_to_brokers() {
-        let unlisted = "topic.creation.unlisted.partitions";
-        for (settings, ineffective_setting) in
-            [(&[][..], None), (&[("topic.creation.groups", " ")], None), (&[(unlisted, "0")], Some(unlisted))]
-        {
+        for settings in [&[][..], &[("topic.creation.groups", " ")]] {
             assert!(groups(settings).unwrap().is_none(), "{settings:?}");
-            assert_eq!(TopicCreationGroups::ineffective_setting(&props(settings)), ineffective_setting);
         }
     }
 
@@ -263,6 +247,7 @@ mod tests {
         let in_group = |setting, value| with(&[("topic.creation.groups", "g"), (setting, value)]);
         for (settings, invalid_setting) in [
             (vec![DEFAULT_PARTITIONS], "topic.creation.default.replication.factor"),
+            (vec![("topic.creation.unlisted.partitions", "3")], "topic.creation.default.partitions"),
             (vec![DEFAULT_REPLICAS], "topic.creation.default.partitions"),
             (vec![("topic.creation.groups", "default")], "topic.creation.default.partitions"),
             (with(&[("topic.creation.default.partitions", "0")]), "topic.creation.default.partitions"),

@@ -1,8 +1,7 @@
 //! Gives the properties file precedence over `CONNECT_*` variables, for a worker in a vendor's image.
 //!
-//! The image's entry point generates the file, and a Java worker reads nothing else. A variable that it ignored causes a
-//! warning, but applies unless the user opts out, because deployments of version 0.3.0 may rely on it. All variables stay
-//! in the environment, because config providers may refer to them.
+//! The image's entry point generates the file, and a Java worker reads nothing else. A variable that it ignores is
+//! ignored here too. All variables stay in the environment, because config providers may refer to them.
 
 use connect_api::Props;
 
@@ -12,9 +11,6 @@ use crate::{names, teams};
 
 /// The overlays' start script sets this variable to `true`.
 const SWITCH: &str = "CONNECT_NODE_PREFER_FILE";
-
-/// Users set this variable to `true` to ignore the variables that a Java worker ignores.
-const FILE_ONLY: &str = "CONNECT_NODE_FILE_ONLY";
 
 /// Ignoring the variable for this setting could leave the REST API open.
 const AUTHENTICATION_SETTING: &str = "rest.extension.classes";
@@ -26,7 +22,6 @@ pub(crate) fn select(variables: &Props, file: &Props) -> Option<(Props, Vec<Stri
         return None;
     }
 
-    let is_file_only = variables.get(FILE_ONLY).is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
     let mut selected = variables.clone();
     let mut warnings = Vec::new();
 
@@ -34,12 +29,12 @@ pub(crate) fn select(variables: &Props, file: &Props) -> Option<(Props, Vec<Stri
         let Some(name) = setting_for_variable(variable) else { continue };
 
         let applies = match file.get(&name) {
-            // Some settings of the file are decoded as ISO-8859-1. Workers of version 0.3.0 used their variables
-            // instead, and a group must agree on them.
+            // Some settings of the file are decoded as ISO-8859-1. Existing groups are named after the variable
+            // instead.
             Some(in_file) => !value.is_ascii() && in_file.chars().eq(value.bytes().map(char::from)),
             None if belongs_in_file(&name) => {
-                warnings.push(warning(variable, is_file_only));
-                !is_file_only
+                warnings.push(warning(variable));
+                false
             }
             None => true,
         };
@@ -56,17 +51,12 @@ fn belongs_in_file(name: &str) -> bool {
     is_known_setting(name) && !name.starts_with(teams::PREFIX) && name != AUTHENTICATION_SETTING
 }
 
-fn warning(variable: &str, is_file_only: bool) -> String {
-    let variable = names::printable(variable, None);
-
-    if is_file_only {
-        format!("environment variable {variable} is not used as a setting, because {FILE_ONLY} is true")
-    } else {
-        format!(
-            "environment variable {variable} takes effect, although a Java worker in this image ignores it; set \
-             {FILE_ONLY}=true to ignore it, or with Strimzi, move the setting to spec.config"
-        )
-    }
+fn warning(variable: &str) -> String {
+    format!(
+        "environment variable {} is not used as a setting, because a Java worker in this image ignores it too; with \
+         Strimzi, put the setting in spec.config",
+        names::printable(variable, None)
+    )
 }
 
 #[cfg(test)]
@@ -79,8 +69,7 @@ mod tests {
         let path = dir.path().join("worker.properties");
         std::fs::write(&path, file).unwrap();
 
-        let variables = [(SWITCH, "true"), (FILE_ONLY, "true"), (variable, value)]
-            .map(|(name, text)| (name.to_owned(), text.to_owned()));
+        let variables = [(SWITCH, "true"), (variable, value)].map(|(name, text)| (name.to_owned(), text.to_owned()));
 
         loader::load(Some(&path), &Props::from(variables), |props, _| Ok(props)).unwrap()
     }
@@ -92,19 +81,8 @@ mod tests {
             let (props, warnings) = load("group.id=a", variable, "0");
 
             assert_eq!(props.len(), 1, "{props:?}");
-            assert_eq!(warnings, [warning(variable, true)]);
+            assert_eq!(warnings, [warning(variable)]);
         }
-    }
-
-    #[test]
-    fn variable_applies_with_a_warning_by_default() {
-        let variables = [(SWITCH, "true"), ("CONNECT_PRODUCER_ACKS", "1")];
-        let variables = Props::from(variables.map(|(name, text)| (name.to_owned(), text.to_owned())));
-
-        let (selected, warnings) = select(&variables, &Props::new()).unwrap();
-
-        assert_eq!(selected, variables);
-        assert_eq!(warnings, [warning("CONNECT_PRODUCER_ACKS", false)]);
     }
 
     #[test]
@@ -118,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn copied_variable_selects_the_same_group_as_in_earlier_versions() {
+    fn copied_variable_keeps_its_characters() {
         for (value, group) in [("caf\u{e9}", "caf\u{e9}"), (r"ca\u0074", "cat")] {
             let (props, _) = load(&format!("group.id={value}"), "CONNECT_GROUP_ID", value);
 

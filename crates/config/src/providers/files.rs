@@ -2,7 +2,7 @@
 //! `DirectoryConfigProvider` returns the contents of the files in a directory, keyed by file name.
 //!
 //! As in Java, every file is allowed if `allowed.paths` is not set. The worker warns about that, because anyone who can
-//! create a connector can then read any file that the worker can, including the worker's config.
+//! create a connector can then read any file that the worker can, except for [its own secrets](super::own_secrets).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;

@@ -74,7 +74,7 @@ impl LazyJavaProvider {
             Ok(all.resolve(settings)?.into_settings())
         };
         let params = resolve(&with_prefix(&self.worker, &format!("{PROVIDERS_SETTING}.{}.param.", self.name)))?;
-        let (java, _) = JavaConfig::from_worker_props(&self.worker, &resolve)?;
+        let java = JavaConfig::from_worker_props(&self.worker, &resolve)?;
         Ok(JavaProviderSpec { name: self.name.clone(), class: self.class.clone(), params, java })
     }
 }

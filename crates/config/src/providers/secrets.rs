@@ -34,7 +34,7 @@ const SELECTOR_SUFFIXES: [&str; 10] =
     ["source", "mechanism", "protocol", "algorithm", "type", "class", "converter", "strategy", "mode", "level"];
 
 /// Substrings that mark a name as secret, in addition to the ones used for Kafka client settings.
-const SECRET_NAME_PARTS: [&str; 4] = ["pass", "pwd", "token", "credential"];
+const SECRET_NAME_PARTS: [&str; 5] = ["pass", "pwd", "token", "credential", "user.info"];
 
 /// The first bytes of a secret.
 pub type SecretPrefix = [u8; MIN_BYTES];
@@ -185,12 +185,13 @@ impl PrefixFilter {
     }
 }
 
+pub(super) fn is_secret_name(name: &str) -> bool {
+    let name = name.to_lowercase();
+    is_secret(&name) || SECRET_NAME_PARTS.iter().any(|part| name.contains(part))
+}
+
 /// Returns whether a resolved value, or one line of it, must be redacted.
 pub fn should_redact(text: &str, setting: &str, reference: Reference<'_>) -> bool {
-    let is_secret_name = |name: &str| {
-        let name = name.to_lowercase();
-        is_secret(&name) || SECRET_NAME_PARTS.iter().any(|part| name.contains(part))
-    };
     let is_address = ADDRESS_SUFFIXES
         .iter()
         .filter_map(|suffix| setting.strip_suffix(suffix))

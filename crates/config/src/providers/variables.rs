@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use connect_api::java_text::whole_pattern;
 use fancy_regex::Regex;
 
 use super::Provider;
@@ -13,7 +14,7 @@ impl EnvVarProvider {
     /// Keeps the variables whose whole name matches `pattern`. An empty pattern allows no variables, and `None` allows
     /// all of them. The caller prefixes an error message with the setting name.
     pub fn new(variables: &BTreeMap<String, String>, pattern: Option<&str>) -> Result<Self, String> {
-        let pattern = pattern.map(|pattern| Regex::new(&format!("^(?:{pattern})$"))).transpose();
+        let pattern = pattern.map(|pattern| whole_pattern(pattern, Regex::new)).transpose();
         let pattern = pattern.map_err(|error| format!("invalid regular expression: {error}"))?;
         let is_allowed = |name: &str| pattern.as_ref().is_none_or(|pattern| pattern.is_match(name).unwrap_or(false));
         let allowed = variables.iter().filter(|(name, _)| is_allowed(name));

@@ -3,7 +3,7 @@
 
 use connect_api::{ConfigDef, ConfigKey, Importance, ParsedValue, Props, Type, Validator};
 
-use super::{STRICT_COMPATIBILITY, Scheme};
+use super::Scheme;
 use crate::override_policy::OverridePolicy;
 
 /// Returns the definitions of all worker settings that have an effect.
@@ -35,7 +35,6 @@ pub fn definition() -> ConfigDef {
     let definition = define_listeners(definition);
     let definition = define_connector_features(definition);
     let definition = definition.define(object_store_memory());
-    let definition = definition.define(strict_compatibility());
     let definition = super::rest::define(definition);
     let definition = super::gossip::define(definition);
     let definition = super::history::define(definition);
@@ -49,12 +48,6 @@ fn object_store_memory() -> ConfigKey {
     ConfigKey::new("object.store.memory.bytes", Type::Long, Importance::Low, documentation)
         .default_value(i64::from(256 * MIB))
         .validator(Validator::at_least(MIB))
-}
-
-fn strict_compatibility() -> ConfigKey {
-    let documentation = "Whether to behave as a Java worker does where connect-node's default differs, for example in \
-                         REST replies, retries and client interceptors. Use the same value on all workers of a group.";
-    ConfigKey::new(STRICT_COMPATIBILITY, Type::Boolean, Importance::Medium, documentation).default_value(false)
 }
 
 /// Defines the settings of one internal topic. If `default_partitions` is `None`, the topic always has one partition
@@ -229,7 +222,8 @@ fn define_listeners(definition: ConfigDef) -> ConfigDef {
             key(
                 "listeners",
                 Type::List,
-                "A comma-separated list of REST listeners, each as http://host:port or https://host:port.",
+                "A comma-separated list of REST listeners, each as http://host:port or https://host:port. Unless this \
+                 setting, rest.advertised.* or a login is configured, other machines get only /, /health and /metrics.",
             )
             .default_value("http://:8083")
             .validator(non_empty_list()),

@@ -32,9 +32,7 @@ impl Inspection {
             is_standalone = path.is_some() && standalone::is_standalone(&props);
 
             let (_, resolved) = resolve(&props, variables)?;
-            // The mode affects only the warnings.
-            let is_strict = false;
-            let (_, client_problems, _) = build_client_props(&resolved, is_strict);
+            let (_, client_problems, _) = build_client_props(&resolved);
             found = rejected::find(&resolved, client_problems);
 
             for setting in &found {
@@ -50,6 +48,7 @@ impl Inspection {
 
         let config = loaded.map(|(mut config, warnings)| {
             config.warnings.extend(warnings);
+            config.providers.withhold_own_secrets(path, &config.props, variables);
             config
         });
 

@@ -107,20 +107,15 @@ impl JavaConfig {
     /// Loads only the Java settings from a worker config file and the environment, like `WorkerConfig::load`. Also
     /// returns warnings about likely mistakes.
     pub fn load(path: Option<&Path>, variables: &BTreeMap<String, String>) -> Result<(Self, Vec<String>)> {
-        let ((java, discovery_warning), mut warnings) = loader::load(path, variables, |props, _| {
+        loader::load(path, variables, |props, _| {
             JavaConfig::from_worker_props(&props, &|java_props| {
                 Ok(Providers::new(&props, variables)?.resolve_at_startup(java_props)?.into_settings())
             })
-        })?;
-        warnings.extend(discovery_warning);
-        Ok((java, warnings))
+        })
     }
 
-    /// Parses the Java settings among a worker's unresolved settings. Also returns a warning about `plugin.discovery`.
-    pub(crate) fn from_worker_props(
-        worker: &Props,
-        resolve: &dyn Fn(&Props) -> Result<Props>,
-    ) -> Result<(Self, Option<String>)> {
+    /// Parses the Java settings among a worker's unresolved settings.
+    pub(crate) fn from_worker_props(worker: &Props, resolve: &dyn Fn(&Props) -> Result<Props>) -> Result<Self> {
         let (definition, mut java_props) = (define(ConfigDef::new()), worker.clone());
         java_props.retain(|name, _| definition.key(name).is_some());
         // Use the config providers only if a value references one, so that a misconfigured provider does not fail
@@ -128,8 +123,7 @@ impl JavaConfig {
         if java_props.values().any(|value| value.contains("${")) {
             java_props = resolve(&java_props)?;
         }
-        let config = definition.parse(&java_props)?;
-        Ok((parse(&config)?, discovery_warning(&config)))
+        parse(&definition.parse(&java_props)?)
     }
 }
 
@@ -157,7 +151,8 @@ pub(super) fn define(definition: ConfigDef) -> ConfigDef {
         .define(key("plugin.path", Type::List, "A comma-separated list of plugin directories and JARs.").optional())
         .define(
             key("plugin.discovery", Type::String, "How plugins are discovered in JARs.")
-                .default_value(PluginDiscovery::default().as_str()),
+                .default_value(PluginDiscovery::default().as_str())
+                .validator(Validator::one_of_ignoring_case(&PluginDiscovery::ALL.map(PluginDiscovery::as_str))),
         )
         .define(runtime::worker_key())
         .define(
@@ -208,20 +203,6 @@ pub(super) fn define(definition: ConfigDef) -> ConfigDef {
             )
             .optional(),
         )
-}
-
-/// Returns a warning if `plugin.discovery` is invalid. This does not fail startup, because version 0.1.0 ignored the
-/// setting.
-pub(super) fn discovery_warning(config: &ParsedConfig) -> Option<String> {
-    let text = config.string("plugin.discovery");
-    let valid_values = PluginDiscovery::ALL.map(PluginDiscovery::as_str).join(", ");
-    let default = PluginDiscovery::default().as_str();
-    let warning = || {
-        format!(
-            "plugin.discovery has the unknown value {text:?}, so {default} is used; valid values are {valid_values}"
-        )
-    };
-    PluginDiscovery::parse(text).is_none().then(warning)
 }
 
 pub(super) fn parse(config: &ParsedConfig) -> Result<JavaConfig> {

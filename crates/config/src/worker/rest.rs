@@ -8,6 +8,7 @@ mod tls;
 mod ui;
 mod users;
 
+use connect_api::java_text::whole_pattern;
 use connect_api::{ConfigDef, ConfigKey, ConnectError, Importance, ParsedConfig, Props, Result, Type};
 use fancy_regex::Regex;
 
@@ -30,6 +31,16 @@ const ADMIN_HTTPS_PREFIX: &str = "admin.listeners.https.";
 const EXTENSIONS: &str = "rest.extension.classes";
 const ORIGINS: &str = "access.control.allow.origin";
 const HEADERS: &str = "response.http.headers.config";
+
+/// The settings with which a user shows that other machines are meant to reach the API.
+const ADDRESS_SETTINGS: [&str; 6] = [
+    "listeners",
+    "rest.host.name",
+    "rest.port",
+    "rest.advertised.listener",
+    "rest.advertised.host.name",
+    "rest.advertised.port",
+];
 
 /// Kafka's HTTP Basic authentication extension, which is built into the server here.
 const BASIC_AUTH_EXTENSION: &str = "org.apache.kafka.connect.rest.basic.auth.extension.BasicAuthSecurityRestExtension";
@@ -58,6 +69,8 @@ pub struct RestConfig {
     pub allowed_methods: Vec<String>,
     /// The allowed `Host` header values in addition to the worker's own name. If empty, the header is not checked.
     pub allowed_hosts: Vec<HostPattern>,
+    /// Whether the main listeners serve only this machine, because no setting opens them or requires a login.
+    pub is_local_only: bool,
     /// The header rules applied to every response, in order.
     pub response_headers: Vec<ResponseHeader>,
     /// Which clients may call the API.
@@ -88,7 +101,7 @@ impl OriginPattern {
     /// Compiles a pattern. `*` matches every origin.
     fn new(text: &str) -> std::result::Result<Self, String> {
         let pattern = if text == "*" { ".*" } else { text };
-        let anchored = Regex::new(&format!("^(?:{pattern})$"));
+        let anchored = whole_pattern(pattern, Regex::new);
         anchored.map(OriginPattern).map_err(|error| format!("{text:?} is neither * nor a regular expression: {error}"))
     }
 
@@ -149,21 +162,25 @@ pub(super) fn define(definition: ConfigDef) -> ConfigDef {
 pub(super) fn parse(config: &ParsedConfig, props: &Props, listeners: &[RestListener]) -> Result<RestConfig> {
     let extensions = without_empty(config.list("rest.extension.classes"));
     let uses_basic_auth = extensions.iter().any(|class| is_basic_auth_extension(class));
-    // Invalid admin listeners, origins and header rules become empty lists. `collect_warnings` reports them.
-    let (admin_listeners, admin_tls) =
-        parse_admin_listeners(config, props, listeners).map(Result::unwrap_or_default).unzip();
+    let (admin_listeners, admin_tls) = parse_admin_listeners(config, props, listeners).transpose()?.unzip();
     let access = access::parse(config)?;
+    let invalid = |name: &str, reason: String| ConnectError::config(format!("{name}: {reason}"));
+
+    let has_address = ADDRESS_SETTINGS.iter().any(|name| props.get(*name).is_some_and(|text| !text.trim().is_empty()));
+    let has_login = uses_basic_auth || access.file.is_some() || access.users_file.is_some();
+
     Ok(RestConfig {
+        is_local_only: !has_address && !has_login,
         admin_listeners,
         tls: tls::parse(listeners, props, HTTPS_PREFIX).map_err(ConnectError::config)?,
         admin_tls: admin_tls.flatten(),
-        allowed_origins: parse_origins(config.string(ORIGINS)).unwrap_or_default(),
+        allowed_origins: parse_origins(config.string(ORIGINS)).map_err(|reason| invalid(ORIGINS, reason))?,
         allowed_methods: elements(config.string("access.control.allow.methods")).map(str::to_owned).collect(),
         allowed_hosts: without_empty(config.list(ALLOWED_HOSTS))
             .into_iter()
             .map(hosts::parse)
             .collect::<Result<_>>()?,
-        response_headers: headers::parse(config.string(HEADERS)).unwrap_or_default(),
+        response_headers: headers::parse(config.string(HEADERS)).map_err(|reason| invalid(HEADERS, reason))?,
         authentication: if uses_basic_auth { Authentication::BasicAuth } else { Authentication::Open },
         ui: ui::parse(config, &access.oidc)?,
         access,
@@ -220,31 +237,19 @@ fn parse_admin_listeners(
     }))
 }
 
-/// Returns warnings for unusable values and for harmless extensions that are ignored. These are not errors because
-/// version 0.1.0 ignored these settings, and a worker that ran with such a value must still start.
+/// Returns warnings for settings and harmless extensions that are ignored.
 pub(super) fn collect_warnings(
     config: &ParsedConfig,
     props: &Props,
     listeners: &[RestListener],
 ) -> impl Iterator<Item = String> {
-    let (admin_listeners, admin_warning) = match parse_admin_listeners(config, props, listeners) {
-        Some(Err(reason)) => (vec![], Some(format!("{}. The /admin endpoints are disabled", reason.message()))),
-        Some(Ok((admin_listeners, _))) => (admin_listeners, None),
-        None => (vec![], None),
-    };
+    let (admin_listeners, _) = parse_admin_listeners(config, props, listeners).and_then(Result::ok).unwrap_or_default();
     let tls_warnings =
         [tls::warnings(listeners, props, HTTPS_PREFIX), tls::warnings(&admin_listeners, props, ADMIN_HTTPS_PREFIX)]
             .concat();
-    let no_effect_warning =
-        |name, reason: Option<String>| reason.map(|reason| format!("{name} has no effect: {reason}"));
-    let unusable = [
-        admin_warning,
-        no_effect_warning(ORIGINS, parse_origins(config.string(ORIGINS)).err()),
-        no_effect_warning(HEADERS, headers::parse(config.string(HEADERS)).err()),
-    ];
     let classes =
         without_empty(config.list("rest.extension.classes")).into_iter().filter(|class| is_harmless_extension(class));
-    unusable.into_iter().flatten().chain(tls_warnings).chain(access::warnings(config)).chain(classes.map(|class| {
+    tls_warnings.into_iter().chain(access::warnings(config)).chain(classes.map(|class| {
         format!(
             "rest.extension.classes: {class} has no effect: it adds endpoints to a Java worker's REST server. Use \
              GET /health, /metrics and /connectors?expand=status to monitor the worker and its connectors"
@@ -284,6 +289,17 @@ mod tests {
     }
 
     #[test]
+    fn api_is_local_until_a_setting_opens_it_or_requires_a_login() {
+        for lines in ["", "rest.advertised.host.name=\n", "admin.listeners=http://:9\n"] {
+            assert!(read(lines).unwrap().rest.is_local_only, "{lines}");
+        }
+
+        for line in ["listeners=http://:8083", "rest.port=8083", "rest.advertised.port=1", "access.file=/a"] {
+            assert!(!read(line).unwrap().rest.is_local_only, "{line}");
+        }
+    }
+
+    #[test]
     fn admin_listeners_are_separate_or_disabled() {
         let listeners = |lines: &str| read(lines).unwrap().rest.admin_listeners;
         assert_eq!(listeners(""), None);
@@ -295,8 +311,7 @@ mod tests {
             [("ftp://:9", "\"ftp://:9\""), ("https://:9", "admin.listeners.https.ssl.keystore.location")]
         {
             let line = format!("admin.listeners={url}\n");
-            assert_eq!(listeners(&line), Some(vec![]));
-            assert!(warning(&line).starts_with(&format!("admin.listeners: {reason}")), "{url}");
+            assert!(read(&line).unwrap_err().message().starts_with(&format!("admin.listeners: {reason}")), "{url}");
         }
     }
 
@@ -334,8 +349,8 @@ mod tests {
         assert_eq!(rest.allowed_methods, ["GET", "PUT"]);
         let any = read("access.control.allow.origin=*\n").unwrap().rest.allowed_origins;
         assert!(any.len() == 1 && any[0].matches("null") && any != rest.allowed_origins);
-        let warning = warning("access.control.allow.origin=http://(\n");
-        assert!(warning.starts_with("access.control.allow.origin") && warning.contains("http://("), "{warning}");
+        let error = read("access.control.allow.origin=http://(\n").unwrap_err();
+        assert!(error.message().starts_with(ORIGINS) && error.message().contains("http://("), "{error}");
     }
 
     #[test]
@@ -371,8 +386,8 @@ mod tests {
     }
 
     #[test]
-    fn invalid_header_rules_cause_warning() {
-        assert!(warning("response.http.headers.config=X\n").starts_with("response.http.headers.config"));
+    fn invalid_header_rules_are_rejected() {
+        assert!(read("response.http.headers.config=X\n").unwrap_err().message().starts_with(HEADERS));
     }
 
     #[test]

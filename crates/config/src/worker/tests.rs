@@ -299,7 +299,11 @@ fn shipped_example_parses() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../config/connect-distributed.properties");
     let config = WorkerConfig::read(&path).unwrap();
     assert_eq!(config.unknown_keys, Vec::<String>::new());
-    assert_eq!(config.status_storage.replication_factor, Some(1));
+    assert_eq!(config.status_storage.replication_factor, Some(3));
+    assert!(config.rest.is_local_only);
+
+    let debian = path.with_file_name("../packaging/debian/worker.properties");
+    assert!(WorkerConfig::read(&debian).unwrap().rest.is_local_only);
 }
 
 mod effects;

@@ -39,19 +39,15 @@ pub(super) fn presign(
     query.extend(keys.session.as_deref().map(|session| ("X-Amz-Security-Token", session)));
     query.sort_unstable();
     let query = form(&query);
-    let request = format!("GET\n{}\n{query}\nhost:{host}\n\nhost\n{}", url.path(), hex(&sha256(b"")));
-    let text = format!("{ALGORITHM}\n{time}\n{scope}\n{}", hex(&sha256(request.as_bytes())));
+    let request = format!("GET\n{}\n{query}\nhost:{host}\n\nhost\n{}", url.path(), hex::encode(sha256(b"")));
+    let text = format!("{ALGORITHM}\n{time}\n{scope}\n{}", hex::encode(sha256(request.as_bytes())));
     // Each part of the scope derives the next key, and the last key signs the text.
     let signature = scope.split('/').chain([&*text]).try_fold(format!("AWS4{}", keys.secret).into_bytes(), hmac);
     let signature = signature.map_err(|error| TokenError::permanent(format!("cannot sign a request: {error}")))?;
-    Ok(format!("{url}?{query}&X-Amz-Signature={}", hex(&signature)))
+    Ok(format!("{url}?{query}&X-Amz-Signature={}", hex::encode(signature)))
 }
 
 fn hmac(key: Vec<u8>, text: &str) -> Result<Vec<u8>, ErrorStack> {
     let key = PKey::hmac(&key)?;
     Signer::new(MessageDigest::sha256(), &key)?.sign_oneshot_to_vec(text.as_bytes())
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -3,9 +3,11 @@
 //!
 //! There are no rebalances. Adding or removing a partition does not interrupt the others.
 
+use connect_api::TopicPartition;
 use connect_api::sink::SinkRequests;
-use connect_api::{Condition, TopicPartition};
+use connect_api::tables::{Difference, MarkCause, TableReporter};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -18,12 +20,6 @@ use crate::failure::Failure;
 use crate::phase::Phase;
 use crate::task_partitions::PartitionSelector;
 use connect_backend::{BackendError, ReadBatch, RecordReader, StartOffset};
-
-/// The key of the condition that names records that were deleted before the task read them.
-const DELETED_RECORDS: &str = "worker.deleted records";
-
-/// How long that condition lasts.
-const DELETED_RECORDS_TIME: Duration = Duration::from_secs(600);
 
 /// The reason why nothing can be read yet.
 #[derive(Debug)]
@@ -69,12 +65,24 @@ pub(super) struct AssignedPartitions {
     pub(super) resets: Vec<(TopicPartition, i64)>,
     /// An error from prefetching, saved because the reader reports it only once.
     prefetch_error: Option<BackendError>,
-    /// When the condition [`DELETED_RECORDS`] ends.
-    warns_until: Option<Instant>,
+    /// The offsets that resets have skipped. The runner reports them.
+    pub(super) gaps: Vec<(TopicPartition, Range<i64>)>,
 }
 
 fn consume_failure(error: BackendError) -> Failure {
     Failure::new(Phase::Consume, &error)
+}
+
+/// Marks a partition whose records were deleted before the task read them. The mark stays until a user dismisses it.
+pub(super) fn mark_gap(tables: &TableReporter, partition: &TopicPartition, gap: Range<i64>) {
+    let message = format!(
+        "the offsets {} to {} were skipped, because Kafka no longer had them when the sink got there. If retention \
+         deleted them, raise it. Then dismiss this mark with `connect-node tables`",
+        gap.start,
+        gap.end - 1
+    );
+
+    tables.mark_with_cause(&partition.to_string(), Difference::MissingRows, MarkCause::DeletedRecords, message);
 }
 
 impl AssignedPartitions {
@@ -89,7 +97,7 @@ impl AssignedPartitions {
             truncation_points,
             resets: Vec::new(),
             prefetch_error: None,
-            warns_until: None,
+            gaps: Vec::new(),
         }
     }
 
@@ -275,10 +283,6 @@ impl AssignedPartitions {
         control: &mut Control,
         backoff: &mut BrokerBackoff,
     ) -> Result<Option<ReadBlocker>, Failure> {
-        if self.warns_until.take_if(|until| Instant::now() >= *until).is_some() {
-            control.phase.stall_reasons.health().clear(DELETED_RECORDS);
-        }
-
         let is_due = |lost: &mut LostPosition| lost.check_at.is_none_or(|check_at| Instant::now() >= check_at);
         let Some(mut lost_position) = self.lost_position.take_if(is_due) else { return Ok(None) };
         if self.start_offsets.reset == OffsetReset::None {
@@ -320,7 +324,7 @@ impl AssignedPartitions {
                 Some(offset) => self.rewind_truncated(partition, offset.unwrap_or(log_start).max(log_start)),
                 None if lost_position.is_out_of_range => {
                     let reset = resets.get(partition).copied().unwrap_or(log_start);
-                    self.reset_if_lost(partition, (log_start, *end), reset, &lost_position.reason, control)
+                    self.reset_if_lost(partition, (log_start, *end), reset, &lost_position.reason)
                 }
                 None => {}
             }
@@ -363,14 +367,7 @@ impl AssignedPartitions {
         self.truncation_points.push((partition.clone(), truncated_at));
     }
 
-    fn reset_if_lost(
-        &mut self,
-        partition: &TopicPartition,
-        (log_start, end): (i64, i64),
-        reset: i64,
-        reason: &str,
-        control: &Control,
-    ) {
+    fn reset_if_lost(&mut self, partition: &TopicPartition, (log_start, end): (i64, i64), reset: i64, reason: &str) {
         let position = self.reader.position(partition).unwrap_or(log_start);
         if !(log_start..=end).contains(&position) {
             tracing::error!(
@@ -388,13 +385,7 @@ impl AssignedPartitions {
             if position > end {
                 self.truncation_points.push((partition.clone(), end));
             } else {
-                let warning = Condition::warning(format!(
-                    "skipped the offsets {position} to {} of {partition}, because the log starts at {log_start}; if \
-                     retention deleted them before they were read, raise it",
-                    reset - 1
-                ));
-                control.phase.stall_reasons.health().set(DELETED_RECORDS, warning);
-                self.warns_until = Some(Instant::now() + DELETED_RECORDS_TIME);
+                self.gaps.push((partition.clone(), position..reset));
             }
         }
     }

@@ -50,11 +50,9 @@ async fn lost_position_is_reset_when_brokers_recover() {
     fixture.set_lease(true);
     fixture.wait_until("the remaining records arrive", |script| script.offsets_of("t", 0) == [0, 1, 4, 5, 6]).await;
 
-    let health = fixture.phase.stall_reasons.health().clone();
-    assert!(health.report().conditions[0].0.message.starts_with("skipped the offsets 2 to 3 of t-0"));
-
     fixture.advance(620 * SECOND).await;
-    assert_eq!(health.report().conditions, []);
+    let [(name, _, message)] = &fixture.phase.stall_reasons.health().tables().marks()[..] else { panic!("no mark") };
+    assert!(name == "t-0" && message.starts_with("the offsets 2 to 3 were skipped"), "{name}: {message}");
     fixture.stop().await;
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use connect_api::java_text::whole_pattern;
 use connect_api::{ConnectionTest, Props};
 use fancy_regex::Regex;
 
@@ -216,7 +217,7 @@ impl TableFilter {
             let list = props.get(&setting).filter(|list| !list.trim().is_empty())?;
             let patterns: Vec<&str> = list.split(',').map(str::trim).collect();
 
-            Regex::new(&format!("(?i)^(?:{})$", patterns.join("|"))).ok()
+            whole_pattern(&patterns.join("|"), |pattern| Regex::new(&format!("(?i){pattern}"))).ok()
         };
         let lists = |level: &str| ["include", "exclude"].map(|kind| parse(format!("{level}.{kind}.list")));
 

@@ -182,10 +182,7 @@ impl Dialect {
         let quoted = text.replace('\'', "''");
         match self.product {
             Product::Postgres if text.contains('\\') => format!("E'{}'", quoted.replace('\\', "\\\\")),
-            Product::MySql if text.contains('\\') => {
-                let digits: Vec<String> = text.bytes().map(|byte| format!("{byte:02x}")).collect();
-                format!("_utf8mb4 X'{}'", digits.concat())
-            }
+            Product::MySql if text.contains('\\') => format!("_utf8mb4 X'{}'", hex::encode(text)),
             _ => format!("'{quoted}'"),
         }
     }

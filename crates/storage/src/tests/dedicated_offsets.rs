@@ -103,7 +103,6 @@ async fn late_copy_does_not_restore_a_removed_offset() {
     for is_transactional in [false, true] {
         let cluster = TestCluster::new().await;
         let (worker_offsets, dedicated) = stores(&cluster, None).await;
-        let dedicated = dedicated.with_copies_in_worker_store();
         let copy_epoch = worker_offsets.epoch("c").await.unwrap();
         dedicated.write("c", &[(partition(0), offset(1))], TIMEOUT).await.unwrap();
 

@@ -92,9 +92,11 @@ names, and replace a setting that is spelled with dots. Numbers go through JSON,
 
 {{/* The worker's properties file. */}}
 {{- define "connect-node.properties" -}}
-{{- $settings := dict "listeners" (printf "http://:%d" (int .Values.port)) "group.id" (include "connect-node.name" .) -}}
+{{- $settings := dict "listeners" (printf "http://:%d" (int .Values.port)) -}}
 {{- include "connect-node.flatten" (dict "from" .Values.config "to" $settings "prefix" "") -}}
 {{- $_ := required "config must set bootstrap.servers" (get $settings "bootstrap.servers") -}}
+{{- $hint := printf "config must set group.id to a name that is unique on the brokers. If this release has run without one, set it to %q" (include "connect-node.name" .) -}}
+{{- $_ := required $hint (get $settings "group.id") -}}
 {{- range $kind, $suffix := dict "config" "configs" "offset" "offsets" "status" "status" -}}
   {{- $name := printf "%s.storage.topic" $kind -}}
   {{- $_ := set $settings $name (get $settings $name | default (printf "%s-%s" (get $settings "group.id") $suffix)) -}}

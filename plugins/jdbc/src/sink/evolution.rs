@@ -88,7 +88,7 @@ impl Evolution<'_> {
         Ok(Some(match (product, planned.type_word()) {
             // For these types, MySQL accepts only an expression. MariaDB loses the escapes of a string in it.
             (Product::MySql, "longtext" | "json") => {
-                let digits: String = default.to_string().bytes().map(|byte| format!("{byte:02x}")).collect();
+                let digits = hex::encode(default.to_string());
                 format!("(CONVERT(UNHEX('{digits}') USING utf8mb4))")
             }
             (Product::MySql, "longblob") => format!("({literal})"),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use connect_api::ParsedConfig;
-use connect_api::java_text::rust_pattern;
+use connect_api::java_text::whole_pattern;
 use connect_change_events::is_own_table;
 use connect_sql::{Dialect, JdbcUrl, Product, Settings, TableFilter, TableKind, TableName};
 use fancy_regex::Regex;
@@ -50,10 +50,7 @@ pub(super) struct TablePattern {
 
 impl TablePattern {
     pub fn new(text: &str, catalog: Option<&str>) -> Result<TablePattern, String> {
-        let translated =
-            rust_pattern(text).map_err(|reason| format!("{text:?} is not a valid regular expression: {reason}"))?;
-        // Compile the pattern alone first, because the added group could balance its stray parentheses.
-        let anchored = Regex::new(&translated).and_then(|_| Regex::new(&format!(r"\A(?:{translated})\z")));
+        let anchored = whole_pattern(text, Regex::new);
         let regex = anchored.map_err(|error| format!("{text:?} is not a valid regular expression: {error}"))?;
         let is_name = !text.contains(['*', '+', '?', '|', '[', '{']);
         Ok(TablePattern { regex, catalog: catalog.map(str::to_owned), is_name })

@@ -355,8 +355,7 @@ pub(super) fn prepared_xid(event: &Event) -> Option<String> {
     let global_length = input.try_get_u32_le().ok()? as usize;
     let branch_length = input.try_get_u32_le().ok()? as usize;
 
-    let mut hex =
-        |length| Some(input.split_off(..length)?.iter().map(|byte| format!("{byte:02x}")).collect::<String>());
+    let mut hex = |length| input.split_off(..length).map(hex::encode);
     Some(format!("X'{}',X'{}',{format}", hex(global_length)?, hex(branch_length)?))
 }
 

@@ -5,7 +5,7 @@ mod definition;
 use std::sync::Arc;
 
 use connect_api::ParsedConfig;
-use connect_api::java_text::rust_pattern;
+use connect_api::java_text::whole_pattern;
 use regex::Regex;
 
 use super::keys::{self, OnSetting, invalid, needs_jar, positive};
@@ -157,7 +157,7 @@ fn delimiter<'a>(config: &'a ParsedConfig, name: &str) -> Result<&'a str, Settin
 }
 
 fn capture_groups(config: &ParsedConfig) -> Result<Option<Regex>, SettingError> {
-    let compile = |pattern| Regex::new(&format!("^(?:{})$", rust_pattern(pattern)?)).map_err(|error| error.to_string());
+    let compile = |pattern| whole_pattern(pattern, Regex::new);
     Some(config.string(CAPTURE_GROUPS))
         .filter(|pattern| !pattern.is_empty())
         .map(compile)

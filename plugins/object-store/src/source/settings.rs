@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use connect_api::Importance::{High, Low, Medium};
+use connect_api::java_text::whole_pattern;
 use connect_api::{ConfigDef, ConfigKey, ConfigValue, ConnectError, ParsedConfig, Props, Result, Type, Validator};
 use connect_file_formats::text::{Charset, CsvHeader, CsvReadOptions};
 use regex::Regex;
@@ -297,8 +298,7 @@ fn name_rules(config: &ParsedConfig, content: &Content) -> Result<NameRules> {
             r"it needs the groups topic, partition and offset, as in (?<topic>[^/]+)/(?<partition>\d+)-(?<offset>\d+)";
         return Err(invalid_setting(NAME_REGEX, reason));
     }
-    // The pattern is compiled alone first, so that an error shows the user's own text.
-    let whole = |pattern| compile(PATH_REGEX, pattern).and_then(|_| compile(PATH_REGEX, &format!("^(?:{pattern})$")));
+    let whole = |pattern| whole_pattern(pattern, Regex::new).map_err(|reason| invalid_setting(PATH_REGEX, reason));
     Ok(NameRules { origin, selection: given(PATH_REGEX).map(whole).transpose()? })
 }
 

@@ -1,8 +1,12 @@
 //! Parses schemas that are stored as a serialized `FileDescriptorProto`, which is how the Python and .NET clients
-//! register them. Most registries convert these to `.proto` text, but some return them unchanged.
+//! register them. Most registries convert these to `.proto` text, but some return them unchanged. Text is
+//! parsed into this form too.
+
+use std::sync::LazyLock;
 
 use bytes::Bytes;
 use connect_api::Result;
+use fancy_regex::Regex;
 
 use super::parse::{self, Enum, Field, File, Label, Message, TypeRef};
 use super::wire::{self, WireValue};
@@ -44,6 +48,11 @@ const FIELD_DEFAULT_VALUE: u32 = 7;
 const FIELD_OPTIONS: u32 = 8;
 const FIELD_ONEOF_INDEX: u32 = 9;
 const FIELD_PROTO3_OPTIONAL: u32 = 17;
+
+/// An option of a `.proto` text, whose definition is not known to the parser.
+const OPTIONS_UNINTERPRETED: u32 = 999;
+const UNINTERPRETED_NAME: u32 = 2;
+const UNINTERPRETED_AGGREGATE: u32 = 8;
 
 const ENUM_VALUE: u32 = 2;
 const ENUM_VALUE_NUMBER: u32 = 2;
@@ -118,7 +127,11 @@ fn field(bytes: Bytes, is_proto3: bool) -> Result<Field> {
     }
     let mut params = Vec::new();
     for options in field.length_delimited(FIELD_OPTIONS) {
-        for meta in RawFields::new(options)?.length_delimited(FIELD_META) {
+        let options = RawFields::new(options)?;
+        for option in options.length_delimited(OPTIONS_UNINTERPRETED) {
+            params.extend(written_params(&RawFields::new(option)?)?);
+        }
+        for meta in options.length_delimited(FIELD_META) {
             for param in RawFields::new(meta)?.length_delimited(META_PARAMS) {
                 let param = RawFields::new(param)?;
                 let (key, value) = (param.text(1), param.text(2));
@@ -137,6 +150,33 @@ fn field(bytes: Bytes, is_proto3: bool) -> Result<Field> {
         default: field.length_delimited(FIELD_DEFAULT_VALUE).last().map(default),
         params,
     })
+}
+
+/// Returns the `key` and `value` pairs of a `field_meta` option in a text, which can spell them in several ways.
+fn written_params(option: &RawFields) -> Result<Vec<(String, String)>> {
+    /// A string, with its field if that is one of the two, or the end of a message.
+    static TOKEN: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r#"(?:(key|value) : )?"((?:[^"\\]|\\.)*)"|[}>]|$"#).expect("the pattern is valid"));
+
+    let name = option.length_delimited(UNINTERPRETED_NAME).next().map(RawFields::new).transpose()?;
+    let name = name.map(|part| part.text(NAME)).unwrap_or_default();
+    if !matches!(name.trim_start_matches('.'), "confluent.field_meta" | "field_meta") {
+        return Ok(Vec::new());
+    }
+
+    let (mut key, mut value, mut pairs) = (None, None, Vec::new());
+    for token in TOKEN.captures_iter(&option.text(UNINTERPRETED_AGGREGATE)).flatten() {
+        let string = token.get(2).map(|string| text(parse::unescaped(string.as_str()).into()));
+
+        match token.get(1).map(|field| field.as_str()) {
+            Some("key") => key = string,
+            Some(_) => value = string,
+            None if string.is_none() => pairs.extend(key.take().zip(value.take())),
+            None => {}
+        }
+    }
+
+    Ok(pairs)
 }
 
 fn enumeration(bytes: Bytes) -> Result<Enum> {

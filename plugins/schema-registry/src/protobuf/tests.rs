@@ -433,17 +433,24 @@ fn unsupported_schemas_are_rejected_with_a_reason() {
     for (text, expected_message) in [
         (r#"syntax = "proto3"; message M { x.Y inner = 1; }"#, "undefined type x.Y"),
         (r#"edition = "2023"; message M {}"#, "edition"),
-        (r#"syntax = "proto3"; message M { int32 a = 0; }"#, "invalid number for field 'a'"),
-        (r#"syntax = "proto3"; message M { int32 a 1; }"#, "found '1' but expected '='"),
-        (r#"syntax = "proto3"; message M { int32 a = 1;"#, "unexpected end of input"),
-        (r#"syntax = "proto3"; /* "#, "comment"),
-        (r#"syntax = "proto3"; import "a"#, "quotes"),
+        (r#"syntax = "proto3"; message M { int32 a = 0; }"#, "numbers must be between"),
+        (r#"syntax = "proto3"; message M { int32 a 1; }"#, "expected '=', but found '1'"),
+        (r#"syntax = "proto3"; message M { int32 a = 1;"#, "end of file"),
+        (r#"syntax = "proto3"; /* "#, "end of file"),
+        (r#"syntax = "proto3"; import "a"#, "string"),
         (r#"syntax = "proto3";"#, "does not define"),
-        (&"message M { ".repeat(200), "deeper than"),
+        (&"message M { ".repeat(200), "recursion limit"),
         (&format!("message {} {{ {} }}", "M".repeat(100_000), "message N {} ".repeat(1000)), "type names"),
     ] {
         assert_fails(read(text, &Options::default(), &[]), expected_message);
     }
+}
+
+#[test]
+fn map_entries_of_a_text_do_not_count_as_nested_messages() {
+    let types = Types::new(r#"syntax = "proto3"; message M { map<string, N> a = 1; message N {} }"#, &[]).unwrap();
+
+    assert_eq!(types.messages[types.message_at(&[0, 0]).unwrap()].name, "M.N");
 }
 
 #[test]

@@ -6,19 +6,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use connect_api::{ConnectError, HealthReporter, Result};
+use connect_http::{Client, Error, Method, Options, Request, Tls, Url};
 use connect_login::{Login, SharedToken};
-use ureq::http::{Request, Response};
-use ureq::unversioned::resolver::DefaultResolver;
-use ureq::unversioned::transport::{ConnectProxyConnector, Connector, TcpConnector};
-use ureq::{Agent, AsSendBody, Body, Proxy, ProxyProtocol};
 
-use super::tls::TlsConnector;
+use super::tls;
 
 /// The maximum response size in bytes. A registry stores its schemas in Kafka records, which rarely exceed 1 MB.
-const MAX_RESPONSE_BYTES: u64 = 16 * 1024 * 1024;
-/// The size of the connection buffers in bytes. It is small because requests are rare and a worker may have a thousand
-/// converters.
-const BUFFER_BYTES: usize = 16 * 1024;
+const MAX_RESPONSE_BYTES: usize = 16 * 1024 * 1024;
 const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 const ACCEPT: &str = "application/vnd.schemaregistry.v1+json, application/vnd.schemaregistry+json, application/json";
 
@@ -56,8 +50,7 @@ pub struct HttpSettings {
     pub endpoints: Vec<Endpoint>,
     /// The index of the endpoint to try first.
     pub first: usize,
-    /// The TLS connector for `https` URLs.
-    pub tls: Option<TlsConnector>,
+    pub tls: Tls,
     /// The source of bearer tokens, which replace the credentials of the endpoints.
     pub login: Option<Login>,
     /// Extra headers for each request. They override built-in headers of the same name.
@@ -89,13 +82,15 @@ pub enum RequestError {
 
 /// An HTTP client for the endpoints of one registry.
 pub struct HttpClient {
-    agent: Agent,
+    client: Client,
+    options: Options,
+    /// Replaces `client` while connections are reused.
+    kept_client: Option<Client>,
     endpoints: Vec<Endpoint>,
     /// The index of the endpoint to use next, normally the last one that responded.
     current: usize,
     headers: Vec<(String, String)>,
     retries: RetryPolicy,
-    keep_alive: bool,
     token: Option<SharedToken>,
     token_timeout: Duration,
     /// Overrides the configured timeouts of a request.
@@ -108,39 +103,26 @@ impl HttpClient {
     pub fn new(settings: HttpSettings) -> Result<HttpClient> {
         let HttpSettings { endpoints, first, tls, login, headers, connect_timeout, read_timeout, retries, proxy } =
             settings;
-        let proxy = proxy
-            .map(|(host, port)| tunnelling_proxy(&host, port))
-            .transpose()
-            .map_err(|_| ConnectError::config("proxy.host is not a valid host name").with_setting("proxy.host"))?;
-        let config = Agent::config_builder()
-            .http_status_as_error(false)
-            // Do not follow redirects. Credentials must not be forwarded to another address, and without credentials
-            // the redirected request may fail anyway.
-            .max_redirects(0)
-            // Proxy settings from the environment are deliberately ignored.
-            .proxy(proxy)
-            .timeout_connect(Some(connect_timeout))
-            .timeout_global(Some(connect_timeout + read_timeout))
-            .max_idle_connections(1)
-            .input_buffer_size(BUFFER_BYTES)
-            .output_buffer_size(BUFFER_BYTES)
-            .user_agent("connect-node")
-            .build();
-        let plain = ().chain(ConnectProxyConnector::default()).chain(TcpConnector::default());
-        let resolver = DefaultResolver::default();
-        let agent = match tls {
-            Some(tls) => Agent::with_parts(config, plain.chain(tls), resolver),
-            None => Agent::with_parts(config, plain, resolver),
+        let options = Options {
+            connect_timeout,
+            timeout: connect_timeout + read_timeout,
+            max_response_bytes: MAX_RESPONSE_BYTES,
+            // As in Java, the environment's proxy is ignored.
+            use_proxy: false,
+            proxy: proxy.map(|(host, port)| proxy_url(&host, port)).transpose()?,
+            tls,
         };
+        let client = Client::new(options.clone()).map_err(|error| tls::invalid_config("the certificates", error))?;
         let current = first % endpoints.len().max(1);
         let token = login.as_ref().map(Login::share);
         Ok(HttpClient {
-            agent,
+            client,
+            options,
+            kept_client: None,
             endpoints,
             current,
             headers,
             retries,
-            keep_alive: false,
             token,
             token_timeout: read_timeout,
             timeout: None,
@@ -163,7 +145,9 @@ impl HttpClient {
 
     /// Sets whether connections are reused. By default they are not, because most converters send few requests.
     pub fn set_keep_alive(&mut self, keep_alive: bool) {
-        self.keep_alive = keep_alive;
+        if keep_alive != self.kept_client.is_some() {
+            self.kept_client = keep_alive.then(|| Client::keeping_connection(self.options.clone()).ok()).flatten();
+        }
     }
 
     /// Switches to the next endpoint.
@@ -222,7 +206,7 @@ impl HttpClient {
         path: &str,
         body: Option<&[u8]>,
     ) -> std::result::Result<RegistryResponse, RequestError> {
-        let response = self.send(endpoint, path, body).map_err(|error| classify_error(&endpoint.url, &error))?;
+        let response = self.send(endpoint, path, body).map_err(|error| classify_error(&endpoint.url, error))?;
         if is_transient_status(response.status) {
             let body_text = String::from_utf8_lossy(&response.body);
             return Err(RequestError::Transient(format!(
@@ -239,11 +223,10 @@ impl HttpClient {
         endpoint: &Endpoint,
         path: &str,
         body: Option<&[u8]>,
-    ) -> std::result::Result<RegistryResponse, ureq::Error> {
+    ) -> std::result::Result<RegistryResponse, Error> {
         let default_headers = [
             ("Accept", Some(ACCEPT)),
             ("Authorization", endpoint.authorization.as_deref()),
-            ("Connection", (!self.keep_alive).then_some("close")),
             ("Content-Type", body.map(|_| CONTENT_TYPE)),
         ];
         let is_overridden = |name: &str| self.headers.iter().any(|(other, _)| other.eq_ignore_ascii_case(name));
@@ -252,35 +235,22 @@ impl HttpClient {
             .filter_map(|(name, value)| Some((name, value?)))
             .filter(|(name, _)| !is_overridden(name));
         let custom_headers = self.headers.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        let request = Request::builder().uri(format!("{}{path}", endpoint.url));
-        // As a string, a value would be limited to ASCII.
-        let request = default_headers
-            .chain(custom_headers)
-            .fold(request, |request, (name, value)| request.header(name, value.as_bytes()));
-        let response = match body {
-            None => self.run(request.body(())?)?,
-            Some(body) => self.run(request.method("POST").body(body)?)?,
-        };
-        let status = response.status().as_u16();
-        let body = response.into_body().into_with_config().limit(MAX_RESPONSE_BYTES).read_to_vec()?;
-        Ok(RegistryResponse { status, body: body.into(), url: endpoint.url.clone() })
-    }
+        let method = if body.is_some() { Method::POST } else { Method::GET };
+        let request = Request::new(method, &format!("{}{path}", endpoint.url), body.map(<[u8]>::to_vec));
+        let request = default_headers.chain(custom_headers).fold(request, |it, (name, value)| it.header(name, value));
 
-    fn run(&self, request: Request<impl AsSendBody>) -> std::result::Result<Response<Body>, ureq::Error> {
-        match self.timeout {
-            None => self.agent.run(request),
-            timeout => self.agent.run(self.agent.configure_request(request).timeout_global(timeout).build()),
-        }
+        let client = self.kept_client.as_ref().unwrap_or(&self.client);
+        let response = client.send(request.timeout(self.timeout.unwrap_or(self.options.timeout)))?;
+
+        Ok(RegistryResponse { status: response.status, body: response.body.into(), url: endpoint.url.clone() })
     }
 }
 
 /// The host may start with `USER:PASSWORD@`.
-fn tunnelling_proxy(host: &str, port: u16) -> std::result::Result<Proxy, ureq::Error> {
-    let builder = Proxy::builder(ProxyProtocol::Http).port(port).force_tunnel(true);
-    let Some((login, host)) = host.rsplit_once('@') else { return builder.host(host).build() };
-    let (user, password) = login.split_once(':').unwrap_or((login, ""));
+fn proxy_url(host: &str, port: u16) -> Result<String> {
+    let invalid = |_| ConnectError::config("proxy.host is not a valid host name").with_setting("proxy.host");
 
-    builder.host(host).username(user).password(password).build()
+    Url::parse(&format!("http://{host}:{port}")).map(String::from).map_err(invalid)
 }
 
 /// Returns whether a request that got this status may succeed if it is retried.
@@ -289,21 +259,22 @@ fn is_transient_status(status: u16) -> bool {
 }
 
 /// Classifies a transport error as transient or permanent. The message contains no credentials, because `url` has none.
-fn classify_error(url: &str, error: &ureq::Error) -> RequestError {
+fn classify_error(url: &str, error: Error) -> RequestError {
     match error {
-        ureq::Error::Other(reason) => RequestError::Permanent(ConnectError::config(format!(
-            "cannot establish a TLS connection to the schema registry at {url}: {reason}"
+        Error::Connect { cause, is_untrusted: true, .. } => RequestError::Permanent(ConnectError::config(format!(
+            "cannot establish a TLS connection to the schema registry at {url}: its certificate is not trusted: \
+             {cause}; set schema.registry.ssl.truststore.* to trust it, or set \
+             schema.registry.ssl.endpoint.identification.algorithm to an empty value to disable host name verification"
         ))),
-        ureq::Error::BodyExceedsLimit(_) | ureq::Error::LargeResponseHeader(..) => {
-            RequestError::Permanent(ConnectError::retriable(format!(
-                "the response from the schema registry at {url} is longer than {MAX_RESPONSE_BYTES} bytes"
-            )))
-        }
-        ureq::Error::Http(_) | ureq::Error::BadUri(_) => RequestError::Permanent(ConnectError::config(format!(
+        Error::TooLarge { .. } => RequestError::Permanent(ConnectError::retriable(format!(
+            "the response from the schema registry at {url} is longer than {MAX_RESPONSE_BYTES} bytes"
+        ))),
+        Error::Invalid(_) => RequestError::Permanent(ConnectError::config(format!(
             "cannot build a request for the schema registry at {url}; the URL, the credentials or a \
              request.header.* setting contains characters that HTTP does not allow"
         ))),
-        transient => RequestError::Transient(transient.to_string()),
+        Error::Connect { cause, .. } | Error::Transport { cause, .. } => RequestError::Transient(cause),
+        Error::Timeout { .. } => RequestError::Transient("the request timed out".into()),
     }
 }
 
@@ -330,10 +301,7 @@ mod tests {
 
     #[test]
     fn proxy_host_may_have_a_login() {
-        let proxy = tunnelling_proxy("app:p@ss@127.0.0.1", 3128).unwrap();
-
-        assert_eq!((proxy.host(), proxy.port()), ("127.0.0.1", 3128));
-        assert_eq!((proxy.username(), proxy.password()), (Some("app"), Some("p@ss")));
+        assert_eq!(proxy_url("app:p@ss@127.0.0.1", 3128).unwrap(), "http://app:p%40ss@127.0.0.1:3128/");
     }
 
     #[test]

@@ -423,7 +423,7 @@ pub(super) fn http_settings(props: &Props) -> Result<HttpSettings> {
     let has_tls = endpoints.iter().any(|endpoint| endpoint.url.starts_with("https:"));
     Ok(HttpSettings {
         first: if config.bool(RANDOMIZE) { fastrand::usize(..endpoints.len().max(1)) } else { 0 },
-        tls: if has_tls { Some(tls::TlsConnector::new(&tls_settings(props)?)?) } else { None },
+        tls: if has_tls { tls::load(&tls_settings(props)?)? } else { connect_http::Tls::default() },
         login: login::login(props)?,
         endpoints,
         headers,

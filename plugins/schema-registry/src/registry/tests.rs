@@ -67,15 +67,15 @@ fn schemas_are_registered_and_found_again() {
 }
 
 #[test]
-fn plain_http_is_tunnelled_through_the_proxy() {
+fn requests_go_through_the_proxy() {
     let proxy = FakeRegistry::start();
     let port = proxy.port().to_string();
-    let url = closed_port_url();
-    let mut registry = registry_at(&url, &[("proxy.host", "127.0.0.1"), ("proxy.port", &port)]).unwrap();
+    let url = "http://registry.invalid";
+    let mut registry = registry_at(url, &[("proxy.host", "127.0.0.1"), ("proxy.port", &port)]).unwrap();
 
     registry.schema_for_reading(Id(1)).unwrap_err();
 
-    assert_eq!(proxy.requests()[0], url.replace("http://", "CONNECT "));
+    assert!(proxy.requests()[0].starts_with(&format!("GET {url}/schemas/ids/1")), "{:?}", proxy.requests());
 }
 
 #[test]

@@ -626,3 +626,21 @@ fn timer_tracks_earliest_scheduled_restart() {
         assert_eq!(run_in_actor(&fixture.herder().await, timer_matches_schedule).await, Some(true));
     });
 }
+
+#[test]
+fn task_restarts_after_an_outage_without_a_policy() {
+    with_worker(async |fixture| {
+        fixture.start_with_settings(&LONG_BACKOFF[1..]).await;
+        let before = fixture.current_run(TASK).await;
+
+        fixture.fail_with(TASK, Failure::new(Phase::Poll, &connect_api::ConnectError::retriable("no response"))).await;
+        assert!(fixture.wait_restart_scheduled(TASK).await.reason.starts_with("failure 1 of an outage"));
+
+        fixture.expire_backoffs().await;
+        fixture.wait_next_run(before).await;
+
+        fixture.fail(TASK).await;
+        let failed = fixture.wait_observed("the task fails", TASK, |it| it.state == Some(UnitState::Failed)).await;
+        assert!(!failed.is_scheduled);
+    });
+}

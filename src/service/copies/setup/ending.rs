@@ -127,7 +127,7 @@ impl CopyContext {
     async fn delete_group_offsets(&self, sink: &str, topics: &[String]) -> HerderResult<()> {
         let settings = login_of(sink);
         let group = consumer_group(&self.deps.config, sink, &settings);
-        let offsets = self.group_clients(sink, &settings, &group)?.offsets;
+        let offsets = self.group_clients(&settings)?.offsets;
 
         let deletion = async {
             let mut partitions: Vec<_> = offsets.all(&group).await?.into_iter().map(|(it, _)| it).collect();

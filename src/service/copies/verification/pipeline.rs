@@ -112,7 +112,7 @@ impl RunningPipeline {
             topics: context.sink_topics(&sink).await?,
             shared_tables: shared_tables(&context, &sink).await?,
             source_offsets: context.open_store(source_config)?,
-            group_clients: context.group_clients(&sink, sink_config, &group)?,
+            group_clients: context.group_clients(sink_config)?,
             backend: context.consumer_backend(sink_config)?,
             finder: Mutex::new(RecordFinder::new(context.sink_reader(&sink, sink_config)?)),
             earlier_marks: Default::default(),

@@ -8,8 +8,6 @@ use super::OidcConfig;
 use crate::list::without_empty;
 
 const ENABLED: &str = "ui.enabled";
-/// The spelling that matches `history.enable` and Kafka Connect's settings.
-const ENABLE: &str = "ui.enable";
 const DIRECTORY: &str = "ui.directory";
 const OIDC_ORIGINS: &str = "ui.oidc.origins";
 
@@ -28,11 +26,9 @@ pub(super) fn define(definition: ConfigDef) -> ConfigDef {
     let directory = "A directory with a build of the web UI, which is served instead of the one in the binary.";
     let origins = "The origins that the web UI may contact to sign in, in addition to the OpenID Connect issuer. Set \
                    it if the issuer's token endpoint is on another host.";
-    let alias = "Another name for ui.enabled. The web UI is off if either is false.";
 
     definition
         .define(key(ENABLED, Type::Boolean, "Whether the worker serves the web UI at /ui/.").default_value(true))
-        .define(key(ENABLE, Type::Boolean, alias).default_value(true))
         .define(key(DIRECTORY, Type::String, directory).default_value(""))
         .define(key(OIDC_ORIGINS, Type::List, origins).default_value(""))
 }
@@ -47,7 +43,7 @@ pub(super) fn parse(config: &ParsedConfig, oidc: &OidcConfig) -> Result<UiConfig
         sign_in_origins.push(origin.to_owned());
     }
     let directory = Some(config.string(DIRECTORY)).filter(|path| !path.is_empty()).map(PathBuf::from);
-    let is_enabled = config.bool(ENABLED) && config.bool(ENABLE);
+    let is_enabled = config.bool(ENABLED);
 
     Ok(UiConfig { is_enabled, directory, sign_in_origins })
 }

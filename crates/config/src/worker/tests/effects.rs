@@ -111,7 +111,7 @@ fn effective_config(settings: &Props, is_standalone: bool) -> (Option<EffectiveC
     ];
     let clients = clients.map(|(kind, settings)| {
         let (translated, _) = client_settings::translate(kind, settings);
-        let hooks = client_settings::ClientHooks::of(kind, settings, config.strict_compatibility);
+        let hooks = client_settings::ClientHooks::of(kind, settings);
         (ClientSettings { warnings: vec![], ..translated }, hooks)
     });
     let warnings = [std::mem::take(&mut config.warnings), std::mem::take(&mut config.unknown_keys)].concat();

@@ -30,6 +30,11 @@ enum Blame {
         return causes.stream().anyMatch(Blame::isSetupError) ? SETUP : RECORD;
     }
 
+    /** Whether the error ends when another system recovers. A rejected login does not, and a retry may lock it. */
+    static boolean isOutage(Throwable error) {
+        return of(error) == ENVIRONMENT && withCauses(error).stream().noneMatch(EnvironmentErrors::isDenial);
+    }
+
     /** A parser that catches a `StackOverflowError` and wraps it has met a record that is nested too deeply. */
     private static boolean isSetupError(Throwable cause) {
         return cause instanceof Error && !(cause instanceof StackOverflowError)

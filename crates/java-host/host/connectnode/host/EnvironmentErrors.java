@@ -12,6 +12,7 @@ import java.util.Map;
 import java.util.Set;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
+import java.util.stream.Stream;
 
 /**
  * Recognizes exceptions that report a network, authentication, permission or capacity problem. Classes are matched by
@@ -19,21 +20,24 @@ import java.util.regex.Pattern;
  */
 final class EnvironmentErrors {
     /** Subclasses match too. `IOException` and `EOFException` are absent because parsers throw them. */
-    private static final Set<String> CLASSES = Set.of(
+    private static final Set<String> OUTAGE_CLASSES = Set.of(
         // Kafka Connect and Kafka's clients
-        "RetriableException", "AuthenticationException", "AuthorizationException", "BrokerNotAvailableException",
+        "RetriableException", "BrokerNotAvailableException",
         // The JDK: network and TLS
         "SocketException", "UnknownHostException", "UnresolvedAddressException", "ClosedChannelException",
         "HttpRetryException", "HttpTimeoutException", "SSLException", "CommunicationException",
-        // The JDK: credentials, time and capacity
-        "LoginException", "SaslException", "GSSException", "AccessDeniedException", "TimeoutException",
-        "InterruptedIOException", "InterruptedException", "RejectedExecutionException",
+        // The JDK: time and capacity
+        "TimeoutException", "InterruptedIOException", "InterruptedException", "RejectedExecutionException",
         // Schema registry clients
-        "NotAuthorizedException", "ForbiddenException", "AuthException", "RateLimitedClientException",
-        "LimitExceededException", "SchemaRegistryOauthTokenRetrieverException",
+        "RateLimitedClientException", "LimitExceededException", "SchemaRegistryOauthTokenRetrieverException",
         // HTTP, cloud and database clients
         "NoHttpResponseException", "ConnectionClosedException", "ThrottlingException", "MongoSocketException",
-        "MongoTimeoutException", "MongoSecurityException", "RedisConnectionException", "JedisConnectionException");
+        "MongoTimeoutException", "RedisConnectionException", "JedisConnectionException");
+
+    private static final Set<String> DENIAL_CLASSES = Set.of(
+        "AuthenticationException", "AuthorizationException", "LoginException", "SaslException", "GSSException",
+        "AccessDeniedException", "NotAuthorizedException", "ForbiddenException", "AuthException",
+        "MongoSecurityException", "CertificateException");
 
     /** For each exception class, the chains of getters that may lead to its HTTP status. */
     private static final Map<String, List<String>> STATUS_GETTERS = Map.of(
@@ -44,7 +48,7 @@ final class EnvironmentErrors {
         "HttpResponseException", List.of("getStatusCode", "getResponse.getStatusCode"), // Apache, Google, Azure
         "WebApplicationException", List.of("getResponse.getStatus")); // JAX-RS
 
-    private static final Set<Integer> CLIENT_STATUSES = Set.of(401, 403, 407, 408, 429);
+    private static final Set<Integer> DENIAL_STATUSES = Set.of(401, 403, 407);
     /** `HttpURLConnection` has the status only in the message of a plain `IOException`. */
     private static final Pattern STATUS_IN_MESSAGE = Pattern.compile("^Server returned HTTP response code: (\\d{3})");
 
@@ -60,6 +64,7 @@ final class EnvironmentErrors {
      */
     private static final List<String> SQL_STATES =
         List.of("08", "28", "40", "53", "57", "58", "25006", "42501", "55P03", "HYT");
+    private static final List<String> DENIAL_SQL_STATES = List.of("28", "42000", "42501");
     /** MySQL and MariaDB report these with a generic SQLSTATE: access denied, disk full, lock timeout, read-only. */
     private static final Set<Integer> MYSQL_CODES = Set.of(1044, 1142, 1143, 1021, 1114, 1205, 1290, 1836);
 
@@ -67,23 +72,40 @@ final class EnvironmentErrors {
 
     /** Looks at this exception only, not at its causes. */
     static boolean matches(Throwable error) {
-        for (Class<?> type = error.getClass(); type != Throwable.class; type = type.getSuperclass()) {
-            String name = type.getName().substring(type.getName().replace('$', '.').lastIndexOf('.') + 1);
-            if (CLASSES.contains(name) || hasEnvironmentStatus(error, name)
-                    || name.equals("RestClientException") && didNotReachRegistry(error)) {
-                return true;
-            }
-        }
-        return error instanceof SQLException sql && matchesSql(sql) || error instanceof IOException io && matchesIo(io);
+        boolean hasClass = classNames(error).anyMatch(name -> OUTAGE_CLASSES.contains(name)
+            || DENIAL_CLASSES.contains(name) || name.equals("RestClientException") && didNotReachRegistry(error));
+
+        return hasClass || statuses(error).anyMatch(EnvironmentErrors::isEnvironmentStatus)
+            || error instanceof SQLException sql && matchesSql(sql) || error instanceof IOException io && matchesIo(io);
     }
 
-    private static boolean hasEnvironmentStatus(Throwable error, String className) {
-        return STATUS_GETTERS.getOrDefault(className, List.of()).stream()
-            .anyMatch(getters -> get(error, getters) instanceof Integer status && isEnvironmentStatus(status));
+    /** Whether this exception, without its causes, reports a rejected login or a missing permission. */
+    static boolean isDenial(Throwable error) {
+        return classNames(error).anyMatch(DENIAL_CLASSES::contains)
+            || statuses(error).anyMatch(DENIAL_STATUSES::contains)
+            || error instanceof SQLInvalidAuthorizationSpecException
+            || error instanceof SQLException sql
+                && DENIAL_SQL_STATES.stream().anyMatch(String.valueOf(sql.getSQLState())::startsWith);
+    }
+
+    /** The simple names of the exception's class and its superclasses. */
+    private static Stream<String> classNames(Throwable error) {
+        return Stream.<Class<?>>iterate(error.getClass(), type -> type != Throwable.class, Class::getSuperclass)
+            .map(type -> type.getName().substring(type.getName().replace('$', '.').lastIndexOf('.') + 1));
+    }
+
+    /** The HTTP statuses that the exception reports. */
+    private static Stream<Integer> statuses(Throwable error) {
+        Matcher inMessage = STATUS_IN_MESSAGE.matcher(String.valueOf(error.getMessage()));
+        if (error instanceof IOException && inMessage.find()) {
+            return Stream.of(Integer.parseInt(inMessage.group(1)));
+        }
+        return classNames(error).flatMap(name -> STATUS_GETTERS.getOrDefault(name, List.of()).stream())
+            .map(getters -> get(error, getters)).filter(Integer.class::isInstance).map(Integer.class::cast);
     }
 
     private static boolean isEnvironmentStatus(int status) {
-        return CLIENT_STATUSES.contains(status) || status / 100 == 5;
+        return DENIAL_STATUSES.contains(status) || status == 408 || status == 429 || status / 100 == 5;
     }
 
     /** An unknown schema is the record's fault, but a 404 from a wrong URL is not. */
@@ -126,9 +148,9 @@ final class EnvironmentErrors {
     }
 
     private static boolean matchesIo(IOException error) {
-        Matcher status = STATUS_IN_MESSAGE.matcher(String.valueOf(error.getMessage()));
-        if (status.find()) {
-            return isEnvironmentStatus(Integer.parseInt(status.group(1)));
+        // The status has decided already.
+        if (STATUS_IN_MESSAGE.matcher(String.valueOf(error.getMessage())).find()) {
+            return false;
         }
         StackTraceElement[] frames = error.getStackTrace();
         return frames.length > 0 && TRANSPORTS.stream().anyMatch(frames[0].getClassName()::startsWith)

@@ -81,7 +81,7 @@ final class Failure {
             return inWorker.write(out);
         }
         String message = error.getMessage() == null ? error.getClass().getSimpleName() : error.getMessage();
-        String remedy = isWordedByHost(error) ? "" : "guess";
+        String remedy = Blame.isOutage(error) ? "wait" : isWordedByHost(error) ? "" : "guess";
         return out.u8(kind).text(error.getClass().getName()).text(message).text(trace(error)).text(remedy).text("");
     }
 

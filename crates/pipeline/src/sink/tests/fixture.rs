@@ -593,7 +593,7 @@ impl SinkFixture {
         let selection = Arc::new(PartitionSelector::new(TopicSubscription::Listed(topics), 0, 1));
         let (group, reset) = (GROUP.to_owned(), self.reset);
         let monitor = self.lag.get_or_insert_with(|| LagMonitor::new(&self.metrics));
-        let reader = (Arc::default(), Isolation::ReadUncommitted);
+        let reader = (Arc::default(), Isolation::ReadCommitted);
         monitor.add(MonitoredSink {
             metrics: Arc::downgrade(&metrics),
             selection: selection.clone(),
@@ -623,7 +623,7 @@ impl SinkFixture {
             converter,
             topics: TopicTracker::disabled(),
             hooks: std::mem::take(&mut self.client_hooks),
-            reader: self.backend.reader(&ClientSettings::new(), Isolation::ReadUncommitted).unwrap(),
+            reader: self.backend.reader(&ClientSettings::new(), Isolation::ReadCommitted).unwrap(),
             time_reader: self.backend.reader(&ClientSettings::new(), Isolation::ReadUncommitted).ok(),
             committed: self.backend.committed_offsets(),
             sharing: GroupSharing::new(move || other_sink.lock().unwrap().clone()),

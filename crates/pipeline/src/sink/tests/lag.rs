@@ -47,6 +47,31 @@ async fn batch_that_is_being_put_counts_as_lag_before_any_refresh() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn health_names_an_open_transaction_until_it_ends() {
+    let fixture = caught_up_sink().await;
+    let conditions = async || {
+        // The worker must have seen the lag for a while on the real clock, or not have seen the sink catch up.
+        fixture.task_metrics().forget_position(&at("t", 0));
+        fixture.scraped_lags(TaskState::Failed).await;
+        let report = fixture.task_metrics().health().report();
+        Vec::from_iter(report.conditions.into_iter().map(|(condition, _)| condition.message))
+    };
+
+    let writer = fixture.backend.transactional_writer(&ClientSettings::new(), "open", 3600 * SECOND).await.unwrap();
+    writer.begin().unwrap();
+    writer.send(&[ProducerRecord { partition: Some(0), ..ProducerRecord::keyed("t", "k", None) }]).await.unwrap();
+
+    let messages = conditions().await;
+    assert!(
+        messages[0].starts_with("an open transaction holds back the records of t-0 from offset 3;"),
+        "{messages:?}"
+    );
+
+    writer.commit(SECOND).await.unwrap();
+    assert_eq!(conditions().await, Vec::<String>::new());
+}
+
+#[tokio::test(start_paused = true)]
 async fn paused_sink_reports_lag() {
     let fixture = caught_up_sink().await;
     fixture.set_directive(Directive::Pause);

@@ -84,21 +84,17 @@ impl SingleObject for Box<dyn Bucket> {
     }
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// Returns the ETag that S3 gives to a completed upload: the MD5 hash of the hashes of its parts, and their number.
 fn multipart_tag(file: &StagedFile) -> Option<String> {
     let parts = file.receipt.get(1..)?;
     let hashes = parts.iter().map(|tag| u128::from_str_radix(tag.trim_matches('"'), 16).ok().map(u128::to_be_bytes));
     let hash = openssl::hash::hash(MessageDigest::md5(), &hashes.collect::<Option<Vec<_>>>()?.concat()).ok()?;
-    Some(format!("{}-{}", hex(&hash), parts.len()))
+    Some(format!("{}-{}", hex::encode(hash), parts.len()))
 }
 
 pub(super) fn upload_metadata(staging: &str) -> (Attribute, String) {
     let hash = openssl::sha::sha256(staging.as_bytes());
-    (Attribute::Metadata(UPLOAD_METADATA.into()), hex(&hash[..16]))
+    (Attribute::Metadata(UPLOAD_METADATA.into()), hex::encode(&hash[..16]))
 }
 
 pub(in crate::store) struct Clients {

@@ -1,13 +1,15 @@
-//! Tests how `strict.compatibility` changes which task or sink reads a partition.
+//! Tests which task or sink reads a partition.
 
 use std::collections::BTreeSet;
+
+use connect_backend::ProducerRecord;
+use serde_json::json;
 
 use super::{metrics_of, wait_for_numbers, write};
 use crate::support::faulty::{self, SINK};
 use crate::support::node::{Setup, TestNode};
 use crate::support::unique;
 
-const STRICT: &str = "strict.compatibility";
 const GROUP: &str = "consumer.override.group.id";
 
 /// Returns the `task` labels of a sink's lag, which has one series for each partition.
@@ -50,7 +52,7 @@ async fn round_robin_assignor_gives_each_task_a_topic() {
 
 #[tokio::test]
 async fn second_sink_of_a_group_and_topic_is_rejected() {
-    let setup = Setup::memory().with(STRICT, true);
+    let setup = Setup::memory();
     let remote = Setup::memory();
     let node = setup.start().await;
     let sink = |topics| [("connector.class", SINK), ("topics", topics), (GROUP, "shared")];
@@ -59,7 +61,7 @@ async fn second_sink_of_a_group_and_topic_is_rejected() {
     let rejected = node.put_config("second", &sink("b,c")).await;
     let message = rejected.body.json()["message"].to_string();
     assert_eq!(rejected.status, 400, "{message}");
-    assert!(["first", "topic b", "group shared", STRICT].iter().all(|part| message.contains(part)), "{message}");
+    assert!(["first", "topic b", "group shared"].iter().all(|part| message.contains(part)), "{message}");
 
     node.create("other-topic", &sink("c")).await;
     let brokers = [("consumer.override.bootstrap.servers", remote.bootstrap.as_str())];
@@ -81,17 +83,18 @@ async fn later_one_of_two_stored_sinks_fails() {
     let [earlier, later] = [unique("z"), unique("a")];
     setup.create_topic("t", 1).await;
     let node = setup.start().await;
-    for name in [&earlier, &later] {
-        node.create(name, &[("connector.class", SINK), ("topics", "t"), (GROUP, "shared")]).await;
-        node.wait_until_running(name, 1).await;
-    }
-    node.stop().await;
+    node.create(&earlier, &[("connector.class", SINK), ("topics", "t"), (GROUP, "shared")]).await;
+    node.wait_until_running(&earlier, 1).await;
 
-    let node = setup.clone().with(STRICT, true).start().await;
+    // A Java worker accepts such a sink.
+    let config = json!({"properties": {"name": later, "connector.class": SINK, "topics": "t", GROUP: "shared"}});
+    let topic = setup.get("config.storage.topic");
+    setup.write(&[ProducerRecord::keyed(topic, format!("connector-{later}"), Some(config.to_string().into()))]).await;
+
     let failed = node.wait_for_state(&later, Some(0), "FAILED").await;
     write(&setup, "t", 0, 0..3).await;
 
-    assert!(failed["trace"].to_string().contains(STRICT), "{failed}");
+    assert!(failed["trace"].to_string().contains("Only one of them may run"), "{failed}");
     wait_for_numbers(&node, &earlier, ("t", 0), &[0, 1, 2]).await;
     assert!(faulty::received_records(&later).is_empty());
     node.stop().await;

@@ -1,4 +1,4 @@
-//! Tests the behaviours that `strict.compatibility=true` selects, and that they are absent without it.
+//! Tests the behaviours on which the clients and connectors of a Java worker rely.
 
 use std::collections::BTreeMap;
 
@@ -17,15 +17,9 @@ use crate::support::unique;
 const KAFKA_STATE_FIELDS: [&str; 5] = ["id", "state", "worker_id", "version", "trace"];
 const KAFKA_VALIDATION_FIELDS: [&str; 4] = ["name", "error_count", "groups", "configs"];
 
-fn setup(is_strict: bool) -> Setup {
-    Setup::memory().with("strict.compatibility", is_strict)
-}
-
-async fn send(node: &TestNode, method: &str, path: &str, body: Option<&str>, asks_for_extended: bool) -> Reply {
-    let mut headers = vec![("Content-Type".to_owned(), "application/json".to_owned())];
-    if asks_for_extended {
-        headers.push(("Extended-Response".to_owned(), "true".to_owned()));
-    }
+async fn send(node: &TestNode, method: &str, path: &str, body: Option<&str>, is_extended: bool) -> Reply {
+    let headers = [("Content-Type", "application/json".to_owned()), ("Extended-Response", is_extended.to_string())];
+    let headers = headers.map(|(name, value)| (name.to_owned(), value));
 
     call(&node.url, method, path, &headers, body.map(str::to_owned)).await.unwrap()
 }
@@ -48,10 +42,9 @@ async fn create_failing_source(node: &TestNode, name: &str) {
 }
 
 #[tokio::test]
-async fn strict_responses_have_only_the_fields_and_status_codes_of_kafka() {
-    for (is_strict, asks_for_extended) in [(true, false), (true, true), (false, false)] {
-        let is_extended = !is_strict || asks_for_extended;
-        let node = setup(is_strict).start().await;
+async fn responses_have_only_kafkas_fields_unless_the_client_asks_for_more() {
+    for is_extended in [false, true] {
+        let node = Setup::memory().start().await;
         let name = unique("failing");
         create_failing_source(&node, &name).await;
 
@@ -61,7 +54,7 @@ async fn strict_responses_have_only_the_fields_and_status_codes_of_kafka() {
             ("GET", "/connectors?expand=status&expand=info".to_owned(), format!("/{name}/status/tasks/0")),
             ("POST", format!("/connectors/{name}/restart?onlyFailed=true"), "/tasks/0".to_owned()),
         ] {
-            let reply = send(&node, method, &path, None, asks_for_extended).await;
+            let reply = send(&node, method, &path, None, is_extended).await;
             let state = reply.body.json().pointer(&task).unwrap();
 
             assert!(state["trace"].is_string(), "{path}: {state}");
@@ -70,23 +63,19 @@ async fn strict_responses_have_only_the_fields_and_status_codes_of_kafka() {
 
         let misspelt = json!({"connector.class": "FileStreamSource", "name": "a", "topic": "t", "task.max": "1"});
         let path = "/connector-plugins/FileStreamSource/config/validate";
-        let reply = send(&node, "PUT", path, Some(&misspelt.to_string()), asks_for_extended).await;
+        let reply = send(&node, "PUT", path, Some(&misspelt.to_string()), is_extended).await;
         assert_eq!(has_other_fields(reply.body.json(), &KAFKA_VALIDATION_FIELDS), is_extended);
 
-        let reply = send(&node, "POST", "/connectors", Some("[]"), asks_for_extended).await;
-        let status = if is_extended { 400 } else { 500 };
-        assert_eq!(reply.status, status);
-        assert_eq!(reply.body.json()["error_code"], status);
+        let reply = send(&node, "POST", "/connectors", Some("[]"), is_extended).await;
+        assert_eq!(reply.status, 400);
+        assert_eq!(reply.body.json()["error_code"], 400);
         assert!(!has_other_fields(reply.body.json(), &["error_code", "message"]));
-
-        let own_route = format!("/connectors/{name}/savepoints");
-        assert_eq!(send(&node, "POST", &own_route, Some("[]"), asks_for_extended).await.status, 400);
     }
 }
 
 #[tokio::test]
-async fn commands_get_the_additional_fields_from_a_strict_worker() {
-    let node = setup(true).start().await;
+async fn commands_get_the_additional_fields() {
+    let node = Setup::memory().start().await;
     let name = unique("failing");
     create_failing_source(&node, &name).await;
 
@@ -99,20 +88,20 @@ async fn commands_get_the_additional_fields_from_a_strict_worker() {
 }
 
 #[tokio::test]
-async fn strict_worker_without_brokers_responds_with_500() {
-    let setup = setup(true);
+async fn worker_without_brokers_responds_with_500() {
+    let setup = Setup::memory();
     let node = setup.start().await;
 
     setup.faults().set_down(true);
     let is_suspended = async || send(&node, "GET", "/health", None, true).await.body.json()["status"] == "suspended";
     until("the worker is suspended", is_suspended).await;
 
-    let health = node.get("/health").await;
+    let health = send(&node, "GET", "/health", None, false).await;
     assert_eq!(health.status, 500);
     assert_eq!(health.body.json()["status"], "unhealthy");
 
     let config = json!({"connector.class": SOURCE}).to_string();
-    let write = |asks_for_extended| send(&node, "PUT", "/connectors/a/config", Some(&config), asks_for_extended);
+    let write = |is_extended| send(&node, "PUT", "/connectors/a/config", Some(&config), is_extended);
     let (plain, extended) = tokio::join!(write(false), write(true));
     assert_eq!((plain.status, extended.status), (500, 503));
     assert!(plain.has_retry_after);
@@ -121,16 +110,18 @@ async fn strict_worker_without_brokers_responds_with_500() {
 }
 
 #[tokio::test]
-async fn configured_retry_timeout_ends_the_retries_of_a_strict_worker() {
+async fn retry_timeout_skips_a_record_only_into_a_dead_letter_queue() {
     let timeout = ("errors.retry.timeout", "20");
 
-    for (is_strict, settings, skips) in [
-        (true, &[timeout][..], true),
-        (true, &[], false),
-        (true, &[timeout, ("errors.retriable.tolerance", "none")], false),
-        (false, &[timeout], false),
+    let queue = ("errors.deadletterqueue.topic.name", "queue");
+
+    for (settings, skips) in [
+        (&[timeout, queue][..], true),
+        (&[timeout], false),
+        (&[queue], false),
+        (&[timeout, queue, ("errors.retriable.tolerance", "none")], false),
     ] {
-        let setup = setup(is_strict);
+        let setup = Setup::memory();
         let node = setup.start().await;
         let name = unique("retrying");
 
@@ -140,7 +131,6 @@ async fn configured_retry_timeout_ends_the_retries_of_a_strict_worker() {
         config.extend([
             ("errors.tolerance", "all"),
             ("errors.retry.delay.max.ms", "10"),
-            ("errors.deadletterqueue.topic.name", "queue"),
             ("errors.deadletterqueue.topic.replication.factor", "1"),
         ]);
         config.extend(settings);
@@ -151,61 +141,57 @@ async fn configured_retry_timeout_ends_the_retries_of_a_strict_worker() {
         } else {
             // Each attempt is followed by at least a millisecond.
             until("the retries outlast the timeout", async || faulty::calls(&name, "apply") > 100).await;
-            assert_eq!(setup.count("queue").await, 0, "{settings:?}");
+            assert_eq!(node.state(&name, Some(0)).await["skipped"], Value::Null, "{settings:?}");
         }
     }
 }
 
-/// Waits for task 0 to fail with this text on a strict worker, and to run on another.
-async fn expect_failure_if_strict(node: &TestNode, name: &str, is_strict: bool, text: &str) {
-    let status = node.wait_for_state(name, Some(0), if is_strict { "FAILED" } else { "RUNNING" }).await;
+/// Waits for task 0 to fail with this text.
+async fn expect_failure(node: &TestNode, name: &str, text: &str) {
+    let status = node.wait_for_state(name, Some(0), "FAILED").await;
 
-    assert_eq!(status["trace"].to_string().contains(text), is_strict, "{status}");
+    assert!(status["trace"].to_string().contains(text), "{status}");
 }
 
 #[tokio::test]
-async fn broker_address_without_a_port_fails_the_task_of_a_strict_worker() {
-    for is_strict in [true, false] {
-        let node = setup(is_strict).start().await;
-        let name = unique("portless");
+async fn broker_address_without_a_port_fails_the_task() {
+    let node = Setup::memory().start().await;
+    let name = unique("portless");
 
-        // The in-memory backend connects to nothing.
-        let brokers = ("producer.override.bootstrap.servers", "broker.invalid");
-        node.create(&name, &[("connector.class", SOURCE), ("source.total", "1"), brokers]).await;
+    // The in-memory backend connects to nothing.
+    let brokers = ("producer.override.bootstrap.servers", "broker.invalid");
+    node.create(&name, &[("connector.class", SOURCE), ("source.total", "1"), brokers]).await;
 
-        expect_failure_if_strict(&node, &name, is_strict, "an address without a port").await;
-        assert_eq!(node.state(&name, None).await["state"], "RUNNING");
-    }
+    expect_failure(&node, &name, "an address without a port").await;
+    assert_eq!(node.state(&name, None).await["state"], "RUNNING");
 }
 
 #[tokio::test]
-async fn stored_tasks_beyond_tasks_max_fail_at_their_next_start_on_a_strict_worker() {
-    for is_strict in [true, false] {
-        let setup = setup(is_strict);
-        let node = setup.start().await;
-        let name = unique("excess");
-        let config = [("connector.class", SINK), ("topics", "t"), ("tasks", "2"), ("tasks.max", "1")];
+async fn stored_tasks_beyond_tasks_max_fail_at_their_next_start() {
+    let setup = Setup::memory();
+    let node = setup.start().await;
+    let name = unique("excess");
+    let config = [("connector.class", SINK), ("topics", "t"), ("tasks", "2"), ("tasks.max", "1")];
 
-        node.create(&name, &config).await;
-        node.wait_for_state(&name, None, "FAILED").await;
+    node.create(&name, &config).await;
+    node.wait_for_state(&name, None, "FAILED").await;
 
-        // Write the tasks as a Kafka Connect release did before it enforced the limit.
-        let topic = setup.get("config.storage.topic");
-        let task = json!({"properties": {"task.class": "test.FaultySinkTask", "topics": "t", "name": name}});
-        let record = |key: String, value: &Value| ProducerRecord::keyed(topic, key, Some(value.to_string().into()));
-        let tasks = [0, 1].map(|number| record(format!("task-{name}-{number}"), &task));
-        setup.write(&[&tasks[..], &[record(format!("commit-{name}"), &json!({"tasks": 2}))]].concat()).await;
+    // Write the tasks as a Kafka Connect release did before it enforced the limit.
+    let topic = setup.get("config.storage.topic");
+    let task = json!({"properties": {"task.class": "test.FaultySinkTask", "topics": "t", "name": name}});
+    let record = |key: String, value: &Value| ProducerRecord::keyed(topic, key, Some(value.to_string().into()));
+    let tasks = [0, 1].map(|number| record(format!("task-{name}-{number}"), &task));
+    setup.write(&[&tasks[..], &[record(format!("commit-{name}"), &json!({"tasks": 2}))]].concat()).await;
 
-        expect_failure_if_strict(&node, &name, is_strict, "has 2 tasks, more than tasks.max = 1").await;
+    expect_failure(&node, &name, "has 2 tasks, more than tasks.max = 1").await;
 
-        node.put_config(&name, &[&config[..], &[("tasks.max.enforce", "false")]].concat()).await;
-        node.wait_until_running(&name, 2).await;
-    }
+    node.put_config(&name, &[&config[..], &[("tasks.max.enforce", "false")]].concat()).await;
+    node.wait_until_running(&name, 2).await;
 }
 
 #[tokio::test]
-async fn exactly_once_source_of_a_strict_worker_cannot_write_to_its_offset_topic() {
-    let setup = setup(true).with("exactly.once.source.support", "enabled");
+async fn exactly_once_source_cannot_write_to_its_offset_topic() {
+    let setup = Setup::memory().with("exactly.once.source.support", "enabled");
     let node = setup.start().await;
 
     for topic in ["own-offsets", setup.get("offset.storage.topic")] {
@@ -213,36 +199,34 @@ async fn exactly_once_source_of_a_strict_worker_cannot_write_to_its_offset_topic
         let config = [("connector.class", SOURCE), ("topic", topic), ("offsets.storage.topic", topic)];
         node.create(&name, &config).await;
 
-        expect_failure_if_strict(&node, &name, true, "which holds its offsets").await;
+        expect_failure(&node, &name, "which holds its offsets").await;
     }
 }
 
 #[tokio::test]
-async fn fenced_task_of_a_strict_worker_waits_before_it_restarts() {
-    for is_strict in [true, false] {
-        let setup = setup(is_strict).with("exactly.once.source.support", "enabled");
-        let node = setup.start().await;
-        let name = unique("fenced");
-        node.create(&name, &[("connector.class", SOURCE), ("source.rate", "50")]).await;
-        node.wait_until_running(&name, 1).await;
+async fn fenced_task_waits_before_it_restarts() {
+    let setup = Setup::memory().with("exactly.once.source.support", "enabled");
+    let node = setup.start().await;
+    let name = unique("fenced");
+    node.create(&name, &[("connector.class", SOURCE), ("source.rate", "50")]).await;
+    node.wait_until_running(&name, 1).await;
 
-        let id = format!("{}-{name}-0", setup.get("group.id"));
-        let _other = setup.backend().transactional_writer(&ClientSettings::new(), &id, WAIT_TIMEOUT).await.unwrap();
+    let id = format!("{}-{name}-0", setup.get("group.id"));
+    let _other = setup.backend().transactional_writer(&ClientSettings::new(), &id, WAIT_TIMEOUT).await.unwrap();
 
-        let path = format!("/connectors/{name}/tasks/0/status");
-        let restart = async || send(&node, "GET", &path, None, true).await.body.json()["restart"].clone();
-        until("the restart is decided", async || restart().await["attempt"] == 1).await;
+    let path = format!("/connectors/{name}/tasks/0/status");
+    let restart = async || send(&node, "GET", &path, None, true).await.body.json()["restart"].clone();
+    until("the restart is decided", async || restart().await["attempt"] == 1).await;
 
-        let restart = restart().await;
-        let wait_ms = restart["next_at_ms"].as_i64().map_or(0, |at| at - restart["since_ms"].as_i64().unwrap());
-        assert_eq!(wait_ms >= 30_000, is_strict, "{restart}");
-    }
+    let restart = restart().await;
+    let wait_ms = restart["next_at_ms"].as_i64().map_or(0, |at| at - restart["since_ms"].as_i64().unwrap());
+    assert!(wait_ms >= 30_000, "{restart}");
 }
 
 #[tokio::test]
-async fn strict_worker_copies_the_offsets_of_a_dedicated_topic_to_its_own() {
-    for (is_strict, exactly_once) in [(true, "disabled"), (true, "enabled"), (false, "disabled")] {
-        let node = setup(is_strict).with("exactly.once.source.support", exactly_once).start().await;
+async fn worker_copies_the_offsets_of_a_dedicated_topic_to_its_own() {
+    for exactly_once in ["disabled", "enabled"] {
+        let node = Setup::memory().with("exactly.once.source.support", exactly_once).start().await;
         let name = unique("copied");
         let config = [("connector.class", SOURCE), ("source.total", "10")];
         let offsets = async || node.get(&format!("/connectors/{name}/offsets")).await.body.json()["offsets"].clone();
@@ -254,11 +238,7 @@ async fn strict_worker_copies_the_offsets_of_a_dedicated_topic_to_its_own() {
 
         assert_eq!(node.put_config(&name, &config).await.status, 200);
 
-        if is_strict {
-            until("the copy is found", async || offsets().await[0]["offset"]["seq"] == 10).await;
-        } else {
-            assert_eq!(offsets().await, json!([]));
-        }
+        until("the copy is found", async || offsets().await[0]["offset"]["seq"] == 10).await;
     }
 }
 
@@ -298,11 +278,11 @@ async fn workers_even_out_their_load_after_deletions() {
 }
 
 #[tokio::test]
-async fn strict_worker_reports_loggers_as_java_does() {
+async fn worker_reports_loggers_as_java_does() {
     const PACKAGE: &str = "org.apache.kafka.connect";
 
     let directory = tempfile::tempdir().unwrap();
-    let node = setup(true).start_standalone(&directory.path().join("offsets")).await;
+    let node = Setup::memory().start_standalone(&directory.path().join("offsets")).await;
     let list = async |is_extended| send(&node, "GET", "/admin/loggers", None, is_extended).await.body.json().clone();
     let set = async |target: &str, level: &str| {
         let body = json!({"level": level}).to_string();

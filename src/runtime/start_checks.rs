@@ -1,10 +1,9 @@
-//! Fails a task where a Java worker would, for a worker with `strict.compatibility=true`. Without that setting, nothing
-//! here has an effect.
+//! Fails a task at its start where a Java worker would.
 
 use connect_api::{ConnectError, Props, Result};
+use connect_config::ConnectorKind;
 use connect_config::connector::used_clients;
 use connect_config::worker::{brokers, with_prefix};
-use connect_config::{ConnectorKind, WorkerConfig};
 use connect_pipeline::TopicFilter;
 
 use super::connector_offsets;
@@ -12,11 +11,7 @@ use super::deps::Deps;
 use super::task_limit::TaskLimit;
 
 /// Rejects a broker address without a port in a connector's overrides. Java's clients have no default port.
-pub fn check_broker_ports(worker: &WorkerConfig, kind: ConnectorKind, connector: &Props) -> Result<()> {
-    if !worker.strict_compatibility {
-        return Ok(());
-    }
-
+pub fn check_broker_ports(kind: ConnectorKind, connector: &Props) -> Result<()> {
     for client in used_clients(kind, connector) {
         let prefix = format!("{}override.", client.prefix());
 
@@ -37,11 +32,7 @@ fn lacks_port(entry: &str) -> bool {
 }
 
 /// Rejects a task of a stored task set that exceeds `tasks.max`.
-pub fn check_task_count(worker: &WorkerConfig, connector: &Props, task_count: u32) -> Result<()> {
-    if !worker.strict_compatibility {
-        return Ok(());
-    }
-
+pub fn check_task_count(connector: &Props, task_count: u32) -> Result<()> {
     let TaskLimit { max, is_enforced } = TaskLimit::from_props(connector)?;
     if !is_enforced || task_count as usize <= max {
         return Ok(());
@@ -57,7 +48,7 @@ pub fn check_task_count(worker: &WorkerConfig, connector: &Props, task_count: u3
 /// Keeps an exactly-once source from writing records to the topic that holds its offsets. Its open transaction would
 /// hold up every reader of these offsets, including the task itself.
 pub fn protect_offset_topic(deps: &Deps, connector: &Props, writable: TopicFilter) -> TopicFilter {
-    if !deps.config.strict_compatibility || !deps.config.is_exactly_once(connector) {
+    if !deps.config.is_exactly_once(connector) {
         return writable;
     }
 
