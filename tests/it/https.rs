@@ -198,6 +198,13 @@ async fn unusable_key_fails_startup_and_names_the_setting() {
             format!("{KEYSTORE_SETTINGS}listeners.https.ssl.client.auth=yes\n"),
             ["listeners.https.ssl.client.auth", "required"],
         ),
+        (
+            format!(
+                "{KEYSTORE_SETTINGS}admin.listeners=https://127.0.0.1:0\n{}",
+                KEYSTORE_SETTINGS.replace("listeners", "admin.listeners").replace(PASSWORD, WRONG_PASSWORD)
+            ),
+            ["admin.listeners.https.ssl.keystore.location", "password is wrong"],
+        ),
     ] {
         let mut worker = tls.worker();
         tls.add_https_listener(&worker, &settings);
@@ -210,21 +217,4 @@ async fn unusable_key_fails_startup_and_names_the_setting() {
         );
         assert_no_secrets_logged(&worker);
     }
-}
-
-/// Version 0.1.0 ignored the admin listener's TLS settings, so invalid ones must not prevent an upgraded worker from
-/// starting.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn unusable_admin_key_disables_only_admin_endpoints() {
-    let tls = TlsFixture::new();
-    let mut worker = tls.worker();
-    let admin = format!("admin.listeners=https://127.0.0.1:{}\n", free_port());
-    let key = KEYSTORE_SETTINGS.replace("listeners", "admin.listeners").replace(PASSWORD, WRONG_PASSWORD);
-    tls.add_https_listener(&worker, &[KEYSTORE_SETTINGS, &admin, &key].concat());
-    worker.start();
-    worker.ready().await;
-    assert_eq!(worker.get("/admin/loggers").await.status, 404);
-    assert!(worker.log().contains("The /admin endpoints are disabled"), "{}", worker.log_tail());
-    assert_no_secrets_logged(&worker);
-    worker.kill().await;
 }

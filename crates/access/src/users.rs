@@ -83,7 +83,7 @@ impl Users {
                     "expected a bcrypt hash of 60 characters with a cost of 4 to 17, as from `htpasswd -B`",
                 );
             }
-            if let Some(kind) = password_hash::unsupported_kind(value) {
+            if let Some(kind) = password_hash::unsupported_kind(value).filter(|_| BcryptHash::parse(value).is_none()) {
                 return invalid(&format!("{kind} hash is not supported; create a bcrypt hash with `htpasswd -B`"));
             }
         }

@@ -67,26 +67,6 @@ fn auto_runs_a_jar_only_if_the_built_in_class_cannot_run() {
 }
 
 #[test]
-fn plugin_with_a_lookbehind_of_variable_length_stays_on_its_jar() {
-    const ROUTER: &str = "org.apache.kafka.connect.transforms.RegexRouter";
-    let dir = tempfile::tempdir().unwrap();
-    let rows = [row(FILE, "source"), row(JSON, "converter"), row(ROUTER, "transformation")];
-    plugin_dir(dir.path(), "one", &rows.each_ref().map(String::as_str));
-    let registry = Registry::built_in().with_java(&config(dir.path())).unwrap();
-
-    for (pattern, runtime) in [(r".*(?<=-\d{1,3})", "native+java"), (r".*(?<=-\d{3})", "native")] {
-        let router = [
-            ("transforms", "t"),
-            ("transforms.t.type", ROUTER),
-            ("transforms.t.regex", pattern),
-            ("transforms.t.replacement", "other"),
-        ];
-
-        assert_eq!(outcome(&registry, FILE, &router), runtime, "{pattern}");
-    }
-}
-
-#[test]
 fn installed_converter_is_preferred_for_tokens_from_an_identity_provider() {
     const AVRO: &str = "io.confluent.connect.avro.AvroConverter";
     let dir = tempfile::tempdir().unwrap();

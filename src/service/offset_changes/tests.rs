@@ -198,7 +198,7 @@ fn offsets_in_another_cluster_are_changed_in_that_cluster() {
         let config = source_config(&other_cluster);
         fixture.context().create("a".into(), config, Some(TargetState::Stopped)).await.unwrap();
         assert_eq!(fixture.context().change_offsets("a", &to_source_position(5)).await, CHANGE_SUCCEEDED);
-        assert!(fixture.positions_of_a().await.is_empty(), "the worker's offset topic should be empty");
+        assert_eq!(fixture.positions_of_a().await, [Some(5)], "the worker's offset topic should have a copy");
         let found = fixture.context().offsets("a").await.unwrap().offsets;
         assert_eq!(found.iter().map(|found| found.offset.get()).collect::<Vec<_>>(), [r#"{"position":5}"#]);
         let topic = memory::open(&other_cluster).admin().describe_topic("offsets").await.unwrap();

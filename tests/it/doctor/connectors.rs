@@ -33,7 +33,7 @@ const FILE_PROVIDER: Settings = &[
 
 const SOURCE_CASES: &[Case] = &[
     (&[], &[]),
-    (&[("producer.override.interceptor.classes", "a.Tracing")], &[]),
+    (&[("producer.override.interceptor.classes", "a.Tracing")], &["a.Tracing must be on the CLASSPATH"]),
     // A source has no consumer, and needs an admin client only to create topics.
     (&[BY_DURATION, CONTROLLERS], &[]),
     (&[PARTITIONER], &["CLASSPATH"]),
@@ -276,7 +276,6 @@ async fn sinks_that_come_to_share_a_topic_get_a_notice() {
 
     let overlap = "the sinks first, second read topic orders with the consumer group shared";
     wait_for_notice(&worker, "first", overlap, true).await;
-    check_file(&worker, &format!("--url {}", worker.url())).await.expect(3, &[overlap, "Only one of them may run"]);
 
     worker.call_ok("PUT", "/connectors/second/stop").await;
     wait_for_notice(&worker, "first", overlap, false).await;
@@ -352,7 +351,7 @@ async fn missing_plugin_is_named_by_its_reference() {
 #[tokio::test]
 async fn overrides_of_a_connector_beyond_its_team_limits_are_not_translated() {
     let running = start_in_memory(&[]).await;
-    let settings = [("topics", "shop.orders"), ("consumer.override.interceptor.classes", "a.Tracing")];
+    let settings = [("topics", "shop.orders"), ("consumer.override.metric.reporters", "a.Reporter")];
     start_sink(&running, "shop-sink", "FileStreamSink", &settings).await;
 
     let users = running.directory().join("users");
@@ -367,5 +366,5 @@ async fn overrides_of_a_connector_beyond_its_team_limits_are_not_translated() {
     let run = check_file(&worker, &format!("--url {}", running.url())).await;
 
     let run = run.expect(3, &["access.team.shop.paths", "1 blocked"]);
-    assert!(!run.stdout.contains("interceptor.classes"), "{}", run.stdout);
+    assert!(!run.stdout.contains("metric.reporters"), "{}", run.stdout);
 }

@@ -27,11 +27,8 @@ async fn assert_exactly_once_on_remote(setup: Setup, remote: Setup, name: &str, 
     stop(&node, name).await;
     let offsets_topic = setup.get("offset.storage.topic");
     assert!(remote.count(offsets_topic).await > 0);
-    assert_eq!(
-        (setup.count(offsets_topic).await, setup.count(name).await),
-        (0, 0),
-        "nothing may be written to the worker's cluster"
-    );
+    assert!(setup.count(offsets_topic).await > 0, "the worker's cluster has copies of the offsets");
+    assert_eq!(setup.count(name).await, 0, "no record may be written to the worker's cluster");
 
     let path = |suffix: &str| format!("/connectors/{name}/{suffix}");
     let request = async |method: &str, suffix: &str, body: Option<&Value>| {

@@ -538,8 +538,8 @@ pub(super) const GUARDS: &[Guard] = &[
     Guard {
         name: "a failed unit is not restarted without a policy",
         file: "crates/config/src/connector/restart.rs",
-        guard: "if parsed.string(POLICY_SETTING) != ON_FAILURE {",
-        removed: "if parsed.string(POLICY_SETTING).is_empty() {",
+        guard: "(parsed.string(POLICY_SETTING) == ON_FAILURE).then_some(rule)",
+        removed: "Some(rule)",
         test: "actors::herder::tests::policy::failed_unit_stays_failed_without_policy",
     },
     Guard {

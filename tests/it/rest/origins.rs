@@ -18,6 +18,7 @@ async fn cross_site_writes_need_an_allowed_origin() {
         ("bootstrap.servers", "a:1"),
         ("key.converter", "x.Y"),
         ("value.converter", "x.Y"),
+        ("listeners", "http://:8083"),
         ("access.control.allow.origin", "http://ui.example"),
     ]);
     let config = WorkerConfig::from_props(settings).unwrap();

@@ -80,6 +80,7 @@ async fn start(service: FakeService, configure: impl FnOnce(&mut RestState)) -> 
     let metrics = Metrics::new();
     let mut state =
         RestState::new(Arc::new(service), Registry::built_in(), "http://worker.example:8083/", metrics.clone());
+    state.access.local_names.push(connect_config::worker::rest::HostPattern::new("x"));
     configure(&mut state);
     let (stop, stopped) = oneshot::channel::<()>();
     let served = tokio::spawn(serve(listener, state, async { drop(stopped.await) }));

@@ -77,7 +77,7 @@ fn limits_and_warnings_are_returned() {
     let weaker =
         client_settings(ClientKind::Producer, &props(&[("acks", "1"), ("enable.idempotence", "false")])).unwrap();
     assert_eq!(weaker.warnings.len(), 2);
-    let pairs = [("max.poll.records", "7"), ("foo", "1"), ("interceptor.classes", "x.Y")];
+    let pairs = [("max.poll.records", "7"), ("foo", "1"), ("metric.reporters", "x.Y")];
     let consumer = client_settings(ClientKind::Consumer, &props(&pairs)).unwrap();
     assert_eq!((consumer.max_poll_records, consumer.warnings.len()), (Some(7), 2));
 }

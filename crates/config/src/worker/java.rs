@@ -284,20 +284,10 @@ mod tests {
     }
 
     #[test]
-    fn unknown_discovery_mode_warns_and_uses_default() {
-        for (value, is_known) in [("", false), ("scan", false), ("Only_Scan ", true), ("hybrid_warn", true)] {
-            let text =
-                format!("bootstrap.servers=a:1\nkey.converter=x.Y\nvalue.converter=x.Y\nplugin.discovery={value}\n");
-            let config = WorkerConfig::from_props(properties::from_text(&text).expect("properties")).unwrap();
-            let directory = tempfile::tempdir().unwrap();
-            let path = directory.path().join("worker.properties");
-            std::fs::write(&path, text).unwrap();
-            let (java, warnings) = JavaConfig::load(Some(&path), &BTreeMap::new()).unwrap();
-            assert_eq!(java, config.java, "{value}");
-            for reported in [config.warnings, warnings] {
-                assert_eq!(reported.iter().any(|text| text.starts_with("plugin.discovery")), !is_known, "{reported:?}");
-            }
-            assert_eq!(java.discovery == PluginDiscovery::OnlyScan, value.starts_with("Only"));
-        }
+    fn unknown_discovery_mode_is_rejected() {
+        let mode = |value| read(&format!("plugin.discovery={value}\n")).ok().map(|java| java.discovery);
+
+        assert_eq!(mode("Only_Scan "), Some(PluginDiscovery::OnlyScan));
+        assert_eq!([mode(""), mode("scan")], [None, None]);
     }
 }

@@ -8,6 +8,8 @@ mod tls;
 mod ui;
 mod users;
 
+use std::net::IpAddr;
+
 use connect_api::java_text::whole_pattern;
 use connect_api::{ConfigDef, ConfigKey, ConnectError, Importance, ParsedConfig, Props, Result, Type};
 use fancy_regex::Regex;
@@ -167,10 +169,14 @@ pub(super) fn parse(config: &ParsedConfig, props: &Props, listeners: &[RestListe
     let invalid = |name: &str, reason: String| ConnectError::config(format!("{name}: {reason}"));
 
     let has_address = ADDRESS_SETTINGS.iter().any(|name| props.get(*name).is_some_and(|text| !text.trim().is_empty()));
+    // With such a value, Kafka Connect 2 listened only on the loopback interface.
+    let is_loopback = |host: &str| host == "localhost" || host.parse::<IpAddr>().is_ok_and(|it| it.is_loopback());
+    let keeps_to_loopback =
+        !props.contains_key("listeners") && props.get("rest.host.name").is_some_and(|host| is_loopback(host.trim()));
     let has_login = uses_basic_auth || access.file.is_some() || access.users_file.is_some();
 
     Ok(RestConfig {
-        is_local_only: !has_address && !has_login,
+        is_local_only: (!has_address || keeps_to_loopback) && !has_login,
         admin_listeners,
         tls: tls::parse(listeners, props, HTTPS_PREFIX).map_err(ConnectError::config)?,
         admin_tls: admin_tls.flatten(),
@@ -290,7 +296,12 @@ mod tests {
 
     #[test]
     fn api_is_local_until_a_setting_opens_it_or_requires_a_login() {
-        for lines in ["", "rest.advertised.host.name=\n", "admin.listeners=http://:9\n"] {
+        for lines in [
+            "",
+            "rest.advertised.host.name=\n",
+            "admin.listeners=http://:9\n",
+            "rest.host.name=localhost\nrest.port=8083",
+        ] {
             assert!(read(lines).unwrap().rest.is_local_only, "{lines}");
         }
 

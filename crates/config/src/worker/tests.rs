@@ -34,12 +34,11 @@ fn minimal_config_has_java_defaults() {
 }
 
 #[test]
-fn invalid_session_timeout_gets_a_warning_and_the_default() {
-    for (value, seconds, warns) in [("10s", 10, true), ("", 10, true), ("9999999999", 10, true), ("3000 ", 3, false)] {
-        let config = WorkerConfig::from_props(props(&format!("{MINIMAL_CONFIG}session.timeout.ms={value}"))).unwrap();
+fn invalid_session_timeout_is_rejected() {
+    for (value, seconds) in [("10s", None), ("9999999999", None), ("3000 ", Some(3))] {
+        let config = WorkerConfig::from_props(props(&format!("{MINIMAL_CONFIG}session.timeout.ms={value}")));
 
-        assert_eq!(config.session_timeout, Duration::from_secs(seconds), "{value}");
-        assert_eq!(config.warnings.iter().any(|warning| warning.contains("session.timeout.ms")), warns, "{value}");
+        assert_eq!(config.ok().map(|config| config.session_timeout.as_secs()), seconds, "{value}");
     }
 }
 

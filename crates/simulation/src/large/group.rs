@@ -349,6 +349,10 @@ impl Group {
                 topics.update_member(id, MemberState::Joined, lease_ms, now);
                 return None;
             }
+            Action::AppendOffer { lease_ms, settled, .. } => {
+                topics.offer(id, lease_ms, settled, now);
+                return None;
+            }
             Action::AppendHorizon(horizon) => {
                 topics.append_horizon(horizon, now);
                 return None;

@@ -103,6 +103,14 @@ impl Topics {
         self.append_membership(at);
     }
 
+    /// Rewrites the record of a member that asks for its share, or whose plugins have changed.
+    pub(super) fn offer(&mut self, id: &WorkerId, lease_ms: u64, settled: bool, at: Millis) {
+        let member = self.members.get_mut(id).expect("only members update their records");
+        (member.settled, member.lease_ms) = (settled, Some(lease_ms));
+
+        self.append_membership(at);
+    }
+
     /// Appends a member's tombstone. Returns `false` if it is not a member.
     pub(super) fn remove_member(&mut self, id: &WorkerId, is_confirmed: bool, at: Millis) -> bool {
         let Some(Member { incarnation, extension_ms, isolation_ms, address, .. }) = self.members.remove(id) else {

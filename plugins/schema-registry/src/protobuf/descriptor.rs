@@ -156,7 +156,7 @@ fn field(bytes: Bytes, is_proto3: bool) -> Result<Field> {
 fn written_params(option: &RawFields) -> Result<Vec<(String, String)>> {
     /// A string, with its field if that is one of the two, or the end of a message.
     static TOKEN: LazyLock<Regex> =
-        LazyLock::new(|| Regex::new(r#"(?:(key|value) : )?"((?:[^"\\]|\\.)*)"|[}>]|$"#).expect("the pattern is valid"));
+        LazyLock::new(|| Regex::new(r#"(?:(key|value) : )?"((?:[^"\\]|\\.)*)"|[}>]"#).expect("the pattern is valid"));
 
     let name = option.length_delimited(UNINTERPRETED_NAME).next().map(RawFields::new).transpose()?;
     let name = name.map(|part| part.text(NAME)).unwrap_or_default();
@@ -165,7 +165,7 @@ fn written_params(option: &RawFields) -> Result<Vec<(String, String)>> {
     }
 
     let (mut key, mut value, mut pairs) = (None, None, Vec::new());
-    for token in TOKEN.captures_iter(&option.text(UNINTERPRETED_AGGREGATE)).flatten() {
+    for token in TOKEN.captures_iter(&(option.text(UNINTERPRETED_AGGREGATE) + " }")).flatten() {
         let string = token.get(2).map(|string| text(parse::unescaped(string.as_str()).into()));
 
         match token.get(1).map(|field| field.as_str()) {

@@ -102,7 +102,10 @@ pub fn parse(text: &str) -> Result<File> {
         return descriptor::file(encoded.into());
     }
 
-    let mut parsed = protox_parse::parse("schema", text.trim_start_matches('\u{feff}')).map_err(invalid_schema)?;
+    let mut parsed = protox_parse::parse("schema", text.trim_start_matches('\u{feff}')).map_err(|error| {
+        // The message may quote a string of any length.
+        invalid_schema(format_args!("{:.300}", error.to_string()))
+    })?;
     parsed.source_code_info = None;
 
     let mut file = descriptor::file(parsed.encode_to_vec().into())?;

@@ -122,10 +122,11 @@ fn every_type_is_decoded_per_specification() {
 }
 
 #[test]
-fn non_numeric_default_is_ignored() {
-    let signs = "-".repeat(200_000);
-    let text = format!(r#"message M {{ int32 a = 1 [default = "{signs}"]; int32 b = 2 [default = -0x10]; }}"#);
-    assert_eq!(read(&text, &Options::default(), &[]).unwrap().1.to_string(), "Struct{a=0,b=-16}");
+fn default_may_be_hexadecimal() {
+    let text = "message M { optional int32 b = 2 [default = -0x10]; }";
+    let options = Options { optional_for_proto2: false, ..Options::default() };
+
+    assert_eq!(read(text, &options, &[]).unwrap().1.to_string(), "Struct{b=-16}");
 }
 
 #[test]
@@ -278,7 +279,7 @@ fn proto2_has_defaults_and_closed_enums() {
     assert_fails(read("message M { optional group G = 1 { } }", &no_proto2_optional, &[]), "group");
     // No registry accepts this schema, but the registry is not trusted.
     let signs = format!("message M {{ optional int32 a = 1 [default = '{}']; }}", "-".repeat(1_000_000));
-    assert_eq!(read(&signs, &no_proto2_optional, &[]).unwrap().1.to_string(), "Struct{a=0}");
+    assert!(read(&signs, &no_proto2_optional, &[]).unwrap_err().message().len() < 1000);
 
     let data = SchemaBuilder::new_struct().field("b", schema::INT32.clone()).build();
     let value = Struct::new(data.clone()).with("b", 0).unwrap().into();
@@ -466,18 +467,25 @@ fn adjacent_string_literals_are_concatenated() {
 fn deepest_schemas_and_records_fit_in_task_runner_stack() {
     const STACK_BYTES: usize = 2 * 1024 * 1024;
     let check = || {
-        let outer_levels = MAX_DEPTH - 1;
-        let (open, inner) = ("message M { oneof one { M a = 1; } ".repeat(outer_levels), "message M { int32 a = 1; }");
-        let text = format!(r#"syntax = "proto3"; {open}{inner}{}"#, "}".repeat(outer_levels));
-        let mut bytes = vec![0x08_u8, 1];
-        for _ in 0..outer_levels {
-            let mut outer = Vec::new();
-            WireValue::Bytes(bytes.into()).put_field(&mut outer, 1);
-            bytes = outer;
+        // A generated schema declares its messages inside each other, which Protobuf limits to 31 levels.
+        for (levels, can_generate) in [(MAX_DEPTH, false), (31, true)] {
+            let link = |level: usize| format!("message M{level} {{ oneof one {{ M{} a = 1; }} }}", level + 1);
+            let outer: String = (1..levels).map(link).collect();
+            let text = format!(r#"syntax = "proto3"; {outer} message M{levels} {{ int32 a = 1; }}"#);
+            let mut bytes = vec![0x08_u8, 1];
+            for _ in 1..levels {
+                let mut outer = Vec::new();
+                WireValue::Bytes(bytes.into()).put_field(&mut outer, 1);
+                bytes = outer;
+            }
+
+            let (schema, value) = read(&text, &Options::default(), &bytes).unwrap();
+            assert_eq!(write(&text, &schema, &value, true).unwrap(), bytes);
+
+            let generated = from_connect::schema_text(&schema, &Options::default());
+            let written = generated.and_then(|generated| write(&generated, &schema, &value, true));
+            assert_eq!(written.ok(), can_generate.then_some(bytes));
         }
-        let (schema, value) = read(&text, &Options::default(), &bytes).unwrap();
-        let generated = from_connect::schema_text(&schema, &Options::default()).unwrap();
-        assert_eq!(write(&generated, &schema, &value, true).unwrap(), bytes);
     };
     std::thread::Builder::new().stack_size(STACK_BYTES).spawn(check).unwrap().join().unwrap();
 }

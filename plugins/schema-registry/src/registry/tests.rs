@@ -206,7 +206,7 @@ fn outages_are_retriable_and_name_the_registry() {
     assert_fails(
         registry(&fake, &short_timeouts).schema_for_reading(Id(1)),
         ErrorKind::Retriable,
-        &[&fake.url(), "timeout"],
+        &[&fake.url(), "timed out"],
     );
 }
 
@@ -322,7 +322,7 @@ fn mutual_tls_verifies_both_certificates() {
     assert_fails(registry_at(&url, &[]).unwrap().schema_for_reading(Id(1)), ErrorKind::Config, &["not trusted", &url]);
 
     // An alternative spelling of 127.0.0.1 that the certificate does not list.
-    let unlisted_url = url.replace("localhost", "127.1");
+    let unlisted_url = url.replace("localhost", "[::ffff:127.0.0.1]");
     let wrong_host = registry_at(&unlisted_url, &settings).unwrap().schema_for_reading(Id(1));
     assert_fails(wrong_host, ErrorKind::Config, &["ssl.endpoint.identification.algorithm", &unlisted_url]);
     let unchecked = [&settings[..], &[("schema.registry.ssl.endpoint.identification.algorithm", "none")]].concat();

@@ -130,6 +130,10 @@ fn check(name: &str, support_level: SupportLevel, key: Option<&ConfigKey>, prefi
     let (value, companions) = test_value(name, key);
     let name = format!("{prefix}{name}");
     let mut settings: Props = companions.into_iter().map(|(name, value)| (format!("{prefix}{name}"), value)).collect();
+    // These do not choose an address, but show that the API is meant to be open.
+    if ["rest.host.name", "rest.port"].contains(&name.as_str()) {
+        settings.insert("listeners".to_owned(), "http://:8083".to_owned());
+    }
     let (without, _) = effective_config(&settings, is_standalone);
     settings.insert(name.clone(), value.clone());
     let (with, warnings) = effective_config(&settings, is_standalone);

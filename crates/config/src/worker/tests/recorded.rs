@@ -39,13 +39,6 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
         "A failed worker's connectors and tasks are reassigned immediately. Java waits five minutes.",
     ),
     ("rest.advertised.port", "values", "Must be a valid port. Java accepts any integer."),
-    ("session.timeout.ms", "values", "A non-integer falls back to the default with a warning. Java rejects it."),
-    (
-        "plugin.discovery",
-        "values",
-        "An unknown value falls back to the default with a warning, because version 0.1.0 accepted any value. Java \
-         rejects it.",
-    ),
 ];
 
 fn recorded() -> BTreeMap<String, Vec<RecordedSetting>> {

@@ -141,7 +141,7 @@ fn many_mutually_recursive_messages_give_a_small_schema() {
     let all: Vec<usize> = (0..30).collect();
     let dense: String = (0..30).map(|number| message(number, &all)).collect();
     let ring: String = (0..5000).map(|number| message(number, &[(number + 1) % 5000])).collect();
-    for text in [dense, ring] {
+    for text in [dense, ring].map(|messages| format!(r#"syntax = "proto3"; {messages}"#)) {
         let (schema, value) = read(&text, &Options::default(), &nested(2, &nested(3, &[]))).unwrap();
         assert!(schema.fields().iter().all(|field| field.schema.name() == Some(names::JSON_SCHEMA_NAME)));
         assert_eq!(value.to_string(), r#"Struct{f1={"f2":{}}}"#);
