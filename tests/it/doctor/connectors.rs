@@ -24,6 +24,7 @@ const BY_DURATION: (&str, &str) = ("consumer.override.auto.offset.reset", "by_du
 const BAD_DURATION: (&str, &str) = ("consumer.override.auto.offset.reset", "by_duration:1h");
 const OTHER_BROKERS: (&str, &str) = ("consumer.override.bootstrap.servers", "embedded:data");
 const QUEUE: (&str, &str) = ("errors.deadletterqueue.topic.name", "queue");
+const INTERCEPTORS: &str = "producer.override.interceptor.classes";
 const GROUP: &str = "consumer.override.group.id";
 
 const FILE_PROVIDER: Settings = &[
@@ -33,7 +34,7 @@ const FILE_PROVIDER: Settings = &[
 
 const SOURCE_CASES: &[Case] = &[
     (&[], &[]),
-    (&[("producer.override.interceptor.classes", "a.Tracing")], &["a.Tracing must be on the CLASSPATH"]),
+    (&[(INTERCEPTORS, "a.Tracing")], &["a.Tracing must be on the CLASSPATH"]),
     // A source has no consumer, and needs an admin client only to create topics.
     (&[BY_DURATION, CONTROLLERS], &[]),
     (&[PARTITIONER], &["CLASSPATH"]),
@@ -143,7 +144,10 @@ async fn compare(worker: &Worker, runs: &str, connectors: &[(Value, &[Case])]) {
             status != 503
         };
         worker.eventually(&format!("{name} is written or rejected"), is_answered).await;
-        assert_eq!(status, if has_failed { 400 } else { 200 }, "{config}");
+
+        // As in Java, a missing interceptor only fails the tasks.
+        let is_rejected = has_failed && config.get(INTERCEPTORS).is_none();
+        assert_eq!(status, if is_rejected { 400 } else { 200 }, "{config}");
     }
 }
 

@@ -353,6 +353,10 @@ impl Group {
                 topics.offer(id, lease_ms, settled, now);
                 return None;
             }
+            Action::AppendNotice(notice) => {
+                topics.append_notice(notice, now);
+                return None;
+            }
             Action::AppendHorizon(horizon) => {
                 topics.append_horizon(horizon, now);
                 return None;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::TASKS_PER_CONNECTOR;
 use connect_cluster::{
     Constraints, Departure, Departures, Event, Horizon, Incarnation, Member, MemberState, Millis, NO_SET, Nonce,
-    OwnershipRecord, Unit, WantedChange, WorkerId, WorkerProfile,
+    Notice, OwnershipRecord, Unit, WantedChange, WorkerId, WorkerProfile,
 };
 
 /// The defaults of `status.storage.partitions`, `worker.fence.timeout.ms` and `worker.lease.extension.ms`.
@@ -24,6 +24,7 @@ pub(super) struct ConfigEntry {
     pub(super) members: Arc<[Member]>,
     pub(super) departures: Arc<Departures>,
     pub(super) changes: Vec<WantedChange>,
+    pub(super) notice: Option<Notice>,
 }
 
 pub(super) struct StatusEntry {
@@ -61,7 +62,7 @@ impl Topics {
     fn append_membership(&mut self, at: Millis) {
         let (members, departures) = (self.members.values().cloned().collect(), Arc::new(self.departures.clone()));
 
-        self.config.push(ConfigEntry { at, members, departures, changes: Vec::new() });
+        self.config.push(ConfigEntry { at, members, departures, changes: Vec::new(), notice: None });
     }
 
     /// Appends a record that leaves the members as they are.
@@ -69,7 +70,12 @@ impl Topics {
         let last = self.config.last().expect("the first record is a join");
         let (members, departures) = (last.members.clone(), last.departures.clone());
 
-        self.config.push(ConfigEntry { at, members, departures, changes });
+        self.config.push(ConfigEntry { at, members, departures, changes, notice: None });
+    }
+
+    pub(super) fn append_notice(&mut self, notice: Notice, at: Millis) {
+        self.append_config(Vec::new(), at);
+        self.config.last_mut().expect("a record was just appended").notice = Some(notice);
     }
 
     pub(super) fn join(&mut self, id: &WorkerId, nonce: Nonce, settled: bool, at: Millis) {

@@ -97,7 +97,7 @@ impl Worker {
         let config_end = config + topics.config[config..].partition_point(|entry| has_arrived(entry.at));
         let status_end = status + topics.status[status..].partition_point(|entry| has_arrived(entry.at));
 
-        let mut events = Vec::from_iter(fold(topics, config, config_end));
+        let mut events = fold(topics, config, config_end);
         for entry in &topics.status[status..status_end] {
             self.status_positions[topics.units[entry.unit].status_partition as usize] += 1;
             events.push(topics.status_event(entry.unit, entry.ownership));
@@ -112,15 +112,17 @@ impl Worker {
     }
 }
 
-/// Combines the config records from `start` to `end` into one event. That is allowed because no task set ever changes.
-fn fold(topics: &Topics, start: usize, end: usize) -> Option<Event> {
+/// Combines the config records from `start` to `end` into one event, which follows their notices. That is allowed
+/// because no task set ever changes.
+fn fold(topics: &Topics, start: usize, end: usize) -> Vec<Event> {
     let entries = &topics.config[start..end];
-    let last = entries.last()?;
-
-    Some(Event::Folded {
+    let notices = entries.iter().filter_map(|entry| entry.notice.clone()).map(Event::NoticeRead);
+    let folded = entries.last().map(|last| Event::Folded {
         position: end as i64,
         members: last.members.clone(),
         departures: last.departures.clone(),
         changes: entries.iter().flat_map(|entry| entry.changes.iter().cloned()).collect(),
-    })
+    });
+
+    notices.chain(folded).collect()
 }
