@@ -116,7 +116,7 @@ pub enum MarkCause {
     Verification,
     /// The source has found the difference, and has scheduled a backfill to repair it.
     BackfillScheduled,
-    /// Kafka deleted records before the sink read them. The mark has the name of their partition, not of a table.
+    /// Data was deleted before the task read it. The mark is not named after a table, but after a partition, say.
     DeletedRecords,
     /// Any other cause, including one that only a later release knows.
     Other,

@@ -83,7 +83,7 @@ pub fn run(registry: Registry, arguments: &Arguments) -> Result<()> {
             report.checks.extend(check_settings(&config, rejected.is_empty()));
             progress.set("Looking for plugins");
             let registry = check_plugins(registry, &config, source.as_ref(), &mut report.checks);
-            report.checks.extend(preflight::check_listeners(&config, source.is_some()));
+            report.checks.extend(preflight::check_listeners(&config, source.as_ref().map(|source| source.kind)));
             report.checks.extend(preflight::check_access_files(&config));
             let jar_policy = JarPolicy::start(&config, !is_standalone).unwrap_or_else(|error| {
                 report.checks.push(Check::failure(

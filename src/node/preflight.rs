@@ -2,6 +2,7 @@
 
 use std::io;
 
+use connect_client::ServerKind;
 use connect_config::WorkerConfig;
 use connect_rest_model::Check;
 
@@ -31,9 +32,9 @@ pub(crate) fn check_access_files(config: &WorkerConfig) -> Vec<Check> {
     }
 }
 
-/// Reads the certificates, and binds the REST ports for a moment. `may_be_in_use` accepts a port that is taken, as it
-/// is by the worker that is about to be replaced.
-pub(crate) fn check_listeners(config: &WorkerConfig, may_be_in_use: bool) -> Vec<Check> {
+/// Reads the certificates, and binds the REST ports for a moment. `replaced` is the kind of worker that is about to be
+/// replaced, which may still have the ports.
+pub(crate) fn check_listeners(config: &WorkerConfig, replaced: Option<ServerKind>) -> Vec<Check> {
     let certificates = ListenerCertificates::read(&config.rest).err();
     let certificates = certificates
         .map(|error| Check::failure(LISTENERS, format!("{error:#}"), "Correct the listeners.https.ssl.* settings"));
@@ -41,12 +42,33 @@ pub(crate) fn check_listeners(config: &WorkerConfig, may_be_in_use: bool) -> Vec
         let cause = error.chain().find_map(|cause| cause.downcast_ref::<io::Error>()).map(io::Error::kind);
         let message = format!("{error:#}");
         match cause {
-            Some(io::ErrorKind::AddrInUse) if may_be_in_use => None,
+            Some(io::ErrorKind::AddrInUse) if replaced.is_some() => None,
             Some(io::ErrorKind::AddrInUse) => {
                 Some(Check::warning(LISTENERS, message, "Stop the process that uses the port, or change `listeners`"))
             }
             _ => Some(Check::failure(LISTENERS, message, "Set `listeners` to an address and port of this machine")),
         }
     });
-    Check::or_ok(LISTENERS, certificates.into_iter().chain(ports))
+    let reach = (replaced == Some(ServerKind::Java) && config.rest.is_local_only).then(|| {
+        let message = "the worker has no login and no `listeners`, so unlike Java's, it serves only its own machine";
+        Check::warning(LISTENERS, message, "If other machines use the API, set up a login, or listeners=http://:8083")
+    });
+    Check::or_ok(LISTENERS, certificates.into_iter().chain(ports).chain(reach))
+}
+
+#[cfg(test)]
+mod tests {
+    use connect_api::testing::props;
+
+    use super::*;
+
+    #[test]
+    fn closed_api_is_a_warning_only_if_it_replaces_a_java_worker() {
+        let settings = [("bootstrap.servers", "a:1"), ("key.converter", "a.B"), ("value.converter", "a.B")];
+        let mut config = WorkerConfig::from_props(props(settings)).unwrap();
+        config.listeners.clear();
+
+        assert_eq!(check_listeners(&config, None), [Check::ok(LISTENERS)]);
+        assert_ne!(check_listeners(&config, Some(ServerKind::Java)), [Check::ok(LISTENERS)]);
+    }
 }

@@ -51,9 +51,10 @@ fn require_all_records(call: &ApiCall) -> Result<(), ApiError> {
 
 fn require_topic_changes(call: &ApiCall) -> Result<(), ApiError> {
     require_all_records(call)?;
-    let message = "a worker changes and deletes topics in Kafka only if access.file says who may do so; set it, or use \
-                   `connect-node topics --bootstrap-servers`";
-    if call.records()?.allows_topic_changes() { Ok(()) } else { Err(ApiError::new(StatusCode::FORBIDDEN, message)) }
+    let message = "a worker changes and deletes topics in Kafka only for a user who has signed in and has a role in \
+                   access.file; set that up, or use `connect-node topics --bootstrap-servers`";
+    let is_allowed = call.records()?.allows_topic_changes(call.caller.user.is_some());
+    if is_allowed { Ok(()) } else { Err(ApiError::new(StatusCode::FORBIDDEN, message)) }
 }
 
 pub(super) async fn records(call: ApiCall) -> ApiResult {

@@ -3,6 +3,7 @@
 use connect_api::Props;
 use connect_config::WorkerConfig;
 use connect_config::client_settings::{self, ClientKind};
+use connect_config::worker::brokers;
 
 /// The class of Iceberg's tasks.
 pub const TASK_CLASS: &str = "org.apache.iceberg.connect.IcebergSinkTask";
@@ -10,14 +11,22 @@ pub const TASK_CLASS: &str = "org.apache.iceberg.connect.IcebergSinkTask";
 /// The prefix of the connector settings that configure Iceberg's Kafka clients.
 const CLIENT_PREFIX: &str = "iceberg.kafka.";
 
+const SERVERS: &str = "bootstrap.servers";
+
 /// Worker settings that Kafka's clients also have, but that describe the worker itself.
 const WORKER_ONLY: [&str; 3] = ["group.id", "metric.reporters", "config.providers"];
 
-/// Returns the defaults for the settings of a task. The login of the connector's team replaces the worker's.
+/// Returns the defaults for the settings of a task. The login of the connector's team replaces the worker's, and other
+/// brokers get neither.
 pub fn task_defaults(worker: &WorkerConfig, connector: &Props) -> Props {
     let mut defaults = client_defaults(worker);
     let team_login = worker.teams.login_of(connector).into_iter().flatten();
     defaults.extend(team_login.map(|(name, value)| (format!("{CLIENT_PREFIX}{name}"), value.clone())));
+
+    let servers = connector.get(&format!("{CLIENT_PREFIX}{SERVERS}"));
+    if servers.is_some_and(|servers| brokers(&[(SERVERS.into(), servers.clone())].into()) != brokers(&worker.client)) {
+        defaults.retain(|name, _| !name.strip_prefix(CLIENT_PREFIX).is_some_and(client_settings::is_security));
+    }
 
     defaults
 }
@@ -72,5 +81,15 @@ mod tests {
             ("iceberg.kafka.max.request.size", "2000000"),
         ]);
         assert_eq!(client_defaults(&worker), expected);
+    }
+
+    #[test]
+    fn other_brokers_do_not_get_the_workers_login() {
+        let worker =
+            worker(&[("security.protocol", "SASL_PLAINTEXT"), ("sasl.mechanism", "PLAIN"), ("sasl.jaas.config", JAAS)]);
+        let has_login = |connector| task_defaults(&worker, &connector).contains_key("iceberg.kafka.sasl.jaas.config");
+
+        assert!(has_login(Props::new()) && has_login(props([("iceberg.kafka.bootstrap.servers", "a:1")])));
+        assert!(!has_login(props([("iceberg.kafka.bootstrap.servers", "a:1,b:1")])));
     }
 }

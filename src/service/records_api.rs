@@ -37,9 +37,9 @@ pub trait RecordsApi: Send + Sync {
 
     fn create_topic(&self, request: CreateTopicRequest) -> Pending<'_, ()>;
 
-    /// Returns whether clients may change and delete topics. No connector can do that, so it must not become possible
-    /// for everyone who reaches the port just because the worker was upgraded.
-    fn allows_topic_changes(&self) -> bool;
+    /// Returns whether a client may change and delete topics. No connector can do that, so it is not for everyone who
+    /// reaches the port.
+    fn allows_topic_changes(&self, is_signed_in: bool) -> bool;
 
     fn alter_topic(&self, topic: String, change: AlterTopicRequest) -> Pending<'_, ()>;
 
@@ -93,8 +93,8 @@ impl RecordsApi for ConnectService {
         self.run(Needs::KAFKA, move |context| async move { context.create_topic(request).await })
     }
 
-    fn allows_topic_changes(&self) -> bool {
-        allows_topic_changes(&self.deps.config)
+    fn allows_topic_changes(&self, is_signed_in: bool) -> bool {
+        allows_topic_changes(&self.deps.config, is_signed_in)
     }
 
     fn alter_topic(&self, topic: String, change: AlterTopicRequest) -> Pending<'_, ()> {

@@ -169,7 +169,8 @@ impl RequestContext {
 
     /// Fails if sources may not create topics, and clients have no more permissions than sources do.
     fn check_topic_creation(&self, name: &str) -> HerderResult<()> {
-        if self.deps.config.topic_creation_enable || allows_topic_changes(&self.deps.config) {
+        let config = &self.deps.config;
+        if config.topic_creation_enable || allows_topic_changes(config, true) {
             return Ok(());
         }
         Err(HerderError::Forbidden(format!(
@@ -213,9 +214,9 @@ impl RequestContext {
     }
 }
 
-/// Returns whether clients may do more to topics than a connector can.
-pub(super) fn allows_topic_changes(config: &WorkerConfig) -> bool {
-    connect_backend::is_single_process(&config.bootstrap_servers) || config.rest.access.file.is_some()
+/// Returns whether a client may do more to topics than a connector can.
+pub(super) fn allows_topic_changes(config: &WorkerConfig, is_signed_in: bool) -> bool {
+    connect_backend::is_single_process(&config.bootstrap_servers) || (is_signed_in && config.rest.access.file.is_some())
 }
 
 /// Returns as soon as there are records.
@@ -335,6 +336,15 @@ mod tests {
     use connect_change_events::{Operation, SourceTable};
 
     use super::*;
+
+    #[test]
+    fn kafka_topics_are_changed_only_for_users_with_roles() {
+        let with_roles = crate::runtime::limits::tests::worker(&[]);
+        let embedded = WorkerConfig { bootstrap_servers: "embedded:data".into(), ..with_roles.clone() };
+
+        assert!(allows_topic_changes(&with_roles, true) && !allows_topic_changes(&with_roles, false));
+        assert!(allows_topic_changes(&embedded, false));
+    }
 
     fn block_of(rows: i64) -> Bytes {
         let table = SourceTable { connector: "postgresql", database: "shop", schema: None, name: "orders" };

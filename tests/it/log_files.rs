@@ -159,6 +159,11 @@ async fn damaged_rotated_file_shows_in_health() {
     logs.assert_delivered_once(&node).await;
     wait_for_health(&node, "at_risk", "app.log.1.gz").await;
     node.stop().await;
+
+    // The next run finds no problem itself.
+    let node = logs.setup.start().await;
+    wait_for_health(&node, "at_risk", "--dismiss-all").await;
+    node.stop().await;
 }
 
 #[tokio::test]

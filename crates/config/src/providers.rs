@@ -40,7 +40,7 @@ use budget::ValueBudget;
 use files::{AllowedPaths, DirectoryProvider, FileProvider};
 use java::LazyJavaProvider;
 pub use java::{JavaProviderFactory, JavaProviderSpec, set_java_provider_factory};
-use own_secrets::OwnSecrets;
+use own_secrets::{Location, OwnSecrets};
 pub use provided::ErrorRedactor;
 use provided::ProvidedValue;
 use redaction::register_secret;
@@ -140,6 +140,8 @@ pub struct Providers {
     /// The settings that configure the providers.
     settings: Props,
     by_name: Arc<BTreeMap<String, NamedProvider>>,
+    /// What the worker's secret settings reference.
+    secret_locations: Arc<[Location]>,
     /// Set once the worker's own settings are resolved.
     withheld: Option<Arc<OwnSecrets>>,
 }
@@ -164,30 +166,26 @@ impl Providers {
         let settings: Props = provider_entries.map(|(name, value)| (name.clone(), value.clone())).collect();
         let create_provider = |name: &str| Ok((name.to_owned(), NamedProvider::new(source(name, worker, variables)?)));
         let by_name: BTreeMap<_, _> = provider_names(&settings).map(create_provider).collect::<Result<_>>()?;
-        Ok(Providers { settings, by_name: Arc::new(by_name), withheld: None })
+        let secret_locations = Location::of_secrets(worker).into();
+        Ok(Providers { settings, by_name: Arc::new(by_name), secret_locations, withheld: None })
     }
 
     /// From now on, only a provider with an allowlist returns the secrets of the worker with this file and these
     /// resolved settings.
     pub(crate) fn withhold_own_secrets(&mut self, file: Option<&Path>, worker: &Props, variables: &Props) {
-        self.withheld = Some(Arc::new(OwnSecrets::new(file, worker, variables)));
+        self.withheld = Some(Arc::new(OwnSecrets::new(file, worker, variables, &self.secret_locations)));
     }
 
     /// Returns the reason why a reference has no value, if it names one of the worker's secrets.
-    fn withholding_reason(&self, Reference { text, provider, path, key, .. }: Reference<'_>) -> Option<String> {
-        let own = self.withheld.as_ref()?;
-        let name = |suffix: &str| format!("{PROVIDERS_SETTING}.{provider}.{suffix}");
-        let setting = |name: &str| self.settings.get(name).map_or("", |text| text.trim());
+    fn withholding_reason(&self, reference: Reference<'_>) -> Option<String> {
+        let (own, location) = (self.withheld.as_ref()?, Location::of(reference, &self.settings)?);
+        let Reference { text, provider, .. } = reference;
 
-        let (is_own, allowlist) = match setting(&name("class")) {
-            FILE_CLASS => (own.has_setting(Path::new(path), key), PATHS_PARAM),
-            DIRECTORY_CLASS => (own.has_file(&Path::new(path).join(key)), PATHS_PARAM),
-            ENV_VAR_CLASS => (OwnSecrets::has_variable(key), PATTERN_PARAM),
-            _ => return None,
-        };
-        let allowlist = name(&format!("param.{allowlist}"));
+        let parameter = if matches!(location, Location::Variable(_)) { PATTERN_PARAM } else { PATHS_PARAM };
+        let allowlist = format!("{PROVIDERS_SETTING}.{provider}.param.{parameter}");
+        let has_allowlist = self.settings.get(&allowlist).is_some_and(|list| !list.trim().is_empty());
 
-        (is_own && setting(&allowlist).is_empty()).then(|| {
+        (!has_allowlist && own.contains(&location)).then(|| {
             format!("{text} is one of the worker's own secrets; to share it with connectors, name it in {allowlist}")
         })
     }
@@ -195,7 +193,7 @@ impl Providers {
     /// Creates a set with one given provider, for tests.
     pub fn from_remote(name: &str, provider: Box<dyn RemoteProvider>) -> Self {
         let by_name = [(name.to_owned(), NamedProvider::new(Source::Remote(provider)))];
-        Providers { settings: Props::new(), by_name: Arc::new(by_name.into()), withheld: None }
+        Providers { by_name: Arc::new(by_name.into()), ..Providers::default() }
     }
 
     /// Creates the providers from a worker config file and the environment, which takes precedence.

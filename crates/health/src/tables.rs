@@ -95,9 +95,13 @@ pub fn conditions(marks: &Marks) -> Vec<ConditionView> {
 
     for (name, marks) in marks.iter().take(DESCRIBED_TABLES_MAX) {
         let messages: Vec<&str> = marks.iter().map(|mark| mark.message.as_str()).collect();
-        let is_partition = marks.iter().all(|mark| mark.cause.as_deref() == Some(MarkCause::DeletedRecords.name()));
-        let kind = if is_partition { "partition" } else { "table" };
-        conditions.push(warning(format!("{kind} {name}: {}", messages.join("; ")), marks.iter()));
+        let messages = messages.join("; ");
+
+        let message = match marks.iter().all(|mark| mark.cause.as_deref() == Some(MarkCause::DeletedRecords.name())) {
+            true => format!("{name}: {messages}. Dismiss this mark with `connect-node tables NAME --dismiss-all`"),
+            false => format!("table {name}: {messages}"),
+        };
+        conditions.push(warning(message, marks.iter()));
     }
 
     if marks.len() > DESCRIBED_TABLES_MAX {
@@ -147,6 +151,15 @@ mod tests {
 
         let rows: Vec<_> = tables.iter().map(|it| (it.state.as_str(), it.last_change_ms, it.marks.len())).collect();
         assert_eq!(rows, [("waiting", Some(3), 1), (INACTIVE, None, 1)]);
+    }
+
+    #[test]
+    fn gap_is_not_called_a_table_and_says_how_to_dismiss_it() {
+        let mut marks = marks(1);
+        marks.values_mut().flatten().for_each(|mark| mark.cause = Some(MarkCause::DeletedRecords.name().into()));
+
+        let message = &conditions(&marks)[0].message;
+        assert!(message.starts_with("t000: ") && message.contains("--dismiss-all"), "{message}");
     }
 
     #[test]

@@ -12,6 +12,7 @@ mod worker;
 use std::time::Instant;
 
 use group::{Counts, Group};
+use worker::SESSION_MS;
 
 /// The number of tasks of each connector.
 const TASKS_PER_CONNECTOR: usize = 10;
@@ -122,6 +123,14 @@ fn simulate(size: Size) {
 
     let crash = check_moves(&mut group, "Crash", |group| group.crash(3));
     assert_eq!((crash.evictions, crash.suspensions), (1, 0));
+
+    // Workers wait for a lost member to return before they check their shares.
+    let evening = phase(&mut group, "The load evens out", |group| {
+        group.run_for(3 * SESSION_MS);
+        group.run_until_steady();
+    });
+    assert!(evening.starts <= crash.starts, "{evening:?}");
+    phases.push(evening);
 
     let outage = phase(&mut group, "Broker outage", |group| {
         group.are_brokers_down = true;

@@ -230,7 +230,7 @@ fn replay_connector_config(connector: &str, config: &RawConfig) -> ConnectorFile
     config.insert("name".to_owned(), Some(connector.to_owned()));
     config.remove(connect_positions::ENABLE_SETTING);
     // A failure should end the replay rather than restart the task.
-    config.remove("restart.policy");
+    config.insert("restart.policy".to_owned(), Some("never".to_owned()));
     config.remove(connect_config::labels::WORKER_SELECTOR);
     ConnectorFile { name: Some(connector.to_owned()), config, initial_state: None, former_name: None }
 }
@@ -341,7 +341,7 @@ mod tests {
         let stored: RawConfig = stored.map(|(name, value)| (name.to_owned(), Some(value.to_owned()))).into();
         let config = non_null_settings(&replay_connector_config("a", &stored).config);
         assert_eq!((&*config["errors.tolerance"], &*config["tasks.max"], &*config["topics"]), ("all", "1", "t, u"));
-        assert!(!config.contains_key("restart.policy"));
+        assert_eq!(config["restart.policy"], "never");
         let topics = TopicSubscription::from_props(&config).unwrap();
         assert_eq!(["t", "u", "v"].map(|topic| topics.includes(topic)), [true, true, false]);
     }

@@ -38,7 +38,7 @@ const TOPICS_MAX: usize = 20;
 /// The cluster to migrate from.
 pub struct SourceCluster {
     url: String,
-    kind: ServerKind,
+    pub(super) kind: ServerKind,
     version: String,
     kafka_cluster_id: String,
     connectors: BTreeMap<String, ExpandedConnector>,

@@ -77,7 +77,7 @@ impl RecordsApi for FakeService {
         Box::pin(async move { self.answer("create topic", &request.name, ()) })
     }
 
-    fn allows_topic_changes(&self) -> bool {
+    fn allows_topic_changes(&self, _: bool) -> bool {
         true
     }
 

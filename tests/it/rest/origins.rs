@@ -40,10 +40,14 @@ async fn cross_site_writes_need_an_allowed_origin() {
     assert_eq!(server.send("GET", "/connectors", cross_site_headers, "").await.status, 200);
 }
 
-/// Returns the status of `GET /connector-plugins` with this `Host`, or `None` if the port is not open yet.
 async fn status_for_host(port: u16, host: &str) -> Option<u16> {
+    status_of(port, host, "/connector-plugins").await
+}
+
+/// Returns the status of a GET request with this `Host`, or `None` if the port is not open yet.
+async fn status_of(port: u16, host: &str, path: &str) -> Option<u16> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).await.ok()?;
-    let request = format!("GET /connector-plugins HTTP/1.1\r\nHost: {host}:{port}\r\nConnection: close\r\n\r\n");
+    let request = format!("GET {path} HTTP/1.1\r\nHost: {host}:{port}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.ok()?;
     let mut response = Vec::new();
     stream.read_to_end(&mut response).await.ok()?;
@@ -75,4 +79,24 @@ async fn quickstart_always_checks_the_host() {
     assert!(holds_within(WAIT_TIMEOUT, async || status_for_host(port, "localhost").await == Some(200)).await);
     assert_eq!(status_for_host(port, "other.test").await, Some(403));
     child.kill().await.unwrap();
+}
+
+#[tokio::test]
+async fn worker_without_listeners_shows_other_hosts_only_probes_and_metrics() {
+    // This is the only way to choose a port without opening the API.
+    let mut worker = Worker::new(&format!("memory:{}", unique("closed")), &[("rest.host.name", "127.0.0.1")]);
+    let text = std::fs::read_to_string(worker.properties()).unwrap();
+    std::fs::write(worker.properties(), text.replace("listeners=http://127.0.0.1:", "rest.port=")).unwrap();
+    worker.start();
+    worker.ready().await;
+
+    for path in ["/", "/health", "/metrics", "/cluster/self"] {
+        assert_eq!(status_of(worker.port(), "other.test", path).await, Some(200), "{path}");
+    }
+
+    for path in ["/connectors", "/ui/"] {
+        assert_eq!(status_of(worker.port(), "other.test", path).await, Some(403), "{path}");
+    }
+
+    assert_eq!(status_for_host(worker.port(), "localhost").await, Some(200));
 }

@@ -33,8 +33,8 @@ function define(name: string, label: string, documentation: string, rest: Partia
 }
 
 const RESTART_POLICY = define('restart.policy', 'Automatic restarts', 'Whether the worker restarts failed tasks.', {
-  default_value: 'never',
-  choices: ['never', 'on-failure'],
+  default_value: 'on-outage',
+  choices: ['never', 'on-outage', 'on-failure'],
 });
 
 const PUT_TOLERANCE = define(

@@ -1,16 +1,20 @@
 //! Knows where the worker keeps its own secrets, which a provider without an allowlist withholds from connectors.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use connect_api::Props;
 
+use super::reference::{Reference, references};
 use super::secrets::is_secret_name;
+use super::{DIRECTORY_CLASS, ENV_VAR_CLASS, FILE_CLASS, PROVIDERS_SETTING};
 use crate::worker::{definition, table};
 use crate::{environment, jaas_file};
 
 /// The endings of the worker settings that name a file with keys or passwords.
-const SECRET_FILE_SETTINGS: [&str; 2] = ["ssl.keystore.location", "access.users.file"];
+const SECRET_FILE_SETTINGS: [&str; 3] = ["ssl.keystore.location", "access.users.file", "cluster.secret.file"];
+
+/// The prefixes of the worker settings that are defaults for connectors, which repeat them to change one.
+const CONVERTER_PREFIXES: [&str; 3] = ["key.converter.", "value.converter.", "header.converter."];
 
 /// The endings of settings that look like secrets, but that connectors need and that grant nothing. A trust store has
 /// only public certificates, and Strimzi's users can get its generated password only from the worker's file.
@@ -19,15 +23,55 @@ const PUBLIC_SETTINGS: [&str; 1] = ["ssl.truststore.password"];
 /// The processes' environments and command lines.
 const PROCESS_DIRECTORY: &str = "/proc";
 
+/// What a reference to one of Kafka's built-in providers reads.
+#[derive(Clone)]
+pub(super) enum Location {
+    Setting { file: PathBuf, name: String },
+    File(PathBuf),
+    Variable(String),
+}
+
+impl Location {
+    /// `providers` has the settings of the providers.
+    pub(super) fn of(Reference { provider, path, key, .. }: Reference<'_>, providers: &Props) -> Option<Self> {
+        match providers.get(&format!("{PROVIDERS_SETTING}.{provider}.class"))?.trim() {
+            FILE_CLASS => Some(Location::Setting { file: path.into(), name: key.to_owned() }),
+            DIRECTORY_CLASS => Some(Location::File(Path::new(path).join(key))),
+            ENV_VAR_CLASS => Some(Location::Variable(key.to_owned())),
+            _ => None,
+        }
+    }
+
+    /// Returns what the secret settings of a worker reference. `worker` has its unresolved settings.
+    pub(super) fn of_secrets(worker: &Props) -> Vec<Self> {
+        let is_own = |name: &str| is_secret_setting(name) && !CONVERTER_PREFIXES.iter().any(|it| name.starts_with(it));
+        let secrets = worker.iter().filter(|(name, _)| is_own(name));
+
+        secrets.flat_map(|(_, value)| references(value)).filter_map(|it| Location::of(it, worker)).collect()
+    }
+
+    /// Returns whether reading `other` can reveal what is stored here.
+    fn is_revealed_by(&self, other: &Location) -> bool {
+        use Location::{File, Setting, Variable};
+
+        match (self, other) {
+            (Variable(own), Variable(name)) => own == name,
+            (Variable(_), _) | (_, Variable(_)) => false,
+            (Setting { name: own, .. }, Setting { name, .. }) if own != name => false,
+            (File(own) | Setting { file: own, .. }, File(file) | Setting { file, .. }) => is_in(file, own),
+        }
+    }
+}
+
 pub(super) struct OwnSecrets {
     worker_file: Option<PathBuf>,
-    /// The files and directories whose whole content is secret.
-    paths: Vec<PathBuf>,
+    /// A file among these may be a directory.
+    locations: Vec<Location>,
 }
 
 impl OwnSecrets {
-    /// `worker` has the resolved settings.
-    pub(super) fn new(worker_file: Option<&Path>, worker: &Props, variables: &BTreeMap<String, String>) -> Self {
+    /// `worker` has the resolved settings, and `referenced` is what its secret settings have referenced.
+    pub(super) fn new(worker_file: Option<&Path>, worker: &Props, variables: &Props, referenced: &[Location]) -> Self {
         let named = worker.iter().filter(|(name, _)| SECRET_FILE_SETTINGS.iter().any(|end| name.ends_with(end)));
         let store = worker.get("bootstrap.servers").and_then(|servers| servers.trim().strip_prefix("embedded:"));
 
@@ -35,23 +79,24 @@ impl OwnSecrets {
         paths.extend(jaas_file::path(variables).map(PathBuf::from));
         paths.push(PROCESS_DIRECTORY.into());
 
-        OwnSecrets { worker_file: worker_file.map(Path::to_owned), paths }
+        let locations = paths.into_iter().map(Location::File).chain(referenced.iter().cloned()).collect();
+
+        OwnSecrets { worker_file: worker_file.map(Path::to_owned), locations }
     }
 
-    /// Returns whether a setting in a properties file is one of the secrets.
-    pub(super) fn has_setting(&self, file: &Path, name: &str) -> bool {
-        is_in(file, &self.paths) || (is_secret_setting(name) && is_in(file, &self.worker_file))
-    }
+    pub(super) fn contains(&self, location: &Location) -> bool {
+        let is_worker_file = |file| self.worker_file.as_ref().is_some_and(|own| is_in(file, own));
 
-    pub(super) fn has_file(&self, file: &Path) -> bool {
-        is_in(file, self.paths.iter().chain(&self.worker_file))
-    }
+        let configures_worker = match location {
+            Location::Setting { file, name } => is_secret_setting(name) && is_worker_file(file),
+            Location::File(file) => is_worker_file(file),
+            // People give their own variables the same prefix.
+            Location::Variable(variable) => environment::setting_for_variable(variable).is_some_and(|name| {
+                is_secret_setting(&name) && (table::is_known_setting(&name) || definition().key(&name).is_some())
+            }),
+        };
 
-    /// Returns whether a variable sets a secret of the worker. People give their own variables the same prefix.
-    pub(super) fn has_variable(variable: &str) -> bool {
-        environment::setting_for_variable(variable).is_some_and(|name| {
-            is_secret_setting(&name) && (table::is_known_setting(&name) || definition().key(&name).is_some())
-        })
+        configures_worker || self.locations.iter().any(|own| own.is_revealed_by(location))
     }
 }
 
@@ -60,10 +105,8 @@ fn is_secret_setting(name: &str) -> bool {
 }
 
 /// Follows links on every call, because Kubernetes replaces them when it updates a secret.
-fn is_in<'a>(file: &Path, paths: impl IntoIterator<Item = &'a PathBuf>) -> bool {
-    let Ok(file) = file.canonicalize() else { return false };
-
-    paths.into_iter().any(|path| path.canonicalize().is_ok_and(|path| file.starts_with(path)))
+fn is_in(file: &Path, path: &Path) -> bool {
+    file.canonicalize().is_ok_and(|file| path.canonicalize().is_ok_and(|path| file.starts_with(path)))
 }
 
 #[cfg(test)]
@@ -73,7 +116,7 @@ mod tests {
 
     use connect_api::testing::props;
 
-    use super::super::{DIRECTORY_CLASS, ENV_VAR_CLASS, FILE_CLASS};
+    use super::*;
     use crate::WorkerConfig;
 
     #[test]
@@ -84,6 +127,7 @@ mod tests {
 
         fs::write(directory.path().join("db"), "password=a").unwrap();
         fs::write(directory.path().join("users"), "ann=a").unwrap();
+        fs::write(directory.path().join("shared"), "kafka=a\ndb=a\nregistry=a").unwrap();
         symlink(&file, directory.path().join("link")).unwrap();
 
         let variables = props([
@@ -91,11 +135,14 @@ mod tests {
             ("CONNECT_PRODUCER_SSL_KEYSTORE_PASSWORD", "a"),
             ("CONNECT_DB_PASSWORD", "a"),
             ("CONNECT_GROUP_ID", "a"),
+            ("STORE_PASSWORD", "a"),
         ]);
         let load = |allowlists: &str| {
             let text = format!(
                 "bootstrap.servers=a:1\nkey.converter=x.Y\nvalue.converter=x.Y\naccess.users.file={root}/users\n\
                  ssl.key.password=${{env:CONNECT_PRODUCER_SSL_KEYSTORE_PASSWORD}}\nssl.truststore.password=a\n\
+                 ssl.keystore.password=${{env:STORE_PASSWORD}}${{file:{root}/shared:kafka}}\n\
+                 value.converter.basic.auth.user.info=${{file:{root}/shared:registry}}\n\
                  config.providers=file,dir,env\nconfig.providers.file.class={FILE_CLASS}\n\
                  config.providers.dir.class={DIRECTORY_CLASS}\nconfig.providers.env.class={ENV_VAR_CLASS}\n{allowlists}"
             );
@@ -106,7 +153,7 @@ mod tests {
         let open = load("");
         let listed = load(&format!(
             "config.providers.file.param.allowed.paths={root}\nconfig.providers.dir.param.allowed.paths={root}\n\
-             config.providers.env.param.allowlist.pattern=CONNECT_.*"
+             config.providers.env.param.allowlist.pattern=CONNECT_.*|STORE_.*"
         ));
 
         for (reference, is_own) in [
@@ -115,6 +162,11 @@ mod tests {
             ("file:ROOT/worker:ssl.truststore.password", false),
             ("env:CONNECT_DB_PASSWORD", false),
             ("env:CONNECT_GROUP_ID", false),
+            ("file:ROOT/shared:db", false),
+            ("file:ROOT/shared:registry", false),
+            ("file:ROOT/shared:kafka", true),
+            ("dir:ROOT:shared", true),
+            ("env:STORE_PASSWORD", true),
             ("file:ROOT/worker:ssl.key.password", true),
             ("file:ROOT/link:ssl.key.password", true),
             ("file:ROOT/users:ann", true),
@@ -130,5 +182,13 @@ mod tests {
         }
 
         assert!(open.resolve(&props([("a", "${dir:/proc/self:environ}")])).is_err());
+    }
+
+    #[test]
+    fn file_of_the_cluster_secret_is_withheld() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let worker = props([("cluster.secret.file", file.path().to_str().unwrap())]);
+
+        assert!(OwnSecrets::new(None, &worker, &Props::new(), &[]).contains(&Location::File(file.path().into())));
     }
 }

@@ -77,9 +77,10 @@ fn consume_failure(error: BackendError) -> Failure {
 pub(super) fn mark_gap(tables: &TableReporter, partition: &TopicPartition, gap: Range<i64>) {
     let message = format!(
         "the offsets {} to {} were skipped, because Kafka no longer had them when the sink got there. If retention \
-         deleted them, raise it. Then dismiss this mark with `connect-node tables`",
+         deleted them, raise it{}",
         gap.start,
-        gap.end - 1
+        gap.end - 1,
+        if gap.end - gap.start == 1 { ". A single offset may only have been the end of a transaction" } else { "" }
     );
 
     tables.mark_with_cause(&partition.to_string(), Difference::MissingRows, MarkCause::DeletedRecords, message);

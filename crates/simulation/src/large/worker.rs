@@ -7,7 +7,7 @@ use super::topics::{EXTENSION_MS, FENCE_MS, STATUS_PARTITIONS, Topics, profile};
 use connect_cluster::{Action, ControlPlane, ControlPlaneSettings, Event, Millis, Offer, OwnershipRecord, WorkerId};
 
 /// The default of `session.timeout.ms`.
-const SESSION_MS: u64 = 10_000;
+pub(super) const SESSION_MS: u64 = 10_000;
 
 pub(super) struct Worker {
     pub(super) id: WorkerId,

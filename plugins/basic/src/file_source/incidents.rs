@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use connect_api::{Condition, HealthReporter};
+use connect_api::{Condition, Difference, HealthReporter, MarkCause};
 
-/// How long an incident is shown. The worker shows records that retention has deleted for the same time.
+/// How long an incident is shown. A loss is a mark instead, which stays until a user dismisses it.
 const SHOWN_FOR: Duration = Duration::from_secs(10 * 60);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,7 +53,11 @@ impl ShownIncidents {
         for incident in new {
             let message = incident.message.as_str();
             let condition = match incident.kind {
-                IncidentKind::Loss => Condition::warning(message),
+                IncidentKind::Loss => {
+                    let (name, cause) = (incident.kind.condition_key(), MarkCause::DeletedRecords);
+                    health.tables().mark_with_cause(name, Difference::MissingRows, cause, message);
+                    continue;
+                }
                 IncidentKind::PossibleLoss => Condition::info(message),
                 IncidentKind::CutCharacter => Condition::info(message).with_setting(super::FILE_CHARSET),
                 IncidentKind::PossibleRepeat => Condition::info(message).with_setting(self.files_setting),
@@ -84,11 +88,21 @@ mod tests {
         let at = Instant::now();
         let mut shown = ShownIncidents::new("file");
 
-        shown.update(vec![Incident { kind: IncidentKind::Loss, message: "lost".into(), at }], &health, at);
+        shown.update(vec![Incident { kind: IncidentKind::PossibleLoss, message: "lost".into(), at }], &health, at);
         shown.update(Vec::new(), &health, at + SHOWN_FOR / 2);
         assert_eq!(health.report().conditions.len(), 1);
 
         shown.update(Vec::new(), &health, at + SHOWN_FOR);
         assert!(health.report().conditions.is_empty());
+    }
+
+    #[test]
+    fn loss_does_not_expire() {
+        let (health, at) = (HealthReporter::default(), Instant::now());
+        let mut shown = ShownIncidents::new("file");
+
+        shown.update(vec![Incident { kind: IncidentKind::Loss, message: "lost".into(), at }], &health, at);
+        shown.update(Vec::new(), &health, at + SHOWN_FOR);
+        assert_eq!(health.tables().marks(), [("lost-lines".into(), Difference::MissingRows, "lost".into())]);
     }
 }
