@@ -132,12 +132,18 @@ impl RunningUnit {
         self.state.0 != UnitState::Unassigned || self.stalled.is_some()
     }
 
+    /// Returns the state for the status record. After an automatic restart, a run is RESTARTING until it has started.
+    pub(super) fn recorded_state(&self) -> UnitState {
+        match self.state.0 {
+            UnitState::Unassigned if self.restart_state.status().is_some() => UnitState::Restarting,
+            state => state,
+        }
+    }
+
     /// Returns whether a status record shows the unit's current state.
     pub(super) fn is_described_by(&self, record: &StatusRecord) -> bool {
-        let (state, failure) = &self.state;
-
-        record.state == *state
-            && record.trace.as_ref() == failure.as_ref().map(|(trace, _)| trace)
+        record.state == self.recorded_state()
+            && record.trace.as_ref() == self.state.1.as_ref().map(|(trace, _)| trace)
             && record.stall.as_deref() == self.recorded_stall()
             && record.restart.as_deref() == self.restart_state.status()
             && record.skipped == self.skipped

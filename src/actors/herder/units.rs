@@ -544,7 +544,7 @@ impl RunningUnits {
     ) -> Option<StatusRecord> {
         let running = self.running.get(unit)?;
         let fields = plane.ownership_fields(&unit_name(unit))?;
-        let (state, failure) = running.state.clone();
+        let (state, failure) = (running.recorded_state(), running.state.1.clone());
         let restart = running.restart_state.status().cloned().map(Box::new);
         let stall = running.recorded_stall().cloned().map(Box::new);
         let skipped = running.skipped.clone();

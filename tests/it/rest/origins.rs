@@ -2,6 +2,8 @@
 
 use connect_api::testing::props;
 use connect_node::config::WorkerConfig;
+use connect_node::node::Node;
+use connect_node::plugins::Registry;
 use connect_node::rest::AccessPolicy;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -9,6 +11,7 @@ use tokio::process::Command;
 
 use super::dry_run::write_routes;
 use super::support::{HttpResponse, server_with_state};
+use crate::support::node::TestNode;
 use crate::support::process::{WAIT_TIMEOUT, Worker, binary, free_port, holds_within};
 use crate::support::unique;
 
@@ -83,20 +86,24 @@ async fn quickstart_always_checks_the_host() {
 
 #[tokio::test]
 async fn worker_without_listeners_shows_other_hosts_only_probes_and_metrics() {
-    // This is the only way to choose a port without opening the API.
-    let mut worker = Worker::new(&format!("memory:{}", unique("closed")), &[("rest.host.name", "127.0.0.1")]);
-    let text = std::fs::read_to_string(worker.properties()).unwrap();
-    std::fs::write(worker.properties(), text.replace("listeners=http://127.0.0.1:", "rest.port=")).unwrap();
-    worker.start();
-    worker.ready().await;
+    let (bootstrap, port) = (format!("memory:{}", unique("closed")), free_port());
+    let converter = "org.apache.kafka.connect.storage.StringConverter";
+    let settings = [("bootstrap.servers", &*bootstrap), ("key.converter", converter), ("value.converter", converter)];
+
+    // Any setting that chooses a port would open the API.
+    let mut config = WorkerConfig::from_props(props(settings)).unwrap();
+    config.listeners[0].address.host = Some("127.0.0.1".into());
+    config.listeners[0].address.port = port;
+    let node = TestNode::new(Node::start(config, Registry::built_in()).unwrap());
+    node.ready().await;
 
     for path in ["/", "/health", "/metrics", "/cluster/self"] {
-        assert_eq!(status_of(worker.port(), "other.test", path).await, Some(200), "{path}");
+        assert_eq!(status_of(port, "other.test", path).await, Some(200), "{path}");
     }
 
     for path in ["/connectors", "/ui/"] {
-        assert_eq!(status_of(worker.port(), "other.test", path).await, Some(403), "{path}");
+        assert_eq!(status_of(port, "other.test", path).await, Some(403), "{path}");
     }
 
-    assert_eq!(status_for_host(worker.port(), "localhost").await, Some(200));
+    assert_eq!(status_for_host(port, "localhost").await, Some(200));
 }

@@ -283,7 +283,7 @@ pub struct TestNode {
 }
 
 impl TestNode {
-    fn new(node: Node) -> TestNode {
+    pub fn new(node: Node) -> TestNode {
         TestNode { url: node.url().trim_end_matches('/').to_owned(), node: Some(node) }
     }
 

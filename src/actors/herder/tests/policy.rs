@@ -8,7 +8,7 @@ use crate::actors::restart_policy::LOST_JVM_POLICY;
 use crate::runtime::zombies::Zombie;
 use crate::service::Precondition;
 use connect_backend::ConsumerRecord;
-use connect_pipeline::{Failure, Phase};
+use connect_pipeline::{Failure, Phase, Stall, StallCause};
 use connect_storage::config_writes;
 use connect_storage::fold::fold;
 use connect_storage::status_records::RestartStatus;
@@ -153,6 +153,33 @@ fn failed_unit_stays_failed_without_policy() {
             assert_eq!((failed.restart, failed.is_scheduled), (None, false));
         }
         assert!(!fixture.metrics.render().unwrap().contains("restart_waiting"), "no restart metrics are exported");
+    });
+}
+
+#[test]
+fn restarted_unit_that_is_slow_to_start_stays_restarting() {
+    with_worker(async |fixture| {
+        fixture.start_with_settings(LONG_BACKOFF).await;
+        let before = fixture.current_run(TASK).await;
+        fixture.fail(TASK).await;
+        fixture.wait_restart_scheduled(TASK).await;
+        fixture.expire_backoffs().await;
+        fixture.wait_next_run(before).await;
+        fixture.wait_observed("the task runs", TASK, |observed| observed.state == Some(UnitState::Running)).await;
+
+        let stall_in_start = |herder: &mut Herder, _: &mut Context<Herder>| {
+            let (units, mut context) = herder.split();
+            let task = wanted::parse_unit_name(TASK);
+            let since = tokio::time::Instant::now();
+            let stall = Stall { cause: StallCause::Acks, since, detail: None, diagnosis: Box::default() };
+
+            units.running.get_mut(&task).unwrap().state = (UnitState::Unassigned, None);
+            units.on_stall_changed(&task, Some(&stall), &mut context);
+        };
+        run_in_actor(&fixture.herder().await, stall_in_start).await;
+
+        let stalled = fixture.wait_observed("it stalls", TASK, |it| it.state != Some(UnitState::Running)).await;
+        assert_eq!(stalled.state, Some(UnitState::Restarting));
     });
 }
 
