@@ -2,6 +2,7 @@
 
 mod copies;
 mod copy_command;
+mod copy_constraints;
 #[cfg(feature = "slow-tests")]
 mod copy_faults;
 #[cfg(feature = "slow-tests")]

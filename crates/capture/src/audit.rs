@@ -1,7 +1,5 @@
 //! Finds out what the column rules do to the captured tables, and which of their entries have no effect.
 
-use std::collections::BTreeSet;
-
 use connect_api::{ConnectionTest, SchemaType};
 
 use crate::definition::{COLUMN_EXCLUDE_LIST, MESSAGE_KEY_COLUMNS, TABLE_EXCLUDE_LIST};
@@ -71,7 +69,6 @@ pub struct AuditedColumn<'a> {
 enum Obstacle {
     Key,
     Type,
-    OtherRule,
 }
 
 impl RuleAudit {
@@ -128,11 +125,7 @@ impl AuditedColumn<'_> {
             _ if self.is_key => Some(Obstacle::Key),
             RuleKind::Exclusion => None,
             _ if !self.is_included || self.schema_type.is_none() => None,
-            RuleKind::Transform(transform) if !self.is_changed_by(transform) => Some(Obstacle::Type),
-            RuleKind::Transform(transform) => {
-                let is_weaker = |rule: &TransformRule| rule.transform.strength() < transform.strength();
-                self.rule.is_some_and(is_weaker).then_some(Obstacle::OtherRule)
-            }
+            RuleKind::Transform(transform) => (!self.is_changed_by(transform)).then_some(Obstacle::Type),
         }
     }
 }
@@ -163,20 +156,13 @@ impl AuditedList<'_> {
         let follows_renames = !matches!(self.kind, RuleKind::Selection);
         let mut matched: Vec<Columns<'_>> = vec![vec![]; self.patterns.texts().len()];
         let mut renamed = matched.clone();
-        let mut released = matched.clone();
         let mut meant = matched.clone();
 
         for column in columns {
             let current = self.patterns.matching_entries(&column.names[..1]);
             let origins = column.origins.iter().filter(|_| follows_renames);
-            let applying = |origin: &String| self.rules.applying_entries(self.patterns, origin, &column.names[2]);
-            let former: BTreeSet<usize> = origins.clone().flat_map(applying).collect();
+            let former = self.patterns.matching_entries(origins);
 
-            if current.is_empty() && former.is_empty() && !column.is_hidden() {
-                for entry in self.patterns.matching_entries(origins) {
-                    released[entry].push(column);
-                }
-            }
             for entry in current.union(&former) {
                 matched[*entry].push(column);
             }
@@ -190,10 +176,7 @@ impl AuditedList<'_> {
 
         let mut problems = vec![];
         for (index, entry) in self.patterns.texts().iter().enumerate() {
-            if !released[index].is_empty() {
-                let finding = format!("no longer applies to {} after a rename", names(&released[index]));
-                problems.push(self.problem(entry, &finding, "To hide the values, add the new name.".to_owned()));
-            } else if matched[index].is_empty() {
+            if matched[index].is_empty() {
                 problems.push(self.unmatched(entry, &meant[index]));
             }
 
@@ -203,7 +186,7 @@ impl AuditedList<'_> {
                 problems.push(self.problem(entry, &finding, remedy.to_owned()));
             }
 
-            for obstacle in [Obstacle::Key, Obstacle::Type, Obstacle::OtherRule] {
+            for obstacle in [Obstacle::Key, Obstacle::Type] {
                 problems.extend(self.obstructed(entry, &matched[index], obstacle));
             }
         }
@@ -230,14 +213,15 @@ impl AuditedList<'_> {
     fn obstructed(&self, entry: &str, matched: &Columns<'_>, obstacle: Obstacle) -> Option<RuleProblem> {
         let columns: Columns<'_> =
             matched.iter().copied().filter(|it| it.obstacle(self.kind) == Some(obstacle)).collect();
-        let other_setting = columns.first()?.rule.map_or("", |rule| &rule.setting);
+        if columns.is_empty() {
+            return None;
+        }
 
         let (cause, remedy) = match obstacle {
             Obstacle::Key => {
                 ("record keys are sent as they are", format!("Choose another key with {MESSAGE_KEY_COLUMNS}."))
             }
             Obstacle::Type => ("the values are not strings", format!("Use {COLUMN_EXCLUDE_LIST} instead.")),
-            Obstacle::OtherRule => ("another rule takes precedence", format!("Leave them out of {other_setting}.")),
         };
         let finding = format!("does not hide {}, because {cause}", names(&columns));
 

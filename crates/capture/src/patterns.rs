@@ -69,18 +69,6 @@ impl NamePatterns {
         self.matches(name).any(|position| self.expressions[position].is_none())
     }
 
-    /// Returns whether an expression that matches `SCHEMA.TABLE.COLUMN` names that column: it contains the column's
-    /// name, or has no wildcard after its last separating dot.
-    pub(crate) fn names_column(&self, position: usize, name: &str) -> bool {
-        let text = self.texts[position].to_lowercase();
-        let column = name.rsplit('.').next().unwrap_or(name).to_lowercase();
-
-        let mut after_dots = text.rmatch_indices('.').map(|(index, _)| &text[index + 1..]);
-        let last_part = after_dots.find(|rest| !rest.starts_with(['*', '+', '?', '{'])).unwrap_or(&text);
-
-        text.replace('\\', "").contains(&column) || !last_part.contains(['*', '+'])
-    }
-
     pub(crate) fn matches(&self, name: &str) -> impl Iterator<Item = usize> {
         let matches = move |(position, covers_whole_name): &(usize, bool)| match &self.expressions[*position] {
             // Matching fails if the expression exceeds its backtracking limit on this name.

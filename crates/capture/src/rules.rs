@@ -1,6 +1,7 @@
 //! Applies the per-column settings, which decide which columns appear in records and keys and how their values are
 //! transformed.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use connect_api::{ByteString, ParsedConfig, Props, SchemaBuilder, SchemaType, Value};
@@ -55,7 +56,6 @@ pub struct ColumnRules {
     keys: NamePatterns,
     transforms: Vec<TransformRule>,
     is_for_copy: bool,
-    wildcards_follow_renames: bool,
 }
 
 /// What a setting does to the columns that it matches.
@@ -124,45 +124,20 @@ impl ColumnRules {
                 transform: ColumnTransform::PropagateSourceType,
             });
         }
-        // If several rules match a column, the first one in this order wins.
-        transforms.sort_by_key(|rule| rule.transform.precedence());
+        // If several rules match a column, the one that hides most wins. Debezium lets a truncation disable a mask, and
+        // the propagation of source types a hash.
+        transforms.sort_by_key(|rule| (Reverse(rule.transform.strength()), !rule.transform.is_constant()));
         Ok(ColumnRules {
             included,
             excluded,
             keys: key_patterns(config.opt_string(MESSAGE_KEY_COLUMNS).unwrap_or_default())?,
             transforms,
             is_for_copy: false,
-            wildcards_follow_renames: true,
         })
     }
 
-    /// A copy propagates the source types of all columns, which in Debezium's order would disable every hash.
     pub fn adapt_to_copy(&mut self) {
         self.is_for_copy = true;
-        self.prefer_hiding();
-    }
-
-    /// Gives hashes precedence over the propagation of source types.
-    pub fn prefer_hiding(&mut self) {
-        self.transforms.sort_by_key(|rule| rule.transform.strength() == 0);
-    }
-
-    /// Makes an entry such as `.*_new` release a column that is renamed, as in Debezium.
-    pub fn follow_only_named_columns(&mut self) {
-        self.wildcards_follow_renames = false;
-    }
-
-    /// Returns the entries that apply to `column` because it has, or has had, the qualified name `origin`.
-    pub(crate) fn applying_entries(&self, patterns: &NamePatterns, origin: &str, column: &str) -> Vec<usize> {
-        let has_same_name = origin.strip_suffix(column).is_some_and(|table| table.ends_with('.'));
-        let all_apply = has_same_name || self.wildcards_follow_renames;
-
-        patterns.matches(origin).filter(|entry| all_apply || patterns.names_column(*entry, origin)).collect()
-    }
-
-    /// Returns whether a list applies to `column` through the qualified name `origin`.
-    pub fn applies(&self, patterns: &NamePatterns, origin: &str, column: &str) -> bool {
-        !self.applying_entries(patterns, origin, column).is_empty()
     }
 
     pub fn is_for_copy(&self) -> bool {
@@ -202,7 +177,7 @@ impl ColumnRules {
             return self.included.is_match(&name);
         }
 
-        !column.origins.into_iter().flatten().chain([&name]).any(|name| self.applies(&self.excluded, name, column.name))
+        !column.origins.into_iter().flatten().chain([&name]).any(|name| self.excluded.is_match(name))
     }
 
     pub fn transform(&self, column: ColumnName<'_>) -> Option<&ColumnTransform> {
@@ -216,7 +191,7 @@ impl ColumnRules {
         let first_rule = |name: &String| {
             self.transforms.iter().find(|rule| match rule.is_for_types {
                 true => rule.patterns.is_match(&type_name),
-                false => self.applies(&rule.patterns, name, column.name),
+                false => rule.patterns.is_match(name),
             })
         };
 
@@ -323,13 +298,8 @@ impl ColumnTransform {
         }
     }
 
-    fn precedence(&self) -> usize {
-        match self {
-            ColumnTransform::Truncate(_) => 0,
-            ColumnTransform::Mask(_) => 1,
-            ColumnTransform::PropagateSourceType => 2,
-            ColumnTransform::Hash(_) => 3,
-        }
+    fn is_constant(&self) -> bool {
+        matches!(self, ColumnTransform::Mask(_))
     }
 
     /// Adds the schema parameters that describe the transform to consumers.
@@ -419,35 +389,38 @@ mod tests {
     }
 
     #[test]
-    fn only_a_wildcard_releases_a_renamed_column() {
-        let origins = Origins::from(["public.old.pay_new".to_owned()]);
-        let renamed = |name: &'static str| ColumnName { origins: Some(&origins), ..column(name) };
+    fn every_entry_follows_a_renamed_column() {
+        let origins = Origins::from(["public.old.owner_ssn".to_owned()]);
+        let renamed = ColumnName { origins: Some(&origins), ..column("tax_id") };
 
-        for (entry, follows) in [
-            (".*_new", false),
-            (r"public\.old\.pay_\w+", false),
-            ("public.old.pay_new", true),
-            (r".*\.PAY_NEW", true),
-            (".*.(pay_new|ssn)", true),
-            (r".*\.pay_(old|new)", true),
-            (".*.pay_(old|new)", true),
-            (".*_new,public.old.pay_new", true),
-        ] {
-            let mut rules = rules([("column.exclude.list", entry), ("column.mask.with.3.chars", entry)]).unwrap();
-            assert!(!rules.includes(renamed("pay")), "{entry}");
+        for entry in [".*_ssn", r"public\.old\.owner_\w+", "public.old.owner_ssn"] {
+            let rules = rules([("column.exclude.list", entry), ("column.mask.with.3.chars", entry)]).unwrap();
 
-            rules.follow_only_named_columns();
-            assert_eq!(rules.includes(renamed("pay")), !follows, "{entry}");
-            assert_eq!(rules.transform(renamed("pay")).is_some(), follows, "{entry}");
-            assert!(!rules.includes(renamed("pay_new")), "{entry} must follow a renamed table");
+            assert!(!rules.includes(renamed) && rules.transform(renamed).is_some(), "{entry}");
         }
+    }
+
+    #[test]
+    fn rule_that_hides_most_wins() {
+        let rules = rules([
+            ("column.truncate.to.100.chars", ".*"),
+            ("column.mask.with.4.chars", ".*.password"),
+            ("column.mask.hash.v2.SHA-256.with.salt.a", ".*.mail,.*.password"),
+            ("column.propagate.source.type", ".*"),
+            ("datatype.propagate.source.type", ".*"),
+        ])
+        .unwrap();
+
+        assert!(matches!(rules.transform(column("password")), Some(ColumnTransform::Mask(_))));
+        assert!(matches!(rules.transform(column("mail")), Some(ColumnTransform::Hash(_))));
+        assert!(matches!(rules.transform(column("name")), Some(ColumnTransform::Truncate(100))));
     }
 
     #[test]
     fn strings_are_truncated_masked_and_hashed() {
         let rules = rules([
             ("column.truncate.to.3.chars", ".*.name"),
-            ("column.mask.with.4.chars", ".*.password,.*.name"),
+            ("column.mask.with.4.chars", ".*.password"),
             ("column.mask.hash.v2.SHA-256.with.salt.a", ".*.mail"),
             ("column.propagate.source.type", ".*.age"),
         ])

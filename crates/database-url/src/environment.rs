@@ -36,8 +36,6 @@ pub struct CompletedUrl {
     pub text: String,
     /// The variables that have been used.
     pub variables: Vec<&'static str>,
-    /// The variables that `psql` would also have used.
-    pub ignored_variables: Vec<&'static str>,
     /// The password file that the URL or a variable names.
     pub password_file: Option<String>,
 }
@@ -53,24 +51,14 @@ pub fn complete(
     let mut parts = UrlParts::parse(text).ok().filter(|parts| parts.product != Product::Sqlite)?;
     let mut text = text.trim().to_owned();
     let mut variables = Vec::new();
-    let mut ignored_variables = Vec::new();
-
-    // Version 0.4 accepted a full URL and read no variables, so none may change such a URL.
-    let is_full_url = parts.get("user").is_some() && !parts.hosts.is_empty() && !parts.path.is_empty();
 
     let of_client = if parts.product == Product::Postgres { &POSTGRES_VARIABLES[..] } else { &[] };
     for (name, parameters) in of_client.iter().chain(&ACCOUNT_VARIABLES) {
         let is_given = parameters.iter().any(|it| parts.get(it).is_some() || parts.parameters.get(it).is_some());
         let Some(value) = variable(name).filter(|_| !is_given) else { continue };
 
-        let is_default = *name == "PGPORT" && value == "5432";
-
-        if is_full_url && !is_default {
-            ignored_variables.push(*name);
-        } else {
-            text += &parts.append(parameters[0], &value);
-            variables.push(*name);
-        }
+        text += &parts.append(parameters[0], &value);
+        variables.push(*name);
     }
 
     let parameters = parts.parameters.clone();
@@ -81,7 +69,7 @@ pub fn complete(
     }
 
     let password_file = parts.get("passfile").or_else(|| variable("PGPASSFILE"));
-    Some(CompletedUrl { text, variables, ignored_variables, password_file })
+    Some(CompletedUrl { text, variables, password_file })
 }
 
 /// Finds the password in the content of a `.pgpass` file. A connector sends one password to all of its hosts, so they

@@ -19,7 +19,7 @@ mod url;
 pub use driver::{Client, DriverOptions};
 pub use location::{Host, Location};
 pub use parameters::Parameters;
-pub use tls::TlsMode;
+pub use tls::{TlsMode, take_demand};
 pub use url::DatabaseUrl;
 
 const FORMS: &str = "write postgres://USER@HOST:PORT/DATABASE, the same with mysql or mariadb, or sqlite:/PATH";

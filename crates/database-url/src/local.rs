@@ -37,10 +37,6 @@ pub fn resolve(text: &str, password: Option<String>, user: &dyn User) -> (String
         user.note(format!("Using {} for {}.", completed.variables.join(", "), url.location));
     }
 
-    for name in completed.ignored_variables {
-        user.warn(format!("{name} is ignored for {}; put its value into the URL", url.location));
-    }
-
     if url.product() == Product::Postgres {
         warn_about_unused_defaults(&url, user);
     }

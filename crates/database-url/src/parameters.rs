@@ -51,7 +51,7 @@ impl Parameters {
     }
 
     /// Removes a parameter, and returns its value unless that is empty.
-    pub(crate) fn take(&mut self, name: &str) -> Option<String> {
+    pub fn take(&mut self, name: &str) -> Option<String> {
         let value = self.get(name);
         let wanted = canonical(name);
 
@@ -59,7 +59,7 @@ impl Parameters {
         value.filter(|value| !value.is_empty())
     }
 
-    pub(crate) fn set(&mut self, name: &str, value: &str) {
+    pub fn set(&mut self, name: &str, value: &str) {
         self.set_encoded(name, encode(value));
     }
 

@@ -129,6 +129,7 @@ fn variables_fill_in_only_what_is_missing() {
 
     for (text, added) in [
         ("postgres://db/shop", "?port=1&user=a%40%27b&sslmode=require"),
+        ("postgres://app@db:2/shop", "?sslmode=require"),
         ("postgres://:a?b@db:2/shop", "?user=a%40%27b&sslmode=require"),
         ("postgres://app@db:2/shop?ssl&sslrootcert=ca.pem", "&sslrootcert=/home/ca.pem"),
         ("host=db port=2 sslmode=disable", r" user='a@\'b'"),
@@ -138,18 +139,6 @@ fn variables_fill_in_only_what_is_missing() {
 
         assert_eq!(completed.text, format!("{text}{added}"));
     }
-}
-
-#[test]
-fn variables_do_not_change_a_full_url() {
-    let variables =
-        [("PGHOSTADDR", "::1"), ("PGPORT", "1"), ("PGSSLMODE", "require"), ("PGSSLCERT", "a"), ("PGSSLCRL", "b")];
-    let variable = |name: &str| variables.iter().find(|it| it.0 == name).map(|it| it.1.to_owned());
-
-    let completed = complete("postgres://app@db/shop", variable, |_| None).unwrap();
-
-    assert_eq!(completed.text, "postgres://app@db/shop");
-    assert_eq!(completed.ignored_variables, variables.map(|it| it.0));
 }
 
 #[test]

@@ -4,12 +4,17 @@ use crate::parameters::{Parameters, canonical, has_reference};
 use crate::{Product, UrlProblem};
 
 /// Ordered from the weakest to the strongest.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum TlsMode {
     Disabled,
+    /// TLS if the server supports it, without certificate verification.
+    #[default]
     Preferred,
+    /// TLS without certificate verification.
     Required,
+    /// TLS with a certificate signed by a trusted authority.
     VerifyCa,
+    /// Like `VerifyCa`, and the certificate must match the host name.
     VerifyFull,
 }
 
@@ -102,6 +107,12 @@ pub(crate) fn take_mode(
     problems.push(UrlProblem::warning(message, "Set sslmode=verify-full."));
     parameters.take("sslrootcert");
     mode
+}
+
+/// Returns the mode that the flags of other clients demand, such as `tls=true`. `parameters` are those of a JDBC URL
+/// that its driver does not know, and the flags are removed from them.
+pub fn take_demand(product: Product, parameters: &mut Parameters) -> Option<TlsMode> {
+    take_flags(product, parameters, false)
 }
 
 fn rename_authorities(product: Product, parameters: &mut Parameters) {

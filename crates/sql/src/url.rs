@@ -16,8 +16,8 @@
 //! read. All other parameters only tune a Java driver and are ignored. `serverTimezone` is ignored too: the Java
 //! connectors pass `db.timezone` to the driver for each column, and this crate does the same.
 
-mod ignored_tls;
 mod mysql;
+mod other_clients;
 mod params;
 mod postgres;
 mod sqlite;
@@ -29,6 +29,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use connect_api::{ConfigDef, Password, Props};
+pub use connect_database_url::TlsMode;
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use crate::error::{Result, SqlError};
@@ -109,22 +110,6 @@ pub struct TlsConfig {
     pub key: Option<PathBuf>,
     /// The password of the key.
     pub key_password: Option<Password>,
-}
-
-/// TLS modes, ordered from weakest to strongest.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
-pub enum TlsMode {
-    /// No TLS.
-    Disabled,
-    /// TLS if the server supports it, without certificate verification.
-    #[default]
-    Preferred,
-    /// TLS without certificate verification.
-    Required,
-    /// TLS with a certificate signed by a trusted authority.
-    VerifyCa,
-    /// Like `VerifyCa`, and the certificate must match the host name.
-    VerifyFull,
 }
 
 /// A SQLite database file.

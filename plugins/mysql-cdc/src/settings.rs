@@ -170,7 +170,6 @@ impl Settings {
 impl RecordSettings {
     fn read(config: &ParsedConfig, props: &Props) -> Result<RecordSettings, String> {
         let mut rules = ColumnRules::new(config, props)?;
-        rules.prefer_hiding();
 
         if config.bool(PROVIDE_TABLE_DEFINITIONS) {
             rules.adapt_to_copy();

@@ -10,7 +10,7 @@ use crate::support::postgres::{Postgres, postgres};
 use crate::support::unique;
 
 /// Creates a database with one row, and an empty one whose name also has `_copy`.
-async fn databases() -> (&'static Postgres, String) {
+pub(super) async fn databases() -> (&'static Postgres, String) {
     let server = tokio::task::spawn_blocking(postgres).await.unwrap();
     let name = unique("urls").replace('-', "_");
 
@@ -72,7 +72,7 @@ async fn schema_of_the_target_does_not_merge_those_of_the_source() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn demand_for_tls_fails_a_new_copy_and_is_named_for_an_older_one() {
+async fn demand_for_tls_fails_a_new_copy_and_is_named_for_an_existing_one() {
     let (server, name) = databases().await;
     let node = Setup::memory().start().await;
 
@@ -86,12 +86,10 @@ async fn demand_for_tls_fails_a_new_copy_and_is_named_for_an_older_one() {
     replicate(&bound_source, &target, "--print").await.expect(3, &["channel binding"]);
     replicate(&source, &format!("{target}?ssl_mode=require"), "--print").await.expect(3, &["TLS"]);
 
-    // Version 0.4 stored the parameter under this name, and ignored those of the target.
-    replicate(&source, &target, "--source-setting=database.channel_binding=require").await.expect(0, &["Created"]);
+    let mut with_variable = command(&node.url, &["replicate", &source, &target, "--print"]);
+    Finished::of(with_variable.env("PGSSLMODE", "verify-full")).await.expect(3, &["Using PGSSLMODE", "TLS"]);
 
-    let path = format!("/connectors/{name}-source/health");
-    let is_named = async || node.get(&path).await.body.json().to_string().contains("ignored: channel_binding");
-    until("the health names the parameter", is_named).await;
+    replicate(&source, &target, "--source-setting=tasks.max=1").await.expect(0, &["Created"]);
 
     let other_target = format!("{target}?dbname=other&schema=reports&sslmod=require");
     let repeated = replicate(&bound_source, &other_target, "--sink-setting=tasks.max=1").await;

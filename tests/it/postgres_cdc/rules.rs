@@ -7,7 +7,6 @@ use connect_postgres_cdc::connector::PostgresConnectorTask;
 
 use super::copies::{is_streaming, marked_tables, poll_until};
 use super::own_publication::{MEMBERS, await_state};
-use super::shapes::SHAPES;
 use super::{CdcDatabase, ORDERS, Runner, next_events};
 
 const PEOPLE: &str = "\
@@ -62,7 +61,7 @@ async fn rule_without_an_effect_is_named_by_the_test_and_the_task() {
     let db = CdcDatabase::new(&[PEOPLE]).await;
     assert_eq!(db.problems(&[EXCLUDE_SSN, (MASK, "public.people.pin")]).await, []);
 
-    for (rule, text, managed_severity) in [
+    for (rule, text, severity) in [
         (("column.exclude.list", "people.ssn"), "people.ssn", Severity::Warning),
         (("column.exclude.list", "public.people.snn"), "snn", Severity::Info),
         (("column.exclude", "public.people.ssn"), "not a setting", Severity::Info),
@@ -80,27 +79,19 @@ async fn rule_without_an_effect_is_named_by_the_test_and_the_task() {
 
         let mut source = db.start_source(&settings, &MemoryOffsets::default()).await;
         next_events(&mut source, 1).await;
-        assert_eq!(severity_of(&source, text), Some(Severity::Info), "{rule:?}");
+        assert_eq!(severity_of(&source, text), Some(severity), "{rule:?}");
         source.stop().await.unwrap();
-
-        let managed = CdcDatabase::new(&[PEOPLE]).await;
-        let settings = managed.copy_settings(&[SHAPES[0], SHAPES[1], rule]);
-        let mut source = managed.start_source(&settings, &MemoryOffsets::default()).await;
-        poll_until(&mut source, is_streaming).await;
-
-        assert_eq!(severity_of(&source, text), Some(managed_severity), "managed, {rule:?}");
-        managed.tear_down(source).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn wildcard_releases_a_renamed_column_with_a_note() {
+async fn wildcard_keeps_a_renamed_column_hidden_with_a_note() {
     let db = CdcDatabase::new(&[ORDERS, "ALTER TABLE orders ADD price_new int"]).await;
     let mut source = db.start_source(&[("column.exclude.list", ".*_new")], &MemoryOffsets::default()).await;
     poll_until(&mut source, is_streaming).await;
 
     db.run(&["ALTER TABLE orders RENAME price_new TO price"]).await;
-    let note = "no longer applies to public.orders.price";
+    let note = "still applies to public.orders.price";
     poll_until(&mut source, |it| severity_of(it, note) == Some(Severity::Info)).await;
     db.tear_down(source).await;
 }
@@ -122,12 +113,22 @@ async fn copy_names_a_column_that_is_excluded_later_and_withholds_a_renamed_tabl
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn partitions_with_topics_of_their_own_have_the_rules_of_their_table_from_postgres_13() {
+    let db = CdcDatabase::new(&[PARTITIONED_PEOPLE, "INSERT INTO people VALUES (1, 'private')"]).await;
+    let mut source = db.start_source(&[EXCLUDE_SSN], &MemoryOffsets::default()).await;
+    assert_eq!(next_events(&mut source, 1).await, ["r Struct{id=1}"]);
+
+    db.run(&["CREATE TABLE middle PARTITION OF people FOR VALUES IN (2) PARTITION BY LIST (id); \
+              CREATE TABLE leaf PARTITION OF middle DEFAULT; INSERT INTO people VALUES (2, 'private')"])
+        .await;
+    assert_eq!(next_events(&mut source, 1).await, ["c Struct{id=2}"]);
+    db.tear_down(source).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn detached_partition_keeps_the_rules_of_its_table_from_postgres_13() {
     let db = CdcDatabase::new(&[ORDERS]).await;
     db.run(&[PARTITIONED_PEOPLE]).await;
-    let found = db.problems(&[EXCLUDE_SSN]).await;
-    assert!(found.iter().any(|it| it.message.contains("public.part.ssn")), "{found:#?}");
-
     let mut source = db.start_source(&[EXCLUDE_SSN, VIA_ROOT], &MemoryOffsets::default()).await;
     poll_until(&mut source, is_streaming).await;
 
@@ -163,6 +164,6 @@ async fn column_that_is_generated_from_a_hidden_one_is_named_from_postgres_18() 
 
     let mut source = db.start_source(&settings, &MemoryOffsets::default()).await;
     poll_until(&mut source, is_streaming).await;
-    assert_eq!(severity_of(&source, "public.people.digits"), Some(Severity::Info));
+    assert_eq!(severity_of(&source, "public.people.digits"), Some(Severity::Warning));
     db.tear_down(source).await;
 }

@@ -45,7 +45,8 @@ const COLUMNS: &str = "\
     LEFT JOIN pg_catalog.pg_index i ON i.indrelid = a.attrelid AND i.indisprimary \
     WHERE a.attrelid = pg_catalog.to_regclass($1)::oid AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum";
 
-/// Lists facts about the table `$1`, each as its kind, a name and a list. See [`TableDetails`].
+/// Lists facts about the table `$1`, each as its kind, a name and a list. See [`TableDetails`]. A key
+/// `WITHOUT OVERLAPS` is unique too, but `ON CONFLICT DO UPDATE` cannot use it.
 const DETAILS: &str = "\
     WITH RECURSIVE own(id) AS (SELECT pg_catalog.to_regclass($1)::oid), \
     enforced(id) AS (SELECT id FROM own WHERE current_setting('session_replication_role') <> 'replica' \
@@ -53,7 +54,7 @@ const DETAILS: &str = "\
     SELECT 'unique'::text, ''::text, ARRAY(SELECT attname::text FROM pg_catalog.pg_attribute WHERE attrelid = id \
     AND attnum = ANY ((indkey::int2[])[0:pg_catalog.cardinality(indoption::int2[]) - 1])) \
     FROM pg_catalog.pg_index JOIN own ON indrelid = id \
-    WHERE indisunique AND indimmediate AND indisvalid AND indpred IS NULL AND indexprs IS NULL \
+    WHERE indisunique AND NOT indisexclusion AND indimmediate AND indisvalid AND indpred IS NULL AND indexprs IS NULL \
     UNION ALL SELECT 'primary', conname::text, '{}' FROM pg_catalog.pg_constraint JOIN own ON conrelid = id \
     WHERE contype = 'p' \
     UNION ALL SELECT 'foreign', '', '{}' FROM pg_catalog.pg_constraint JOIN enforced ON conrelid = id \

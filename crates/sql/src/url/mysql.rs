@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use connect_api::Password;
+use connect_database_url::Product;
 
 use super::params::{Credentials, UrlParams, parse_hosts, percent_decoded};
-use super::{ServerConfig, TlsConfig, TlsMode, ignored_tls};
+use super::{ServerConfig, TlsConfig, TlsMode, other_clients};
 use crate::error::{Result, SqlError};
 
 const DEFAULT_PORT: u16 = 3306;
@@ -50,7 +51,8 @@ pub(super) fn parse(text: &str, credentials: Credentials, is_mariadb: bool) -> R
     let timeout = params.take_duration("connectTimeout", Duration::from_millis(1))?;
     // This parameter defaults to true in MariaDB's driver and to false in MySQL's.
     let allows_booleans = params.take_flag("transformedBitIsBoolean")?.unwrap_or(is_mariadb);
-    let tls = tls(&mut params, is_mariadb)?;
+    let mut tls = tls(&mut params, is_mariadb)?;
+    let product = if is_mariadb { Product::MariaDb } else { Product::MySql };
 
     Ok(ServerConfig {
         hosts: parse_hosts(addresses, DEFAULT_PORT)?,
@@ -68,7 +70,7 @@ pub(super) fn parse(text: &str, credentials: Credentials, is_mariadb: bool) -> R
         require_primary: false,
         require_channel_binding: false,
         connect_timeout: timeout.unwrap_or(DEFAULT_CONNECT_TIMEOUT),
-        ignored_tls: ignored_tls::describe(&tls, params),
+        ignored_tls: other_clients::apply(product, &mut tls, params),
         tls,
     })
 }

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use connect_api::Password;
+use connect_database_url::Product;
 
 use super::params::{Credentials, UrlParams, parse_hosts, percent_decoded};
-use super::{ServerConfig, TlsConfig, TlsMode, ignored_tls};
+use super::{ServerConfig, TlsConfig, TlsMode, other_clients};
 use crate::error::{Result, SqlError};
 
 const DEFAULT_PORT: u16 = 5432;
@@ -36,7 +37,7 @@ pub(super) fn parse(text: &str, credentials: Credentials) -> Result<ServerConfig
     };
     let seconds = Duration::from_secs(1);
     let timeouts = [params.take_duration("loginTimeout", seconds)?, params.take_duration("connectTimeout", seconds)?];
-    let tls = tls(&mut params)?;
+    let mut tls = tls(&mut params)?;
 
     Ok(ServerConfig {
         hosts: parse_hosts(addresses, DEFAULT_PORT)?,
@@ -52,9 +53,10 @@ pub(super) fn parse(text: &str, credentials: Credentials) -> Result<ServerConfig
         bit1_is_boolean: false,
         application_name: params.take("ApplicationName"),
         require_primary: requires_primary(params.take("targetServerType").as_deref())?,
-        require_channel_binding: take_is_required(&mut params, "channelBinding"),
+        require_channel_binding: take_is_required(&mut params, "channelBinding")
+            | take_is_required(&mut params, "channel_binding"),
         connect_timeout: timeouts.into_iter().flatten().min().unwrap_or(DEFAULT_CONNECT_TIMEOUT),
-        ignored_tls: ignored_tls::describe(&tls, params),
+        ignored_tls: other_clients::apply(Product::Postgres, &mut tls, params),
         tls,
     })
 }

@@ -222,11 +222,31 @@ fn sqlite_cache_size_is_capped() {
 }
 
 #[test]
-fn ignored_tls_parameters_keep_their_meaning_and_are_named() {
+fn other_clients_demands_for_tls_are_obeyed() {
+    for (url, mode) in [
+        ("jdbc:mysql://db1/shop?ssl-ca=/ca", TlsMode::VerifyCa),
+        ("jdbc:mariadb://db1/shop?ssl_ca=/ca&sslMode=verify-full", TlsMode::VerifyFull),
+        ("jdbc:mysql://db1/shop?sslaccept=strict", TlsMode::VerifyFull),
+        ("jdbc:mysql://db1/shop?ssl=true", TlsMode::Required),
+        ("jdbc:mysql://db1/shop?ssl=false&tls=preferred", TlsMode::Preferred),
+        ("jdbc:mysql://db1/shop?useSSL=false", TlsMode::Disabled),
+        ("jdbc:postgresql://db1/shop?useSSL=true", TlsMode::Required),
+    ] {
+        let server = server(url);
+
+        assert_eq!((server.tls.mode, server.ignored_tls), (mode, None), "{url}");
+    }
+
+    assert_eq!(server("jdbc:mysql://db1/shop?ssl-ca=/a%20b").tls.roots, Some("/a b".into()));
+    assert!(server("jdbc:postgresql://db1/shop?channel_binding=require").require_channel_binding);
+}
+
+#[test]
+fn explicit_mode_keeps_its_meaning_and_unknown_tls_parameters_are_named() {
     for (url, mode, expected) in [
-        ("jdbc:postgresql://db1/shop?channel_binding=require", TlsMode::Preferred, "channel_binding"),
         ("jdbc:postgresql://db1/shop?sslmode=require&sslrootcert=/ca", TlsMode::Required, "not verified"),
-        ("jdbc:mysql://db1/shop?sslaccept=strict&ssl=true", TlsMode::Preferred, "sslaccept, ssl."),
+        ("jdbc:mysql://db1/shop?ssl-mode=REQUIRED&ssl-ca=/ca", TlsMode::Required, "not verified"),
+        ("jdbc:mysql://db1/shop?enabledTLSProtocols=TLSv1.2", TlsMode::Preferred, "enabledTLSProtocols."),
     ] {
         let server = server(url);
 

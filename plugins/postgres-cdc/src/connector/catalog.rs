@@ -33,9 +33,15 @@ const WAL_END: &str = "\
 const ESTIMATED_ROWS: &str =
     "SELECT c.oid, c.reltuples::int8 FROM pg_catalog.pg_class c WHERE c.oid = ANY($1) AND c.reltuples > 0";
 
-const TABLE_NAME: &str = "\
-    SELECT n.nspname || '.' || c.relname FROM pg_catalog.pg_class c \
-    JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace WHERE c.oid = $1";
+/// Lists the table `$1` and the tables of which it is a partition, each with its name and its columns.
+const LINEAGE: &str = "\
+    WITH RECURSIVE lineage(id) AS (SELECT $1::oid UNION SELECT i.inhparent FROM lineage \
+    JOIN pg_catalog.pg_inherits i ON i.inhrelid = id JOIN pg_catalog.pg_class p ON p.oid = id AND p.relispartition) \
+    SELECT c.oid, n.nspname || '.' || c.relname, coalesce(l.numbers, '{}'), coalesce(l.labels, '{}') \
+    FROM lineage JOIN pg_catalog.pg_class c ON c.oid = id JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace, \
+    LATERAL (SELECT array_agg(a.attnum::int4 ORDER BY a.attnum) AS numbers, \
+    array_agg(a.attname::text ORDER BY a.attnum) AS labels FROM pg_catalog.pg_attribute a \
+    WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped) l";
 
 const TYPES: &str = "\
     SELECT t.oid, t.typname::text, t.typtype::text, t.typbasetype, t.typtypmod, t.typelem, \
@@ -241,18 +247,27 @@ fn key_numbers(version: u32) -> String {
     format!("(i.indkey::int2[])[0:{width} - 1]")
 }
 
+/// Builds the condition that no row has NULL in the `pg_attribute` with this alias. From PostgreSQL 18 on, `attnotnull`
+/// is also set by a constraint that is `NOT VALID`, under which old rows may have NULL.
+pub(super) fn never_null(column: &str) -> String {
+    format!(
+        "({column}.attnotnull AND NOT EXISTS (SELECT FROM pg_catalog.pg_constraint v WHERE v.contype = 'n' \
+         AND v.conrelid = {column}.attrelid AND v.conkey = ARRAY[{column}.attnum] AND NOT v.convalidated))"
+    )
+}
+
 /// Builds the rest of a query whose only row is the index `i` of a table's key.
 ///
 /// As in Debezium, the first unique index substitutes for a missing primary key. However, several rows can have NULL in
 /// such an index. If those indexes are skipped, the replica identity comes first, because deletes have only its columns.
 pub(super) fn from_key_index(version: u32, table: &str, skips_nullable_indexes: bool) -> String {
-    let numbers = key_numbers(version);
+    let (numbers, never_null) = (key_numbers(version), never_null("k"));
 
     format!(
         "FROM pg_catalog.pg_index i JOIN pg_catalog.pg_class x ON x.oid = i.indexrelid \
          WHERE i.indrelid = {table} AND i.indisunique AND i.indisvalid AND i.indpred IS NULL AND i.indexprs IS NULL \
          AND NOT ({skips_nullable_indexes} AND EXISTS (SELECT FROM pg_catalog.pg_attribute k \
-         WHERE k.attrelid = i.indrelid AND k.attnum = ANY({numbers}) AND NOT k.attnotnull)) \
+         WHERE k.attrelid = i.indrelid AND k.attnum = ANY({numbers}) AND NOT {never_null})) \
          AND (i.indimmediate OR i.indisprimary OR NOT {skips_nullable_indexes}) \
          ORDER BY i.indisprimary DESC, ({skips_nullable_indexes} AND i.indisreplident) DESC, x.relname LIMIT 1"
     )
@@ -261,11 +276,11 @@ pub(super) fn from_key_index(version: u32, table: &str, skips_nullable_indexes: 
 /// Builds the query for the columns of table `$1`.
 fn columns_query(version: u32, skips_nullable_indexes: bool) -> String {
     let is_generated = if version >= 12 { "a.attgenerated <> ''" } else { "false" };
-    let key = key_query(version, "$1", skips_nullable_indexes);
+    let (key, never_null) = (key_query(version, "$1", skips_nullable_indexes), never_null("a"));
 
     // `pg_get_expr` locks the table that it is given, which only a generated column needs.
     format!(
-        "SELECT a.attname::text, a.atttypid, a.atttypmod, a.attnotnull OR t.typnotnull, \
+        "SELECT a.attname::text, a.atttypid, a.atttypmod, {never_null} OR t.typnotnull, \
          pg_catalog.pg_get_expr(d.adbin, CASE WHEN {is_generated} THEN d.adrelid ELSE 0 END), {is_generated}, \
          pg_catalog.array_position(({key}), a.attnum) - 1, a.attnum::int4 \
          FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type t ON t.oid = a.atttypid \
@@ -282,12 +297,8 @@ pub(super) async fn describe(
 ) -> Result<(Relation, TypeCatalog)> {
     let catalog_columns = keyed_columns(session, relation.id, records.skips_nullable_indexes()).await?;
 
-    // The relation's own name may be out of date.
-    if records.has_column_rules()
-        && let Some(row) = session.query(TABLE_NAME, &[(&relation.id, Type::OID)]).await?.first()
-    {
-        let names = catalog_columns.iter().map(|column| (column.number, column.name.as_str()));
-        records.observe_names(relation.id, get(row, 0)?, names);
+    if records.has_column_rules() {
+        observe_lineage(session, relation.id, records).await?;
     }
 
     let type_oids: Vec<u32> = relation.columns.iter().map(|column| column.type_oid).collect();
@@ -305,6 +316,25 @@ pub(super) async fn describe(
             types.insert(oid, name, kind);
         }
     }
+}
+
+/// Updates the history of names before a table's changes are sent. The name in the stream may be out of date, and a new
+/// partition needs the rules of the tables above it.
+async fn observe_lineage(session: &SqlSession, oid: u32, records: &RecordFactory) -> Result<()> {
+    let mut lineage: Vec<u32> = Vec::new();
+
+    for row in session.query(LINEAGE, &[(&oid, Type::OID)]).await? {
+        let (table, numbers, names): (u32, Vec<i32>, Vec<&str>) = (get(&row, 0)?, get(&row, 2)?, get(&row, 3)?);
+
+        records.observe_names(table, get(&row, 1)?, numbers.into_iter().zip(names));
+        lineage.push(table);
+    }
+
+    lineage.retain(|table| *table != oid);
+    if !lineage.is_empty() {
+        records.history().set_ancestors(oid, &lineage);
+    }
+    Ok(())
 }
 
 /// Looks up these types and all that they depend on.

@@ -170,7 +170,8 @@ fn is_eligible_index(version: u32) -> String {
     format!(
         "i.indisunique AND i.indimmediate AND i.indisvalid AND i.indpred IS NULL AND i.indexprs IS NULL \
          AND NOT EXISTS (SELECT FROM pg_catalog.pg_attribute k WHERE k.attrelid = i.indrelid \
-         AND k.attnum = ANY((i.indkey::int2[])[0:{width} - 1]) AND NOT k.attnotnull)"
+         AND k.attnum = ANY((i.indkey::int2[])[0:{width} - 1]) AND NOT {})",
+        super::catalog::never_null("k")
     )
 }
 

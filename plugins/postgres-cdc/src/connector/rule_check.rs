@@ -97,12 +97,9 @@ pub(super) async fn check(
 
     if session.version() >= GENERATED_MIN_VERSION && !hidden.is_empty() {
         let columns = revealing_columns(session, records, &sent, &hidden, will_have_generated).await?;
-        let finding = "generated columns are sent although they are computed from hidden ones";
-        audit.problems.extend(exposure(finding, &columns, settings.publication.is_for_copy));
+        audit.problems.extend(revealing_problem(&columns));
     }
 
-    let finding = "partitions send columns that are hidden only under the name of their partitioned table";
-    audit.problems.extend(exposure(finding, &unhidden_partition_columns(records, &tables, &captured), true));
     audit.problems.extend(table_problems(settings, &tables, &captured));
     audit.problems.extend(schema_problems(&settings.tables, &tables));
     audit.problems.extend(settings.ignored.clone());
@@ -181,11 +178,7 @@ fn update_history(
 
     let parents = parents(tables);
     for oid in tables.iter().map(|table| table.relation.id) {
-        let mut above: Vec<u32> = ancestors(&parents, oid).collect();
-
-        // As in Debezium, a partition with its own topic has its own rules, except in a copy.
-        above.retain(|ancestor| settings.publication.is_for_copy || captured.contains(ancestor));
-        records.history().set_ancestors(oid, &above);
+        records.history().set_ancestors(oid, &Vec::from_iter(ancestors(&parents, oid)));
     }
 
     records.history().set_existing(&tables.iter().map(|table| table.relation.id).collect());
@@ -224,28 +217,14 @@ async fn revealing_columns(
     Ok(columns)
 }
 
-fn unhidden_partition_columns(records: &RecordFactory, tables: &[UserTable], captured: &HashSet<u32>) -> Vec<String> {
-    let parents = parents(tables);
-    let mut columns = vec![];
+fn revealing_problem(columns: &[String]) -> Option<RuleProblem> {
+    let names = first_names(columns.iter().cloned());
 
-    for table in tables.iter().filter(|table| captured.contains(&table.relation.id)) {
-        for column in &table.relation.columns {
-            let is_private = |oid: u32| records.is_private(oid, &column.name);
-
-            if ancestors(&parents, table.relation.id).any(is_private) && !is_private(table.relation.id) {
-                columns.push(format!("{}.{}", table.name, column.name));
-            }
-        }
-    }
-    columns
-}
-
-fn exposure(finding: &str, columns: &[String], is_exposing: bool) -> Option<RuleProblem> {
     (!columns.is_empty()).then(|| RuleProblem {
         setting: "column.exclude.list".to_owned(),
-        message: format!("{finding}: {}", first_names(columns.iter().cloned())),
+        message: format!("generated columns are sent although they are computed from hidden ones: {names}"),
         remedy: "Exclude or mask them too.".to_owned(),
-        is_exposing,
+        is_exposing: true,
     })
 }
 

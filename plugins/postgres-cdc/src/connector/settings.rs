@@ -154,9 +154,6 @@ impl ConnectorSettings {
         if settings.provides_definitions {
             record_settings.adapt_to_copy();
         }
-        if !settings.provides_shapes {
-            record_settings.follow_only_named_columns();
-        }
         Ok((settings, record_settings))
     }
 

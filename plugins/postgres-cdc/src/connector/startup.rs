@@ -288,12 +288,7 @@ impl SourceOpener {
     }
 
     pub async fn check_rules(&self, session: &SqlSession, candidates: Candidates) -> connect_sql::Result<()> {
-        let mut audit = Box::pin(rule_check::check(session, &self.settings, &self.records, candidates)).await?;
-
-        // Other connectors were healthy with such rules in version 0.4, so they get only a note.
-        for problem in &mut audit.problems {
-            problem.is_exposing &= self.settings.provides_shapes;
-        }
+        let audit = Box::pin(rule_check::check(session, &self.settings, &self.records, candidates)).await?;
 
         self.health.set_rule_problems(audit.problems);
         Ok(())

@@ -17,9 +17,9 @@ impl RecordFactory {
         let origins = self.history().origins(oid, column).cloned().unwrap_or_default();
         let rules = &self.0.settings.rules;
 
-        rules.lists().any(|(_, patterns, kind)| {
-            kind.is_for_privacy() && origins.iter().any(|name| rules.applies(patterns, name, column))
-        })
+        rules
+            .lists()
+            .any(|(_, patterns, kind)| kind.is_for_privacy() && origins.iter().any(|name| patterns.is_match(name)))
     }
 
     fn audited_columns(&self, relation: &Relation, types: &TypeCatalog) -> Vec<AuditedColumn<'_>> {

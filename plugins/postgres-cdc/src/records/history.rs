@@ -241,8 +241,7 @@ impl TableHistory {
                     let range = possible_numbers(&known, position);
                     let is_free = |number: &i32| range.contains(number) && !known.iter().any(|it| *it == [*number]);
 
-                    let hides = |origin: &str| rules.hiding_patterns().any(|list| rules.applies(list, origin, column));
-                    let is_hidden = |number: i32| self.latest_origins(number).any(|origin| hides(&origin));
+                    let is_hidden = |number: i32| self.latest_origins(number).any(|origin| rules.hides(&origin));
                     let (hidden, visible): (Vec<i32>, Vec<i32>) =
                         self.columns.keys().copied().filter(is_free).partition(|number| is_hidden(*number));
 

@@ -64,10 +64,6 @@ impl RecordSettings {
         self.rules.adapt_to_copy();
     }
 
-    pub(crate) fn follow_only_named_columns(&mut self) {
-        self.rules.follow_only_named_columns();
-    }
-
     fn parse(config: &ParsedConfig, props: &Props) -> Result<RecordSettings, String> {
         let placeholder = config.string(UNAVAILABLE_VALUE_PLACEHOLDER);
         let placeholder = match placeholder.strip_prefix("hex:") {

@@ -8,7 +8,7 @@ use tokio_postgres::types::Type;
 
 use super::Checks;
 use super::tables::Tables;
-use crate::connector::catalog::key_query;
+use crate::connector::catalog::{key_query, never_null};
 use crate::connector::session::get;
 use crate::copy::SKIP_NULLABLE_KEYS;
 use crate::records::RecordFactory;
@@ -93,12 +93,13 @@ impl Checks<'_> {
 fn doubtful_keys_query(version: u32) -> String {
     let [first, strict] = [false, true].map(|skips_nullable| key_query(version, "c.oid", skips_nullable));
     let width = if version >= 11 { "d.indnkeyatts" } else { "d.indnatts" };
+    let never_null = never_null("a");
 
     format!(
         "SELECT pg_catalog.format('%I.%I', n.nspname, c.relname), \
          (SELECT pg_catalog.string_agg(pg_catalog.quote_ident(a.attname) || ' IS NULL', ' OR ') \
          FROM pg_catalog.pg_attribute a WHERE a.attrelid = c.oid AND a.attnum = ANY(({first})::int2[]) \
-         AND NOT a.attnotnull AND c.relreplident <> 'i' AND NOT EXISTS (SELECT FROM pg_catalog.pg_index d \
+         AND NOT {never_null} AND c.relreplident <> 'i' AND NOT EXISTS (SELECT FROM pg_catalog.pg_index d \
          WHERE d.indrelid = c.oid AND d.indisunique AND NOT d.indimmediate \
          AND (d.indkey::int2[])[0:{width} - 1] = ({first})::int2[])), \
          n.nspname || '.' || c.relname, ARRAY(SELECT a.attname::text FROM pg_catalog.pg_attribute a \

@@ -4,7 +4,7 @@ use connect_sql::{ErrorReason, Result, SqlError};
 use tokio_postgres::types::Type;
 
 use super::{FIRST_USER_OID, Structure};
-use crate::connector::catalog::key_query;
+use crate::connector::catalog::{key_query, never_null};
 use crate::connector::session::{SqlSession, get};
 use crate::records::{RecordFactory, TableRecordBuilder};
 
@@ -112,12 +112,13 @@ impl Structure {
 fn query(version: u32, skips_nullable_indexes: bool) -> String {
     let key_numbers = key_query(version, "$1", skips_nullable_indexes);
     let generated = if version >= 12 { "a.attgenerated" } else { "''" };
+    let never_null = never_null("a");
     let multirange = if version >= 14 { "r.rngmultitypid" } else { "0" };
 
     let generation = expression("pg_get_expr(d.adbin, d.adrelid)", "d.adrelid", "d.adbin", "'{}'");
     let attributes = format!(
         "SELECT json_agg(json_build_object('number', a.attnum, 'name', a.attname, 'type_oid', a.atttypid::int8, \
-         'sql_type', format_type(a.atttypid, a.atttypmod), 'is_nullable', NOT a.attnotnull, \
+         'sql_type', format_type(a.atttypid, a.atttypmod), 'is_nullable', NOT {never_null}, \
          'dropped_by', CASE WHEN a.attisdropped THEN a.xmin::text::int8 END, 'is_stored', {generated} = 's', \
          'collation', ({COLLATION}), 'generation', (SELECT {generation} FROM pg_attrdef d \
          WHERE d.adrelid = a.attrelid AND d.adnum = a.attnum AND {generated} <> '')) ORDER BY a.attnum) \
