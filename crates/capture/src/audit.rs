@@ -57,6 +57,8 @@ pub struct AuditedColumn<'a> {
     /// `SCHEMA.TABLE.COLUMN`, `TABLE.COLUMN` and `COLUMN`.
     pub names: [String; 3],
     pub origins: Origins,
+    /// Whether the origins are those of a partitioned table, whose name is the right one for a rule.
+    pub is_in_partition: bool,
     pub is_key: bool,
     pub is_included: bool,
     /// `None` if records omit the column's type.
@@ -166,7 +168,7 @@ impl AuditedList<'_> {
             for entry in current.union(&former) {
                 matched[*entry].push(column);
             }
-            for entry in former.iter().filter(|_| current.is_empty()) {
+            for entry in former.iter().filter(|_| current.is_empty() && !column.is_in_partition) {
                 renamed[*entry].push(column);
             }
             for entry in self.patterns.matching_entries(&column.names[1..]) {
@@ -181,7 +183,7 @@ impl AuditedList<'_> {
             }
 
             if !renamed[index].is_empty() {
-                let finding = format!("still applies to {} after a rename, or as a partition", names(&renamed[index]));
+                let finding = format!("still applies to {} after a rename or a DETACH", names(&renamed[index]));
                 let remedy = "Write the new name. To send the values, make the entry stop matching the old one.";
                 problems.push(self.problem(entry, &finding, remedy.to_owned()));
             }

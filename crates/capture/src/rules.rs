@@ -126,7 +126,7 @@ impl ColumnRules {
         }
         // If several rules match a column, the one that hides most wins. Debezium lets a truncation disable a mask, and
         // the propagation of source types a hash.
-        transforms.sort_by_key(|rule| (Reverse(rule.transform.strength()), !rule.transform.is_constant()));
+        transforms.sort_by_key(|rule| (Reverse(rule.transform.strength()), rule.transform.kept_length()));
         Ok(ColumnRules {
             included,
             excluded,
@@ -180,23 +180,18 @@ impl ColumnRules {
         !column.origins.into_iter().flatten().chain([&name]).any(|name| self.excluded.is_match(name))
     }
 
-    pub fn transform(&self, column: ColumnName<'_>) -> Option<&ColumnTransform> {
-        self.rule(column).map(|rule| &rule.transform)
-    }
-
-    /// Returns the first rule that matches the column, unless one of its former names has a stronger one.
-    pub fn rule(&self, column: ColumnName<'_>) -> Option<&TransformRule> {
+    /// Returns the strongest rule that matches the column or one of its former names. No mask can change the values of
+    /// a column that `is_binary`, so a truncation comes first there.
+    pub fn rule(&self, column: ColumnName<'_>, is_binary: bool) -> Option<&TransformRule> {
         let name = column.qualified();
         let type_name = format!("{}.{}", column.table, column.type_name);
-        let first_rule = |name: &String| {
-            self.transforms.iter().find(|rule| match rule.is_for_types {
-                true => rule.patterns.is_match(&type_name),
-                false => rule.patterns.is_match(name),
-            })
+        let applies = |rule: &&TransformRule| match rule.is_for_types {
+            true => rule.patterns.is_match(&type_name),
+            false => column.origins.into_iter().flatten().chain([&name]).any(|name| rule.patterns.is_match(name)),
         };
 
-        let names = column.origins.into_iter().flatten().chain([&name]);
-        names.filter_map(first_rule).max_by_key(|rule| rule.transform.strength())
+        let rules = self.transforms.iter().filter(applies);
+        rules.min_by_key(|rule| is_binary && !rule.transform.changes(&SchemaType::Bytes))
     }
 
     /// Returns the positions of the `message.key.columns` columns, in the setting's order. Empty if the setting does
@@ -298,8 +293,13 @@ impl ColumnTransform {
         }
     }
 
-    fn is_constant(&self) -> bool {
-        matches!(self, ColumnTransform::Mask(_))
+    /// Returns how much of a value can affect the result.
+    fn kept_length(&self) -> usize {
+        match self {
+            ColumnTransform::Mask(_) => 0,
+            ColumnTransform::Truncate(length) => usize::from(*length),
+            ColumnTransform::Hash(_) | ColumnTransform::PropagateSourceType => usize::MAX,
+        }
     }
 
     /// Adds the schema parameters that describe the transform to consumers.
@@ -375,8 +375,12 @@ mod tests {
         ColumnName { table: "public.users", name, type_name: "text", origins: None }
     }
 
+    fn transform<'a>(rules: &'a ColumnRules, column: ColumnName<'_>) -> Option<&'a ColumnTransform> {
+        rules.rule(column, false).map(|rule| &rule.transform)
+    }
+
     fn transformed(rules: &ColumnRules, name: &str, value: &str) -> Value {
-        let transform = rules.transform(column(name)).unwrap_or_else(|| panic!("{name} has no transform"));
+        let transform = transform(rules, column(name)).unwrap_or_else(|| panic!("{name} has no transform"));
         transform.apply(Value::text(value), SIZE).unwrap()
     }
 
@@ -396,7 +400,7 @@ mod tests {
         for entry in [".*_ssn", r"public\.old\.owner_\w+", "public.old.owner_ssn"] {
             let rules = rules([("column.exclude.list", entry), ("column.mask.with.3.chars", entry)]).unwrap();
 
-            assert!(!rules.includes(renamed) && rules.transform(renamed).is_some(), "{entry}");
+            assert!(!rules.includes(renamed) && transform(&rules, renamed).is_some(), "{entry}");
         }
     }
 
@@ -404,6 +408,7 @@ mod tests {
     fn rule_that_hides_most_wins() {
         let rules = rules([
             ("column.truncate.to.100.chars", ".*"),
+            ("column.truncate.to.2.chars", ".*.note"),
             ("column.mask.with.4.chars", ".*.password"),
             ("column.mask.hash.v2.SHA-256.with.salt.a", ".*.mail,.*.password"),
             ("column.propagate.source.type", ".*"),
@@ -411,9 +416,13 @@ mod tests {
         ])
         .unwrap();
 
-        assert!(matches!(rules.transform(column("password")), Some(ColumnTransform::Mask(_))));
-        assert!(matches!(rules.transform(column("mail")), Some(ColumnTransform::Hash(_))));
-        assert!(matches!(rules.transform(column("name")), Some(ColumnTransform::Truncate(100))));
+        assert!(matches!(transform(&rules, column("password")), Some(ColumnTransform::Mask(_))));
+        assert!(matches!(transform(&rules, column("mail")), Some(ColumnTransform::Hash(_))));
+        assert!(matches!(transform(&rules, column("name")), Some(ColumnTransform::Truncate(100))));
+        assert!(matches!(transform(&rules, column("note")), Some(ColumnTransform::Truncate(2))));
+
+        let of_bytes = rules.rule(column("password"), true).unwrap();
+        assert!(matches!(of_bytes.transform, ColumnTransform::Truncate(100)));
     }
 
     #[test]
@@ -427,14 +436,14 @@ mod tests {
         .unwrap();
         assert_eq!(transformed(&rules, "name", "Jörg"), Value::text("Jör"));
         assert_eq!(transformed(&rules, "name", "a😀😀"), Value::text("a😀"));
-        assert!(matches!(rules.transform(column("password")), Some(ColumnTransform::Mask(mask)) if *mask == "****"));
+        assert!(matches!(transform(&rules, column("password")), Some(ColumnTransform::Mask(mask)) if *mask == "****"));
         assert_eq!(
             transformed(&rules, "mail", "b"),
             Value::text("fb8e20fc2e4c3f248c60"),
             "the hash is truncated to the column length"
         );
         assert_eq!(transformed(&rules, "age", "40"), Value::text("40"));
-        assert!(rules.transform(column("city")).is_none());
+        assert!(transform(&rules, column("city")).is_none());
     }
 
     #[test]

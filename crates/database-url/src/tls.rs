@@ -47,7 +47,7 @@ impl TlsMode {
     /// Accepts the words of all clients.
     pub fn parse(word: &str) -> Option<TlsMode> {
         match canonical(word).as_str() {
-            "disable" | "disabled" | "false" | "no" | "off" | "0" => Some(TlsMode::Disabled),
+            "disable" | "disabled" | "false" | "no" | "none" | "off" | "0" => Some(TlsMode::Disabled),
             "allow" | "prefer" | "preferred" => Some(TlsMode::Preferred),
             "require" | "required" | "trust" | "noverify" | "skipverify" | "acceptinvalidcerts" => {
                 Some(TlsMode::Required)

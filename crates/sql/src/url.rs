@@ -12,6 +12,8 @@
 //!   `jdbcCompliantTruncation`, `transformedBitIsBoolean`, `tinyInt1isBit`, `connectTimeout`.
 //! - `jdbc:sqlite:FILE?...`: pragmas such as `busy_timeout`.
 //!
+//! Unlike the drivers, it also obeys the TLS parameters of other clients, such as `ssl-ca` and `channel_binding`.
+//!
 //! An unsupported parameter is rejected if it would affect authentication, connection security or the data that is
 //! read. All other parameters only tune a Java driver and are ignored. `serverTimezone` is ignored too: the Java
 //! connectors pass `db.timezone` to the driver for each column, and this crate does the same.

@@ -496,6 +496,16 @@ async fn not_null_domain_column_is_required() {
     assert_eq!(["id", "a", "b"].map(is_optional), [false, false, true]);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn column_is_optional_until_its_constraint_is_validated_from_postgres_18() {
+    let table = "CREATE TABLE orders (id int PRIMARY KEY, a int)";
+    let statements = [table, "INSERT INTO orders VALUES (1, NULL)", "ALTER TABLE orders ADD NOT NULL a NOT VALID"];
+    let db = SourceDatabase::new(&statements).await;
+
+    let records = db.source(&[("mode", "bulk")]).await.poll_until(|records| !records.is_empty()).await.unwrap();
+    assert!(records[0].value.schema.as_ref().unwrap().field("a").unwrap().1.schema.is_optional());
+}
+
 /// The server describes the column as its table's primary key, but an outer join can still make it null.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn outer_joined_columns_are_optional() {

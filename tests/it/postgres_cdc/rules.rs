@@ -115,6 +115,8 @@ async fn copy_names_a_column_that_is_excluded_later_and_withholds_a_renamed_tabl
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn partitions_with_topics_of_their_own_have_the_rules_of_their_table_from_postgres_13() {
     let db = CdcDatabase::new(&[PARTITIONED_PEOPLE, "INSERT INTO people VALUES (1, 'private')"]).await;
+    assert_eq!(db.problems(&[EXCLUDE_SSN]).await, []);
+
     let mut source = db.start_source(&[EXCLUDE_SSN], &MemoryOffsets::default()).await;
     assert_eq!(next_events(&mut source, 1).await, ["r Struct{id=1}"]);
 

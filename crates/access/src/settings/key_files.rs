@@ -4,8 +4,9 @@
 use super::{Config, Submission, strip_prefix_ignoring_case, trim_value};
 use crate::Forbidden;
 
-/// The parameters of database drivers that name such a file, in lower case.
-const DRIVER_PARAMETERS: [&str; 8] = [
+/// The parameters of database drivers that name such a file, in lower case and without `-` and `_`.
+const DRIVER_PARAMETERS: [&str; 9] = [
+    "sslca",
     "sslcert",
     "sslkey",
     "sslrootcert",
@@ -18,7 +19,7 @@ const DRIVER_PARAMETERS: [&str; 8] = [
 
 /// Returns whether a setting or a parameter of a URL names a certificate or key file.
 pub(super) fn names_key_file(name: &str) -> bool {
-    let last_word = name.rsplit('.').next().unwrap_or(name);
+    let last_word = name.rsplit('.').next().unwrap_or(name).trim().replace(['-', '_'], "");
 
     name.ends_with("store.location") || DRIVER_PARAMETERS.iter().any(|it| last_word.eq_ignore_ascii_case(it))
 }

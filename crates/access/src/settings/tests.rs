@@ -287,6 +287,10 @@ fn a_team_may_trust_the_authorities_of_the_system() {
     let fixture = Fixture::new();
 
     assert_eq!(fixture.check_to_run("x", "database.sslrootcert=system", TEAM, false), Ok(()));
+
+    for setting in ["database.ssl-ca=/other/ca", "connection.url=jdbc:mysql://a/b?SSL_CA=/other/ca"] {
+        assert!(fixture.check_to_run("x", setting, TEAM, false).is_err(), "{setting}");
+    }
     assert!(fixture.check_to_run("x", "database.sslkey=system", TEAM, false).is_err());
 }
 

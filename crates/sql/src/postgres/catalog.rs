@@ -94,11 +94,14 @@ const FACTS: &str = "\
     AND r.relnamespace = (SELECT s.oid FROM pg_catalog.pg_namespace s WHERE s.nspname = parts[1]::name)) END \
     LEFT JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace ORDER BY t.rank";
 
-/// Lists the `NOT NULL` columns of a table, together with the table name. A domain can also forbid nulls.
+/// Lists the `NOT NULL` columns of a table, together with the table name. A domain can also forbid nulls. Under a
+/// constraint that is `NOT VALID`, old rows may still have them.
 const NOT_NULL_COLUMNS: &str = "\
     SELECT a.attnum, c.relname::text FROM pg_catalog.pg_attribute a \
     JOIN pg_catalog.pg_class c ON c.oid = a.attrelid JOIN pg_catalog.pg_type t ON t.oid = a.atttypid \
-    WHERE a.attrelid = $1 AND (a.attnotnull OR t.typnotnull) AND a.attnum > 0";
+    WHERE a.attrelid = $1 AND a.attnum > 0 AND (t.typnotnull OR a.attnotnull AND NOT EXISTS (\
+    SELECT FROM pg_catalog.pg_constraint v WHERE v.conrelid = a.attrelid AND v.contype = 'n' \
+    AND v.conkey = ARRAY[a.attnum] AND NOT v.convalidated))";
 
 impl Connection {
     pub async fn tables(&mut self, filter: &TableFilter) -> Result<Vec<TableName>> {

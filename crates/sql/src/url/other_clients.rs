@@ -14,12 +14,18 @@ pub(super) fn apply(product: Product, tls: &mut TlsConfig, unread: UrlParams) ->
     let mut parameters = Parameters::default();
     unread.into_remaining().iter().for_each(|(name, value)| parameters.set(name, value));
 
-    tls.mode = take_demand(product, &mut parameters).map_or(tls.mode, |demand| demand.max(tls.mode));
+    // Only a parameter of the driver can have disabled TLS, and that explicit value wins.
+    if tls.mode != TlsMode::Disabled {
+        let named = parameters.take("sslmode").map(|word| TlsMode::parse(&word).unwrap_or(TlsMode::VerifyFull));
+        let authorities = parameters.take("ssl-ca");
 
-    // As for `mysql`, the file changes only the default mode.
-    if let Some(authorities) = parameters.take("ssl-ca") {
-        tls.roots.get_or_insert_with(|| authorities.into());
-        tls.mode = if tls.mode == TlsMode::Preferred { TlsMode::VerifyCa } else { tls.mode };
+        // As for `mysql`, that file changes only the default mode.
+        let is_default = tls.mode == TlsMode::Preferred && named.is_none();
+        let implied = (is_default && authorities.is_some()).then_some(TlsMode::VerifyCa);
+
+        let demands = [named, implied, take_demand(product, &mut parameters)];
+        tls.mode = demands.into_iter().flatten().fold(tls.mode, TlsMode::max);
+        tls.roots = tls.roots.take().or(authorities.map(Into::into));
     }
 
     describe_ignored(tls, &parameters)
@@ -48,5 +54,5 @@ fn asks_for_tls(name: &str, value: &str) -> bool {
     let is_off = ["false", "0", "disable", "disabled", "prefer"].iter().any(|word| value.eq_ignore_ascii_case(word));
 
     // Debezium's `database.history.*` settings are for Kafka.
-    !is_off && !name.starts_with("history.") && ["ssl", "tls", "channel_binding"].iter().any(|word| name.contains(word))
+    !is_off && !name.starts_with("history.") && ["ssl", "tls"].iter().any(|word| name.contains(word))
 }

@@ -228,6 +228,9 @@ fn other_clients_demands_for_tls_are_obeyed() {
         ("jdbc:mariadb://db1/shop?ssl_ca=/ca&sslMode=verify-full", TlsMode::VerifyFull),
         ("jdbc:mysql://db1/shop?sslaccept=strict", TlsMode::VerifyFull),
         ("jdbc:mysql://db1/shop?ssl=true", TlsMode::Required),
+        ("jdbc:mysql://db1/shop?ssl=true&ssl-ca=/ca", TlsMode::VerifyCa),
+        ("jdbc:postgresql://db1/shop?ssl-mode=REQUIRED", TlsMode::Required),
+        ("jdbc:mysql://db1/shop?tls=none", TlsMode::Preferred),
         ("jdbc:mysql://db1/shop?ssl=false&tls=preferred", TlsMode::Preferred),
         ("jdbc:mysql://db1/shop?useSSL=false", TlsMode::Disabled),
         ("jdbc:postgresql://db1/shop?useSSL=true", TlsMode::Required),
@@ -246,6 +249,7 @@ fn explicit_mode_keeps_its_meaning_and_unknown_tls_parameters_are_named() {
     for (url, mode, expected) in [
         ("jdbc:postgresql://db1/shop?sslmode=require&sslrootcert=/ca", TlsMode::Required, "not verified"),
         ("jdbc:mysql://db1/shop?ssl-mode=REQUIRED&ssl-ca=/ca", TlsMode::Required, "not verified"),
+        ("jdbc:postgresql://db1/shop?sslmode=disable&useSSL=true", TlsMode::Disabled, "useSSL."),
         ("jdbc:mysql://db1/shop?enabledTLSProtocols=TLSv1.2", TlsMode::Preferred, "enabledTLSProtocols."),
     ] {
         let server = server(url);

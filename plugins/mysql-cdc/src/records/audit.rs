@@ -40,6 +40,7 @@ impl RecordFactory {
                 schema_type: Some(ruled.schema.schema_type().clone()),
                 rule: ruled.rule,
                 origins: ruled.origins,
+                is_in_partition: false,
             }
         })
     }

@@ -61,7 +61,7 @@ impl<'a> RuledColumn<'a> {
         let schema = modes.schema(column).build();
 
         let name = ColumnName { table: &table, name: &column.name, type_name: &type_name, origins: Some(&origins) };
-        let rule = rules.rule(name);
+        let rule = rules.rule(name, *schema.schema_type() == SchemaType::Bytes);
 
         // The successor of a masked column may have a type that no mask fits.
         let escapes_mask = rule.is_some_and(|it| it.transform.is_mask() && !it.transform.changes(schema.schema_type()))

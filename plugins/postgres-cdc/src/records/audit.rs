@@ -32,14 +32,16 @@ impl RecordFactory {
             let origins = self.history().origins(relation.id, &column.name).cloned().unwrap_or_default();
             let type_name = types.element_type_name(column);
             let name = ColumnName { table: &table, name: &column.name, type_name, origins: Some(&origins) };
-            let (format, _) = settings.value_format(column, types, settings.rules.transform(name));
+            let rule = settings.rule(name, column, types);
+            let (format, _) = settings.value_format(column, types, rule.map(|rule| &rule.transform));
 
             columns.push(AuditedColumn {
                 names: [name.qualified(), format!("{}.{}", relation.name, column.name), column.name.clone()],
                 is_key: key.contains(&position),
                 is_included: settings.rules.includes(name),
                 schema_type: format.map(|format| format.schema().build().schema_type().clone()),
-                rule: settings.rules.rule(name),
+                rule,
+                is_in_partition: self.history().is_attached(relation.id),
                 origins,
             });
         }

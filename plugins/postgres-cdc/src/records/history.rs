@@ -119,6 +119,11 @@ impl NameHistory {
         });
     }
 
+    /// Returns whether a table is a partition of one that has hidden columns.
+    pub(super) fn is_attached(&self, oid: u32) -> bool {
+        self.tables.get(&oid).is_some_and(|table| table.is_attached)
+    }
+
     /// Returns the origins of a column that has been observed.
     pub(super) fn origins(&self, oid: u32, column: &str) -> Option<&Origins> {
         self.tables.get(&oid)?.origins.get(column)

@@ -221,7 +221,7 @@ impl ColumnReader {
         allows_null_elements: bool,
     ) -> connect_api::Result<Option<ColumnReader>> {
         // The sink reads a key with the schema of the row's field, so both need the same format.
-        let transform = settings.rules.transform(name);
+        let transform = settings.rule(name, column, types).map(|rule| &rule.transform);
         let (value_format, size) = settings.value_format(column, types, transform);
         let transform = transform.filter(|_| !is_in_key).cloned();
 

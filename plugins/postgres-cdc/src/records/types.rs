@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use connect_capture::{ColumnSize, ColumnTransform};
+use connect_capture::{ColumnName, ColumnSize, ColumnTransform, TransformRule};
 
 use super::format::{JSON, LTREE, Shape, TSVECTOR, UUID, ValueFormat, XML};
 use super::modes::{BinaryMode, DecimalMode, TimeMode};
@@ -97,6 +97,16 @@ impl TypeCatalog {
 }
 
 impl RecordSettings {
+    /// Returns the rule that applies to a column.
+    pub(super) fn rule(&self, name: ColumnName<'_>, column: &Column, types: &TypeCatalog) -> Option<&TransformRule> {
+        let (format, _) = self.value_format(column, types, None);
+
+        self.rules.rule(
+            name,
+            matches!(format, Some(ValueFormat::Bytes(BinaryMode::Bytes) | ValueFormat::Unknown(BinaryMode::Bytes))),
+        )
+    }
+
     /// Like [`TypeModes::value_format`], but applies `exact.values`.
     pub(super) fn value_format(
         &self,
