@@ -21,6 +21,11 @@ async fn pause(fixture: &Fixture, client: &str, credentials: &str) -> Reply {
 async fn users_file_accepts_the_lines_of_htpasswd() {
     let fixture = Fixture::start(&[]).await;
     fs::write(fixture.path("users"), format!("{OPS_LINE}\nann:$apr1$salt$canary\n")).unwrap();
+    let is_rejected = async || fixture.worker.log().contains("line 2: the value looks like an MD5 hash");
+    fixture.worker.eventually("the file is rejected", is_rejected).await;
+    assert_eq!(pause(&fixture, "192.0.2.1", "ann:$apr1$salt$canary").await.status, 401);
+
+    fs::write(fixture.path("users"), format!("{OPS_LINE}\n")).unwrap();
     let is_reloaded = async || fixture.is_audited(&["reloaded the users file"]);
     fixture.worker.eventually("the file is reloaded", is_reloaded).await;
 
@@ -28,7 +33,7 @@ async fn users_file_accepts_the_lines_of_htpasswd() {
         assert_eq!(pause(&fixture, "192.0.2.1", credentials).await.status, status, "{credentials}");
     }
     let log = fixture.worker.log();
-    assert!(log.contains("line 2: the value looks like an MD5 hash") && !log.contains("canary"), "{log}");
+    assert!(!log.contains("canary"), "{log}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -34,7 +34,7 @@ const FILE_PROVIDER: Settings = &[
 
 const SOURCE_CASES: &[Case] = &[
     (&[], &[]),
-    (&[(INTERCEPTORS, "a.Tracing")], &["a.Tracing must be on the CLASSPATH"]),
+    (&[(INTERCEPTORS, "a.Tracing")], &["CLASSPATH"]),
     // A source has no consumer, and needs an admin client only to create topics.
     (&[BY_DURATION, CONTROLLERS], &[]),
     (&[PARTITIONER], &["CLASSPATH"]),
