@@ -21,7 +21,7 @@ async fn pause(fixture: &Fixture, client: &str, credentials: &str) -> Reply {
 async fn users_file_accepts_the_lines_of_htpasswd() {
     let fixture = Fixture::start(&[]).await;
     fs::write(fixture.path("users"), format!("{OPS_LINE}\nann:$apr1$salt$canary\n")).unwrap();
-    let is_rejected = async || fixture.worker.log().contains("line 2: the value looks like an MD5 hash");
+    let is_rejected = async || fixture.worker.log().contains("line 2: an MD5 hash is not supported");
     fixture.worker.eventually("the file is rejected", is_rejected).await;
     assert_eq!(pause(&fixture, "192.0.2.1", "ann:$apr1$salt$canary").await.status, 401);
 
