@@ -57,7 +57,7 @@ pub struct AuditedColumn<'a> {
     /// `SCHEMA.TABLE.COLUMN`, `TABLE.COLUMN` and `COLUMN`.
     pub names: [String; 3],
     pub origins: Origins,
-    /// Whether the origins are those of a partitioned table, whose name is the right one for a rule.
+    /// Whether the column inherits its rules from a partitioned table. That is no rename, so it needs no note.
     pub is_in_partition: bool,
     pub is_key: bool,
     pub is_included: bool,
@@ -183,7 +183,7 @@ impl AuditedList<'_> {
             }
 
             if !renamed[index].is_empty() {
-                let finding = format!("still applies to {} after a rename or a DETACH", names(&renamed[index]));
+                let finding = format!("still applies to {} through a former name", names(&renamed[index]));
                 let remedy = "Write the new name. To send the values, make the entry stop matching the old one.";
                 problems.push(self.problem(entry, &finding, remedy.to_owned()));
             }

@@ -109,8 +109,8 @@ pub(crate) fn take_mode(
     mode
 }
 
-/// Returns the mode that the flags of other clients demand, such as `tls=true`. `parameters` are those of a JDBC URL
-/// that its driver does not know, and the flags are removed from them.
+/// Removes other clients' TLS flags, such as `tls=true`, and returns the mode that they demand. Pass only the
+/// parameters that the JDBC driver has not read.
 pub fn take_demand(product: Product, parameters: &mut Parameters) -> Option<TlsMode> {
     take_flags(product, parameters, false)
 }

@@ -247,8 +247,8 @@ fn key_numbers(version: u32) -> String {
     format!("(i.indkey::int2[])[0:{width} - 1]")
 }
 
-/// Builds the condition that no row has NULL in the `pg_attribute` with this alias. From PostgreSQL 18 on, `attnotnull`
-/// is also set by a constraint that is `NOT VALID`, under which old rows may have NULL.
+/// Builds the condition that a column holds no NULL. `column` is the alias of its `pg_attribute` row. From PostgreSQL
+/// 18 on, a `NOT VALID` constraint sets `attnotnull` too, although old rows may have NULL.
 pub(super) fn never_null(column: &str) -> String {
     format!(
         "({column}.attnotnull AND NOT EXISTS (SELECT FROM pg_catalog.pg_constraint v WHERE v.contype = 'n' \
