@@ -4,7 +4,6 @@ import contextlib
 import dataclasses
 import math
 import os
-import sys
 from collections.abc import Iterator
 
 import app_tables
@@ -17,7 +16,7 @@ from common import ROOT
 from context import Context, Workload, process_cpu, take_peak_mib
 from lake import Lake
 from relay import Relay, Rule
-from results import BASELINE, JAVA, SUBSCRIPTION, Sample
+from results import JAVA, SUBSCRIPTION, Sample
 from worker import Worker
 
 TRANSACTIONS = 60_000
@@ -30,9 +29,6 @@ UNSUPPORTED_SIDES = {"mysql": SUBSCRIPTION, "iceberg": JAVA}
 @contextlib.contextmanager
 def workload(context: Context, kind: str) -> Iterator[Workload]:
     selected = [side for side in (*context.sides, *context.database_sides) if side != UNSUPPORTED_SIDES.get(kind)]
-    if BASELINE in selected and not context.copy_command(BASELINE):
-        print(f"{kind}: skipping the baseline, which has no replicate --managed", file=sys.stderr)
-        selected.remove(BASELINE)
 
     def measure(side: str, name: str) -> Sample:
         with new_copy(context, kind, side, name, workers.get(side)) as copy:

@@ -148,7 +148,7 @@ def parse_options() -> argparse.Namespace:
     add("--baseline", type=executable, help="an older binary; fail if --node is more than 10 %% slower")
     add("--sides", default=",".join(SIDES), help="any of %(default)s")
     add("--no-java", action="store_true", help="omit the Java worker")
-    add("--replicate", action="store_true", help="measure `replicate --managed` instead of `copy`")
+    add("--replicate", action="store_true", help="measure `replicate` instead of `copy`")
     add("--workloads", default=",".join(WORKLOADS), help="any of %(default)s")
     add("--rounds", type=int, default=5, help="measured rounds of each side (default 5)")
     add("--scale", type=float, default=1, help="multiplies the size and duration of a round (default 1)")

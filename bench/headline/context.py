@@ -42,7 +42,7 @@ class Context:
     kafka: Kafka
     # The selected sides that only a database copy has.
     database_sides: tuple[str, ...] = ()
-    # Whether database copies use `replicate --managed` also where the binary has `copy`.
+    # Whether database copies use `replicate` also where the binary has `copy`.
     prefers_replicate: bool = False
 
     @property
@@ -53,11 +53,11 @@ class Context:
         return self.binaries.get(side, self.node)
 
     def copy_command(self, side: str) -> tuple[str, ...]:
-        """Returns the subcommand that creates a managed copy, or nothing if the side's binary is too old for one."""
-        if not self.prefers_replicate and usage(self.binary(side), "copy"):
+        """Returns the subcommand that creates a copy. A baseline of 0.6.0 needs an option for the same `replicate`."""
+        if not self.prefers_replicate:
             return ("copy",)
 
-        return ("replicate", "--managed") if "--managed" in usage(self.binary(side), "replicate") else ()
+        return ("replicate", "--managed") if "--managed" in usage(self.binary(side), "replicate") else ("replicate",)
 
     @functools.cached_property
     def lines(self) -> inputs.FileBacklog:

@@ -1,9 +1,7 @@
 """The pipelines of bench/replication, on workers that stay warm between rounds."""
 
 import contextlib
-import dataclasses
 import math
-import sys
 from collections.abc import Iterator
 
 import scenario
@@ -18,10 +16,6 @@ WARM_UPS_MAX = 8
 
 @contextlib.contextmanager
 def copy(context: Context) -> Iterator[Workload]:
-    if BASELINE in context.sides and not context.copy_command(BASELINE):
-        print("database: skipping the baseline, which has no replicate --managed", file=sys.stderr)
-        context = dataclasses.replace(context, sides=[side for side in context.sides if side != BASELINE])
-
     size = ROWS * context.scale
     # The size is fixed after the first warm-up, so that the sides get the same rows.
     is_size_fixed = False

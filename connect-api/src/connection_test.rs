@@ -102,6 +102,7 @@ pub struct ConnectionTest {
     samples: Arc<[SinkRecord]>,
     is_sink: bool,
     has_offsets: Option<bool>,
+    other_sinks: Arc<[String]>,
     state: Arc<Mutex<State>>,
 }
 
@@ -128,6 +129,17 @@ impl ConnectionTest {
     #[must_use]
     pub fn with_offsets(self, has_offsets: Option<bool>) -> Self {
         ConnectionTest { has_offsets, ..self }
+    }
+
+    /// Sets [`ConnectionTest::other_sinks`].
+    #[must_use]
+    pub fn with_other_sinks(self, names: Vec<String>) -> Self {
+        ConnectionTest { other_sinks: names.into(), ..self }
+    }
+
+    /// For the sink of a planned database copy, returns the other sinks of the cluster that write to its database.
+    pub fn other_sinks(&self) -> &[String] {
+        &self.other_sinks
     }
 
     /// Returns whether the connector is a sink. A converter then only has to read.

@@ -2,16 +2,11 @@
 
 use connect_copy::{CopyConnector, CopySource, CopyTarget};
 
-use super::{InstalledPlugin, Registry, debezium};
+use super::{InstalledPlugin, Registry};
 
-/// Of the sources for one URL, a new copy gets the first that can serve it.
 pub(super) const SOURCES: &[&dyn CopySource] = &[
     #[cfg(feature = "changes")]
     &connect_postgres_cdc::PostgresSource,
-    #[cfg(not(feature = "changes"))]
-    &debezium::postgres::PostgresJar,
-    &debezium::MYSQL,
-    &debezium::MARIADB,
     #[cfg(feature = "mysql-changes")]
     &connect_mysql_cdc::MySqlSource,
 ];
@@ -50,5 +45,5 @@ impl Registry {
 }
 
 fn describes(connector: &dyn CopyConnector, plugin: &InstalledPlugin) -> bool {
-    connector.classes().contains(&&*plugin.class) && connector.jar().is_some() == plugin.java.is_some()
+    connector.classes().contains(&&*plugin.class) && plugin.java.is_none()
 }

@@ -3,7 +3,6 @@
 
 mod config_providers;
 mod copies;
-mod debezium;
 mod installed;
 mod java;
 pub(crate) mod known_jars;

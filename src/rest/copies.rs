@@ -32,9 +32,9 @@ pub(super) async fn dry_run_end(call: ApiCall) -> ApiResult {
 }
 
 async fn respond_to_end(call: ApiCall, is_dry_run: bool) -> ApiResult {
-    // Ignoring the spelling of the connectors' route would leave a slot behind.
+    // Ignoring the spelling of the connectors' route would drop a slot that should stay.
     let flag = |name| call.query.parsed(name, "true or false", |text| text.parse::<bool>().ok());
-    let drops_resources = flag("drop_resources")?.or(flag("dropResources")?).unwrap_or(false);
+    let drops_resources = flag("drop_resources")?.or(flag("dropResources")?).unwrap_or(true);
 
     ok(&call.service().end_copy(call.name().into(), drops_resources, is_dry_run).await?)
 }

@@ -42,7 +42,7 @@ pub const REPLAY_OVERRIDES: [(&str, &str); 2] = [("tasks.max", "1"), ("errors.to
 /// Rejects a sink that would take the replayed records for repetitions, and skip them.
 pub(crate) fn check_accepts_old_records(registry: &Registry, config: &Props) -> Result<(), String> {
     let target = connector_plugin::find(registry, config).ok().and_then(|plugin| registry.copy_target(plugin));
-    let Some(target) = target.filter(|target| target.requires_positions()) else { return Ok(()) };
+    let Some(target) = target.filter(|target| target.applies_changes(config)) else { return Ok(()) };
 
     Err(format!(
         "{} applies changes only in order, so its dead letters cannot be replayed; copy their tables again",

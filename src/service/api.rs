@@ -175,7 +175,13 @@ pub trait ManagementApi: Send + Sync {
     fn replicate(&self, request: ReplicationRequest, is_dry_run: bool) -> Pending<'_, ReplicationPlan>;
 
     /// Changes the given options of a copy, unless this is a dry run.
-    fn update_copy(&self, name: String, options: CopyOptions, is_dry_run: bool) -> Pending<'_, ReplicationPlan>;
+    fn update_copy(
+        &self,
+        name: String,
+        options: CopyOptions,
+        precondition: Precondition,
+        is_dry_run: bool,
+    ) -> Pending<'_, ReplicationPlan>;
 
     /// Lists the copies whose two connectors the author may view.
     fn copies(&self) -> Pending<'_, Vec<CopySummary>>;

@@ -71,6 +71,8 @@ struct ValidConfig {
     has_java_chain: bool,
     /// Whether a source has committed offsets, if that is known.
     has_offsets: Option<bool>,
+    /// See [`ConnectionTest::other_sinks`].
+    other_sinks: Vec<String>,
     /// The settings that nothing reads, such as misspelled ones.
     unused: Vec<ConfigWarning>,
 }
@@ -82,7 +84,7 @@ impl ValidConfig {
 
     /// Creates the input for the test of the plugin or of a converter.
     fn new_test(&self, topics: Vec<String>, samples: Vec<SinkRecord>) -> ConnectionTest {
-        ConnectionTest::new(topics, samples).for_sink(self.is_sink()).with_offsets(self.has_offsets)
+        ConnectionTest::new(topics, samples).for_sink(self.is_sink()).with_offsets(self.has_offsets).with_other_sinks(self.other_sinks.clone())
     }
 }
 
@@ -123,6 +125,7 @@ impl RequestContext {
         let (of_plugin, of_converters) = match valid {
             Some(mut valid) => {
                 valid.has_offsets = run.findings.has_offsets().or(run.has_offsets(&valid).await);
+                valid.other_sinks = run.findings.other_sinks().to_vec();
                 let (of_plugin, of_converters) =
                     tokio::try_join!(run.test_plugin(&valid), run.test_converters(&valid))?;
 
@@ -342,5 +345,5 @@ fn validate_blocking(
     settings.extend(crate::runtime::null_defaults::hint(&registry, &deps.config, selected.plugin, &settings));
 
     let (plugin, has_java_chain) = (selected.plugin.clone(), selected.java_chain.is_some());
-    Ok(Ok(ValidConfig { settings, plugin, has_java_chain, has_offsets: None, unused }))
+    Ok(Ok(ValidConfig { settings, plugin, has_java_chain, has_offsets: None, other_sinks: Vec::new(), unused }))
 }

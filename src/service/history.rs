@@ -5,6 +5,7 @@
 
 mod changes;
 mod failures;
+mod hiding;
 mod marks;
 mod rollback;
 

@@ -240,10 +240,16 @@ impl ManagementApi for ConnectService {
         })
     }
 
-    fn update_copy(&self, name: String, options: CopyOptions, is_dry_run: bool) -> Pending<'_, ReplicationPlan> {
+    fn update_copy(
+        &self,
+        name: String,
+        options: CopyOptions,
+        precondition: Precondition,
+        is_dry_run: bool,
+    ) -> Pending<'_, ReplicationPlan> {
         let slots = self.connection_tests.clone();
         self.run_on_copy(Needs::KAFKA_AND_LATEST_STATE, move |context| async move {
-            context.update_copy(&name, &options, is_dry_run, &slots).await
+            context.update_copy(&name, &options, &precondition, is_dry_run, &slots).await
         })
     }
 

@@ -1,6 +1,6 @@
 """Copies a changing database through faults, and then compares it in three engines.
 
-The copy is not managed, so that no repair can hide a wrong row.
+The copy is not verified in the background, so that no repair can hide a wrong row.
 """
 
 import collections
@@ -238,7 +238,7 @@ def assert_equal(cluster, namespace, table):
 
 
 def check_signed_copy(cluster):
-    """A managed copy with SigV4 and its own keys follows schema changes, renames a table, and purges a dropped one."""
+    """A copy with SigV4 and its own keys follows schema changes, renames a table, and purges a dropped one."""
     settings = {
         "rest.auth.type": "sigv4",
         "rest.signing-name": "s3tables",
@@ -248,7 +248,7 @@ def check_signed_copy(cluster):
     }
     cluster.source.execute("""CREATE SCHEMA signed; SET search_path = signed;
         CREATE TABLE items (n int PRIMARY KEY, obsolete text); INSERT INTO items SELECT generate_series(1, 100)""")
-    replicate(cluster, "signed", settings, "--managed", "--tables=signed.*")
+    replicate(cluster, "signed", settings, "--tables=signed.*")
 
     cluster.source.execute("ALTER TABLE items DROP obsolete, ALTER n TYPE bigint, ADD price int DEFAULT 7")
     cluster.source.execute("INSERT INTO items VALUES (101, 8)")

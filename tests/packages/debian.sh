@@ -63,7 +63,7 @@ logged psql in_network createdb reports
 logged psql in_network psql --command "CREATE TABLE orders (id int PRIMARY KEY, item text);
     INSERT INTO orders VALUES (1, 'pen'), (2, 'cup')"
 start_container replicate localhost/debian-package "${sandbox[@]}" --setenv PGPASSWORD "$PGPASSWORD" \
-    -- connect-node replicate --managed --yes postgres://app@postgres/{shop,reports}
+    -- connect-node replicate --yes postgres://app@postgres/{shop,reports}
 expect "it copies a database" finish replicate
 expect "the copy has the existing rows" copy_has pen,cup
 

@@ -54,9 +54,8 @@ pub enum Command {
     Apply(apply::Arguments),
     /// Copy a database and keep the copy up to date. Exits with 3 if a check fails or a table is not copied.
     ///
-    /// The copy is managed, and its topics have blocks of rows. These topics and the settings that this command chooses
-    /// are private, and may change between releases. To read or transform the change events, use `replicate`. With
-    /// --update, this command converts a copy from `replicate` without reading its tables again.
+    /// Its topics have blocks of rows. These topics and the settings that this command chooses are private, and may
+    /// change between releases. To read or transform the change events, use `replicate`.
     Copy(replicate::Arguments),
     /// Like `copy`, but slower, and with change events in its topics that other programs can read too.
     ///

@@ -70,8 +70,12 @@ pub struct RestartArguments {
 #[derive(clap::Args)]
 pub struct DeleteArguments {
     /// Also drop what the connectors keep in their databases, such as a replication slot. Its unread changes are lost.
+    /// Deleting a copy does so by default.
     #[arg(long)]
     drop_resources: bool,
+    /// Drop nothing in the databases, for example because a copy's source is gone.
+    #[arg(long, conflicts_with = "drop_resources")]
+    keep_resources: bool,
     #[command(flatten)]
     selection: Selection,
 }
@@ -81,8 +85,14 @@ pub(crate) enum Action {
     Pause,
     Resume,
     Stop,
-    Restart { only_failed: bool, task: Option<u32> },
-    Delete { drop_resources: bool },
+    Restart {
+        only_failed: bool,
+        task: Option<u32>,
+    },
+    /// Without a choice, only a copy's resources are dropped.
+    Delete {
+        drop_resources: Option<bool>,
+    },
 }
 
 impl Action {
@@ -168,7 +178,10 @@ pub(crate) fn run_restart(arguments: &RestartArguments, console: &Console) -> Re
 }
 
 pub(crate) fn run_delete(arguments: &DeleteArguments, console: &Console) -> Result<()> {
-    execute(Action::Delete { drop_resources: arguments.drop_resources }, &arguments.selection, Duration::ZERO, console)
+    let DeleteArguments { drop_resources, keep_resources, .. } = *arguments;
+    let drop_resources = (drop_resources || keep_resources).then_some(drop_resources);
+
+    execute(Action::Delete { drop_resources }, &arguments.selection, Duration::ZERO, console)
 }
 
 fn execute(action: Action, selection: &Selection, timeout: Duration, console: &Console) -> Result<()> {
@@ -176,7 +189,7 @@ fn execute(action: Action, selection: &Selection, timeout: Duration, console: &C
     let mut outcomes = plan(&client, console, action, &selection.connectors)?;
     let verb = action.words().0;
     if let Action::Delete { drop_resources } = action {
-        find_resources(&client, console, drop_resources, &mut outcomes)?;
+        find_resources(&client, console, drop_resources == Some(true), &mut outcomes)?;
     }
     if selection.dry_run {
         note_copies(console, &outcomes, "Would delete");
@@ -184,19 +197,19 @@ fn execute(action: Action, selection: &Selection, timeout: Duration, console: &C
         let lines: Vec<Line> = outcomes.iter().map(|it| format!("Would {verb} {}", it.name).into()).collect();
         return Ok(if selection.json { console.json(&outcomes) } else { console.lines(&lines) }?);
     }
-    if matches!(action, Action::Delete { .. }) {
+    if let Action::Delete { drop_resources } = action {
         outcomes.iter().filter(|_| !selection.yes && outcomes.len() > 1).for_each(|it| console.note(&it.name));
         if !selection.yes {
             note_copies(console, &outcomes, "This deletes");
+            let dropped = outcomes.iter().filter(|it| it.drops_resources).filter_map(|it| it.resources.as_ref());
+            dropped.for_each(|resources| console.note(format!("This drops {resources}.")));
         }
         console.confirm(&format!("Delete {}?", subject(&outcomes.iter().collect::<Vec<_>>())), selection.yes)?;
 
-        for outcome in outcomes.iter_mut().filter(|it| !selection.yes && !it.drops_resources) {
+        for outcome in outcomes.iter_mut().filter(|it| !selection.yes && drop_resources.is_none() && it.copy.is_none())
+        {
             let Some(resources) = &outcome.resources else { continue };
-            let question = match outcome.copy {
-                Some(_) => format!("Also drop {resources}? The ended copy has no use for that."),
-                None => format!("Also drop {resources}? Then {} cannot resume later.", outcome.name),
-            };
+            let question = format!("Also drop {resources}? Then {} cannot resume later.", outcome.name);
             outcome.drops_resources = console.ask(&question)?;
         }
     }
@@ -237,7 +250,7 @@ fn plan(client: &Client, console: &Console, action: Action, patterns: &[String])
         names.retain(|name| copy.connectors().all(|own| own != name));
 
         if let Action::Delete { drop_resources } = action {
-            ended.push(plan_end(client, copy.name, drop_resources)?);
+            ended.push(plan_end(client, copy.name, drop_resources.unwrap_or(true))?);
         } else {
             copies::incompleteness(&copy).into_iter().for_each(|problem| console.warn(problem));
             names.extend(copy.connectors().cloned());
@@ -324,7 +337,8 @@ fn send_all(client: &Client, console: &Console, action: Action, note: Option<&st
         progress.set(format!("Asking to {} {} ({} of {total})", action.words().0, outcome.name, index + 1));
         let request = if outcome.copy.is_some() { end_request(&outcome.name) } else { action.request(&outcome.name) };
         let request = note.iter().fold(request, |it, note| it.text_header(NOTE_HEADER, note));
-        let request = request.optional_query("dropResources", outcome.drops_resources.then_some(true));
+        let states_choice = outcome.drops_resources || outcome.copy.is_some();
+        let request = request.optional_query("dropResources", states_choice.then_some(outcome.drops_resources));
 
         let result = match &mut outcome.copy {
             Some(copy) => client.fetch(&request).map(|ended| *copy = ended),

@@ -10,7 +10,7 @@ use connect_rest_model::{NOTE_HEADER, Promotion, PromotionRequest};
 
 use crate::cluster::fetch_extension;
 use crate::format::{plural, shell_word};
-use crate::{Connection, Console, Line, ProblemsFound, Style, copies, verify};
+use crate::{Connection, Console, Line, ProblemsFound, Style, verify};
 
 /// Options of `connect-node promote`.
 #[derive(clap::Args)]
@@ -39,12 +39,10 @@ pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
         console.confirm(&format!("Stop the copy {name} permanently if its target is complete?"), arguments.yes)?;
     }
 
-    // Only a worker that has such copies knows the field in the request.
-    let complete_schema = copies::list(&client)?.iter().any(|copy| copy.name == *name && copy.has_private_topics);
-    let request = |checkpoint| PromotionRequest { checkpoint, complete_schema };
+    let request = |checkpoint| PromotionRequest { checkpoint, complete_schema: true };
 
     let mut started = Instant::now();
-    let mut promotion = send(&client, console, name, &request(None), !complete_schema)?;
+    let mut promotion = send(&client, console, name, &request(None), false)?;
     let was_promoted = promotion.promoted;
 
     // The next promotion finds the indexes built.
@@ -75,7 +73,7 @@ pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
     let pause = is_verified.then(|| started.elapsed());
 
     if promotion.promoted {
-        let command = format!("connect-node delete {} --drop-resources", shell_word(name));
+        let command = format!("connect-node delete {}", shell_word(name));
         promotion.notes.push(format!("End the copy with `{command}`. Until then, a PostgreSQL source retains WAL."));
     }
 

@@ -10,15 +10,13 @@ mod watch;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, bail};
 use connect_access::secrets::HIDDEN;
 use connect_client::{Client, Error, Request};
-use connect_rest_model::{
-    CopyPlugins, NOTE_HEADER, PlannedConnector, ReplicationDatabase, ReplicationPlan, ReplicationRequest,
-};
+use connect_rest_model::{NOTE_HEADER, PlannedConnector, ReplicationDatabase, ReplicationPlan, ReplicationRequest};
 use serde_json::json;
 
-use crate::format::{parse_duration, shell_word};
+use crate::format::parse_duration;
 use crate::{Connection, Console, Line, ProblemsFound, Style, UsageError, cluster, connection_test, secret_input};
 
 /// Longer than the worker's own limit for a request.
@@ -26,9 +24,6 @@ const PLAN_TIMEOUT: Duration = Duration::from_secs(100);
 
 const SOURCE_PASSWORD: &str = "CONNECT_NODE_SOURCE_PASSWORD";
 const TARGET_PASSWORD: &str = "CONNECT_NODE_TARGET_PASSWORD";
-
-const MANAGED_BENEFITS: &str =
-    "follows schema changes, takes tables without a key, bounds its topics and repairs itself";
 
 /// What a copy has in its topics, which is all that the two commands differ in.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -51,10 +46,18 @@ pub struct Arguments {
     /// CLIENT_ID@ before its host.
     #[arg(value_name = "TARGET_URL", required = true)]
     target: Option<String>,
-    /// Let the copy keep itself equal, as `copy` always does: it sets replica identities, alters and drops its tables
-    /// in the target, bounds its topics, and verifies and repairs itself. A new managed copy never uses a JAR.
-    #[arg(long)]
-    managed: bool,
+    /// Whether the copy may set replica identities in the source, which a table without a key needs. A new or updated
+    /// copy may, unless that was withheld.
+    #[arg(long, value_name = "BOOL")]
+    alter_source: Option<bool>,
+    /// Whether the copy may drop, rename and retype its tables and columns in the target, to follow the source. The
+    /// default is as for --alter-source.
+    #[arg(long, value_name = "BOOL")]
+    drop_in_target: Option<bool>,
+    /// Replace the rows that these tables of the target already have: TABLE, SCHEMA.TABLE, SCHEMA.* or *, separated by
+    /// commas.
+    #[arg(long, value_name = "LIST")]
+    take_over: Option<String>,
     /// Change the existing copy that has these URLs. Options that you omit stay. A list replaces the
     /// earlier one, and '' removes it.
     #[arg(long)]
@@ -63,6 +66,10 @@ pub struct Arguments {
     #[arg(long, value_name = "NAME", requires = "update")]
     #[arg(conflicts_with_all = ["source", "target", "name", "source_setting", "sink_setting", "prepare_schema"])]
     copy: Option<String>,
+    /// With --update, convert the topics of a copy from `replicate` to those of `copy`, without reading its tables
+    /// again. Other programs can then no longer read them.
+    #[arg(long, requires = "update")]
+    private_topics: bool,
     /// Copy only these tables: TABLE or SCHEMA.TABLE, separated by commas. A name may contain *.
     #[arg(long, value_name = "LIST")]
     tables: Option<String>,
@@ -107,8 +114,10 @@ pub fn run(topics: Topics, arguments: &Arguments, console: &Console) -> Result<(
     let client = arguments.connection.client()?;
     let mut request = ReplicationRequest {
         name: arguments.name.clone(),
-        managed: arguments.managed,
-        private_topics: topics == Topics::Private,
+        alter_source: arguments.alter_source,
+        drop_in_target: arguments.drop_in_target,
+        take_over: arguments.take_over.clone(),
+        private_topics: if arguments.update { arguments.private_topics } else { topics == Topics::Private },
         update: arguments.update,
         tables: arguments.tables.clone(),
         exclude_tables: arguments.exclude_tables.clone(),
@@ -142,9 +151,6 @@ pub fn run(topics: Topics, arguments: &Arguments, console: &Console) -> Result<(
 
     let connectors = format!("the connectors {} and {}", plan.source.name, plan.sink.name);
     if !(plan.source.exists && plan.sink.exists) {
-        if plan.suggests_managed {
-            console.note(format!("With --managed, a copy also {MANAGED_BENEFITS}."));
-        }
         console.confirm(&format!("Create {connectors}?"), arguments.yes)?;
 
         request.name = Some(plan.name.clone());
@@ -165,12 +171,7 @@ fn wait(client: &Client, console: &Console, plan: &ReplicationPlan, timeout: Opt
         return Ok(());
     }
 
-    watch::until_caught_up(client, console, plan, timeout).inspect_err(|error| {
-        if plan.suggests_managed && error.is::<ProblemsFound>() {
-            let command = format!("connect-node replicate --update --managed --copy={}", shell_word(&plan.name));
-            console.note(format!("After `{command}`, the copy {MANAGED_BENEFITS}."));
-        }
-    })
+    watch::until_caught_up(client, console, plan, timeout)
 }
 
 fn database(url: &str, password_variable: &str, settings: &[String], console: &Console) -> Result<ReplicationDatabase> {
@@ -198,7 +199,7 @@ fn fetch_plan(
     wanted: &ReplicationRequest,
     is_dry_run: bool,
 ) -> Result<ReplicationPlan> {
-    let name = if wanted.private_topics { "copy" } else { "replicate" };
+    let name = if wanted.private_topics || wanted.update { "copy" } else { "replicate" };
     let command = if wanted.update { format!("{name} --update") } else { name.to_owned() };
 
     let request = request.timeout(PLAN_TIMEOUT);
@@ -208,21 +209,9 @@ fn fetch_plan(
     };
 
     client.fetch(&request).map_err(|error| match error {
-        // Such a worker rejects the request for its unknown field.
-        Error::Status { .. } if wanted.private_topics && predates_private_topics(client) => anyhow!(
-            "`copy` needs connect-node 0.6.0 or later, and the worker at {} is older; upgrade it, or use `connect-node \
-             replicate`",
-            client.url()
-        ),
         Error::Status { status: 400, message, .. } if is_dry_run => UsageError(message).into(),
         error => cluster::explain_missing_extension(client, &command, error),
     })
-}
-
-fn predates_private_topics(client: &Client) -> bool {
-    let plugins = client.get::<CopyPlugins>(&["replications", "plugins"]);
-
-    plugins.is_ok_and(|plugins| !plugins.supports_private_topics)
 }
 
 /// Returns whether the user has typed a password.
@@ -262,10 +251,13 @@ fn plan_lines(plan: &ReplicationPlan) -> Vec<Line> {
             lines.push(format!("  The connector {} exists already, and stays as it is.", connector.name).into());
         } else if !plan.has_failure() {
             lines.extend(connector.creates.iter().map(|object| Line::from(format!("  Will create {object}."))));
-            lines.extend(connector.changes.iter().map(|change| Line::from("  ").styled(Style::Yellow, change)));
+            lines.extend(connector.changes.iter().map(|change| {
+                let style = if connector.destructive_changes.contains(change) { Style::Red } else { Style::Yellow };
+                Line::from("  ").styled(style, change)
+            }));
 
             if !connector.permits.is_empty() {
-                lines.push(Line::from("  As a managed copy, it may:"));
+                lines.push(Line::from("  It may:"));
                 lines.extend(connector.permits.iter().map(|permit| Line::from(format!("  - {permit}"))));
             }
         }

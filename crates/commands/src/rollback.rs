@@ -80,6 +80,9 @@ pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
     if let Some(letters) = plan.dead_letters.as_ref().filter(|it| it.loses_queue && !arguments.replay) {
         console.warn(lost_queue_warning(plan.restored_version, letters));
     }
+    if !plan.lifted_rules.is_empty() {
+        console.warn(format!("this sends values that are hidden now, by {}", plan.lifted_rules.join(", ")));
+    }
     if !plan.missing_secrets.is_empty() {
         let (version, settings) = (plan.restored_version, plan.missing_secrets.join(", "));
         bail!("the history does not hold the secrets of version {version}; pass --secret SETTING=FILE for {settings}");

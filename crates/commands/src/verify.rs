@@ -170,10 +170,6 @@ impl<'a> Session<'a> {
             false => self.console.lines(&lines)?,
         }
 
-        if let Some(obstacle) = &result.repair_obstacle {
-            bail!("nothing was repaired: {obstacle}");
-        }
-
         self.console.note(format!("{} will send these rows again, to every consumer of its topics.", result.source));
         self.console.confirm("Repair them?", arguments.yes || !self.console.can_ask())
     }

@@ -8,7 +8,7 @@ use connect_rest_model::{ConnectionCheck, PlannedConnector, ReplicationDatabase}
 
 use crate::moving::OpenMover;
 use crate::preset::Preset;
-use crate::settings::{ManagedSettings, Recommended};
+use crate::settings::{CopySettings, Recommended};
 use crate::{Endpoint, Source, Target, Unapplied, UrlForm};
 
 /// Creates a source's reader from its resolved settings and its memos.
@@ -25,12 +25,6 @@ pub trait CopyConnector: Send + Sync {
     /// Returns the connector's class, followed by its other names.
     fn classes(&self) -> &[&'static str];
 
-    /// Returns the name for `plugins install` if the connector comes from a JAR. Otherwise, a JAR that has one of the
-    /// classes counts as another connector.
-    fn jar(&self) -> Option<&'static str> {
-        None
-    }
-
     fn url_forms(&self) -> Vec<UrlForm>;
 
     /// Returns the product's name if the URL is meant for this connector. The URL may still be invalid.
@@ -44,22 +38,17 @@ pub trait CopyConnector: Send + Sync {
     /// Returns the settings that are the same for every database.
     fn recommended(&self) -> Recommended;
 
-    /// Returns `None` if it cannot be part of a managed copy. `is_same_product` compares the copy's two databases.
-    fn managed_settings(&self, _is_same_product: bool) -> Option<ManagedSettings> {
-        None
+    /// Returns what it gets in a copy besides those. `is_same_product` compares the copy's two databases.
+    fn copy_settings(&self, _is_same_product: bool) -> CopySettings {
+        CopySettings::new()
     }
 
-    /// Returns what `connect-node copy` adds to the managed settings, or `None` if it does not support blocks of rows.
+    /// Returns its further settings for blocks of rows, or `None` if it does not support them.
     fn preset(&self) -> Option<Preset> {
         None
     }
 
-    /// Returns whether it does its part in making the target follow the source's schema.
-    fn is_managed(&self, _config: &Props) -> bool {
-        false
-    }
-
-    /// Says what a managed connector may do and what that costs. Each item starts with a verb, as in "Drop tables."
+    /// Says what it may do and what that costs. Each item starts with a verb, as in "Drop tables."
     fn permits(&self, _config: &Props) -> Vec<String> {
         Vec::new()
     }
@@ -106,19 +95,6 @@ pub trait CopySource: CopyConnector {
     /// Adds the settings that differ between copies of one database, and lists what the connector will create.
     fn plan(&self, _copy: &NewCopy<'_>, _source: &mut PlannedConnector) {}
 
-    /// Adjusts a new source to the checks of its connection test. `requested` has the user's settings.
-    fn fit_to_checks(&self, _source: &mut PlannedConnector, _requested: &Props) {}
-
-    /// Returns the managed settings that have tables copied again if a running source gains them.
-    fn settings_that_copy_again(&self) -> &'static [&'static str] {
-        &[]
-    }
-
-    /// Says in whole sentences what its copies lack, and how to get that.
-    fn limitations(&self) -> Option<&'static str> {
-        None
-    }
-
     /// Returns whether it takes Debezium's exclusions and masks, and its connection test has a warning with the subject
     /// `settings` that quotes each entry without an effect.
     fn checks_rules(&self) -> bool {
@@ -128,6 +104,11 @@ pub trait CopySource: CopyConnector {
     /// Returns whether it sends each table's definition, and markers around a repeated copy.
     fn states_definitions(&self, _config: &Props) -> bool {
         false
+    }
+
+    /// Returns the statements that drop what a deleted connector with these settings may have left in its database.
+    fn drop_statements(&self, _config: &Props) -> Vec<String> {
+        Vec::new()
     }
 
     /// Returns whether a memo says how to undo a change to the database. It outlives the copy until that is done.
@@ -200,18 +181,18 @@ pub trait CopyTarget: CopyConnector {
         None
     }
 
-    /// Returns whether the sink cannot run without positions, as a replay of its dead letters would have to.
-    fn requires_positions(&self) -> bool {
-        false
+    /// Returns whether the sink applies changes in order, so that its dead letters cannot be replayed.
+    fn applies_changes(&self, _config: &Props) -> bool {
+        true
+    }
+
+    /// Returns the setting that lists the tables whose rows from elsewhere the sink may replace.
+    fn take_over_setting(&self) -> Option<&'static str> {
+        None
     }
 
     /// Returns whether the sink can find the rows of a [cascade event](connect_change_events::CascadeEvent).
     fn finds_children(&self) -> bool {
-        false
-    }
-
-    /// Returns whether the sink cannot read several tables from one topic.
-    fn requires_topic_per_table(&self) -> bool {
         false
     }
 
@@ -235,13 +216,12 @@ pub struct NewCopy<'a> {
     pub target: &'a Endpoint,
     /// The user's own settings, which will override the planned ones.
     pub requested: &'a Props,
-    pub topics: TopicStorage<'a>,
 }
 
 /// Where the worker keeps its topics.
 #[derive(Clone, Copy)]
-pub enum TopicStorage<'a> {
-    Kafka { servers: &'a str, is_secured: bool },
-    Directory(&'a str),
+pub enum TopicStorage {
+    Kafka,
+    Directory,
     Memory,
 }

@@ -29,8 +29,6 @@ pub struct Endpoint {
     /// The connection settings, including the password.
     pub settings: Props,
     pub problems: Vec<UrlProblem>,
-    /// What an earlier release has read from the same URL, so that its copies are still found.
-    pub former: Option<Box<Endpoint>>,
 }
 
 /// A part of a repeated request that an existing connector does not follow.

@@ -41,6 +41,7 @@ pub mod server;
 pub mod settings;
 mod sieve;
 pub mod sink_settings;
+pub mod spec;
 mod suspect;
 mod table;
 pub mod table_list;

@@ -38,14 +38,9 @@ pub enum SchemaStage {
 /// Two databases of the same product. The caller limits the time of each method by cancelling it.
 #[async_trait]
 pub trait Mover: Send + Sync {
-    /// Checks whether the target can get the source's schema. Unless that fails or this is a dry run, creates all of
-    /// it or nothing. A target that has the schema already stays as it is.
+    /// Checks whether the target can get the source's schema. Unless that fails or this is a dry run, creates the
+    /// part that the copy needs. It can be repeated.
     async fn prepare_schema(&self, is_dry_run: bool) -> Result<Vec<ConnectionCheck>>;
-
-    /// Like [`Mover::prepare_schema`], but may create only the part for this stage. It can be repeated.
-    async fn prepare_stage(&self, _stage: SchemaStage, is_dry_run: bool) -> Result<Vec<ConnectionCheck>> {
-        self.prepare_schema(is_dry_run).await
-    }
 
     /// Returns whether it has a [`Mover::schema_builder`].
     fn can_build_schema(&self) -> bool {

@@ -1,7 +1,7 @@
-//! Plans what the built-in PostgreSQL source and Debezium's JAR have in common.
+//! Plans the settings of a PostgreSQL source.
 
 use connect_api::Props;
-use connect_database_url::{Client, DatabaseUrl, DriverOptions, Product, UrlProblem};
+use connect_database_url::{DatabaseUrl, DriverOptions, Product, UrlProblem};
 
 use crate::settings::{Recommended, Settings, set};
 use crate::{Endpoint, NewCopy, PlannedConnector, server};
@@ -26,7 +26,6 @@ const GENERAL: Settings = &[
 /// An unconvertible value marks its table. By default, it would stop all tables.
 const MARK_ON_FAILURE: Settings = &[("event.converting.failure.handling.mode", "warn")];
 
-/// Includes settings of the built-in source, which Debezium's JAR ignores.
 pub fn recommended() -> Recommended {
     Recommended::built_in_source().with_general(GENERAL).with_copy_only(MARK_ON_FAILURE)
 }
@@ -50,9 +49,9 @@ pub fn plan(copy: &NewCopy<'_>, source: &mut PlannedConnector) {
     source.creates.push(format!("the publication {publication}{condition}"));
 }
 
-/// Adds the connection settings, except for a Unix socket. Both connectors take the parameters of the JDBC driver.
+/// Adds the connection settings, except for a Unix socket. The connector takes the parameters of the JDBC driver.
 pub fn configure(url: &DatabaseUrl, endpoint: &mut Endpoint) {
-    let DriverOptions { parameters, schema, problems, .. } = DriverOptions::new(url, Client::BuiltIn);
+    let DriverOptions { parameters, schema, problems, .. } = DriverOptions::new(url);
 
     endpoint.settings.extend(parameters.iter().map(|(name, value)| (format!("database.{name}"), value)));
     endpoint.settings.extend(server::source_connection(url));

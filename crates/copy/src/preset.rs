@@ -1,5 +1,4 @@
-//! Holds the settings that `connect-node copy` adds to a managed copy. They make its topics private, so a release may
-//! change them.
+//! Holds the settings of a copy whose topics have blocks of rows. Those topics are private, so a release may change them.
 
 use connect_api::Props;
 
@@ -32,19 +31,17 @@ const PRODUCER: Settings = &[
 /// A partition's share of a fetch must hold several blocks, and leave space for the other tables.
 const CONSUMER: Settings = &[("consumer.override.max.partition.fetch.bytes", "1048576")];
 
-/// What a connector of a copy with private topics gets besides the recommended and the managed settings.
+/// What a connector of a copy with private topics gets besides the settings of every copy.
 pub struct Preset {
     /// The settings without which it neither writes nor reads blocks.
     required: Settings<'static>,
     /// The settings that keep a value which a user has chosen.
     defaults: Props,
-    /// The defaults that only a new connector gets, because they would change what an existing one has written.
-    initial: Props,
 }
 
 impl Preset {
     fn new(required: Settings<'static>) -> Preset {
-        Preset { required, defaults: Props::new(), initial: Props::new() }
+        Preset { required, defaults: Props::new() }
     }
 
     /// Returns what the built-in CDC connectors have in common.
@@ -63,19 +60,6 @@ impl Preset {
         self
     }
 
-    #[must_use]
-    pub fn with_initial(mut self, settings: Settings<'_>) -> Preset {
-        set(&mut self.initial, settings);
-        self
-    }
-
-    /// Returns the preset of a connector that has written nothing yet.
-    #[must_use]
-    pub fn for_new_connector(mut self) -> Preset {
-        self.defaults.append(&mut self.initial);
-        self
-    }
-
     /// `standard` has the values that the connector gets without the preset. Any other value is the user's choice, and
     /// so is every value of a connector that has the preset already.
     pub fn apply(self, config: &mut Props, standard: &Props) {
@@ -89,7 +73,7 @@ impl Preset {
         }
     }
 
-    pub fn is_applied(&self, config: &Props) -> bool {
+    fn is_applied(&self, config: &Props) -> bool {
         self.required.iter().all(|(name, value)| has_value(config, name, value))
     }
 

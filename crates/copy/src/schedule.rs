@@ -1,18 +1,9 @@
-//! Decides from a table's stored result when it is verified in the background, and whether it is repaired.
+//! Decides from a table's stored result when it is verified in the background.
 
 use connect_rest_model::{LastVerification, VerifiedTable};
 
 const MINUTE_MS: i64 = 60_000;
 const HOUR_MS: i64 = 60 * MINUTE_MS;
-
-/// The repairs of a table that does not become equal. The second covers a row that was damaged during the first.
-const REPAIRS_MAX: u32 = 2;
-
-/// The limit if each check finds another kind of difference, as after successive edits.
-const NEW_DAMAGE_REPAIRS_MAX: u32 = 5;
-
-/// After this time, such a table gets one more, because the cause may be gone.
-const REPAIR_PAUSE_MS: i64 = 7 * 24 * HOUR_MS;
 
 /// All times are in milliseconds.
 #[derive(Debug, Clone, Copy)]
@@ -41,85 +32,22 @@ impl Schedule {
     pub fn due_ms(self, last: Option<&LastVerification>) -> i64 {
         match last.filter(|last| last.outcome != VerifiedTable::SKIPPED) {
             None => self.configured_ms.saturating_add(self.period_ms().min(HOUR_MS)),
-            Some(last) if last.repaired_ms == Some(last.time_ms) => last.time_ms,
             Some(last) => last.time_ms.saturating_add(self.period_ms()),
         }
     }
-}
-
-/// Keeps the count of repairs, unless the new result shows that they have worked. New damage ends the pause.
-pub fn inherit_repairs(result: &mut LastVerification, last: &LastVerification) {
-    let kinds = |it: &LastVerification| [it.missing, it.extra, it.changed].map(|rows| rows > 0);
-    let (old, new) = (kinds(last), kinds(result));
-
-    let shares_kind = old.into_iter().zip(new).any(|(old, new)| old && new);
-    let is_new_damage = old.contains(&true) && new.contains(&true) && !shares_kind;
-    let ends_pause = is_new_damage && last.repairs < Some(NEW_DAMAGE_REPAIRS_MAX);
-
-    if result.outcome != VerifiedTable::EQUAL {
-        result.repairs = last.repairs;
-        result.repaired_ms = last.repaired_ms.filter(|_| !ends_pause);
-    }
-}
-
-/// Counts a repair for a result with differences. Returns `false` if the table has had too many.
-pub fn count_repair(result: &mut LastVerification) -> bool {
-    let repairs = result.repairs.unwrap_or(0);
-    let is_recent = result.repaired_ms.is_some_and(|time_ms| result.time_ms.saturating_sub(time_ms) < REPAIR_PAUSE_MS);
-    if repairs >= REPAIRS_MAX && is_recent {
-        return false;
-    }
-
-    result.repairs = Some(repairs.saturating_add(1));
-    result.repaired_ms = Some(result.time_ms);
-    true
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const DAILY: Schedule = Schedule { interval_ms: 24 * HOUR_MS, configured_ms: 0 };
-
-    /// Returns the hours of the repairs in twelve checks. `changed_rows` takes the number of a check.
-    fn repair_hours(changed_rows: fn(u64) -> u64) -> Vec<i64> {
-        let mut last = None;
-        let mut hours = Vec::new();
-
-        for changed in (0..12).map(changed_rows) {
-            let outcome = if changed > 0 { VerifiedTable::DIFFERS } else { VerifiedTable::EQUAL }.to_owned();
-            let time_ms = DAILY.due_ms(last.as_ref()) + 1;
-            let mut result = LastVerification { outcome, time_ms, changed, ..Default::default() };
-
-            inherit_repairs(&mut result, &last.unwrap_or_default());
-            hours.extend((changed > 0 && count_repair(&mut result)).then_some(time_ms / HOUR_MS));
-            last = Some(result);
-        }
-        hours
-    }
-
     #[test]
-    fn daily_damage_is_repaired_within_each_day() {
-        assert_eq!(repair_hours(|check| 1 - check % 2), [1, 22, 44, 65, 87, 109]);
-    }
+    fn table_is_checked_within_an_hour_and_then_within_each_interval() {
+        let daily = Schedule { interval_ms: 24 * HOUR_MS, configured_ms: 0 };
+        let result = |outcome: &str| LastVerification { outcome: outcome.to_owned(), time_ms: 0, ..Default::default() };
+        let due_hour = |last: Option<LastVerification>| daily.due_ms(last.as_ref()) / HOUR_MS;
 
-    #[test]
-    fn alternating_differences_are_repaired_five_times() {
-        let mut last = LastVerification::default();
-
-        for check in 0..12 {
-            let outcome = VerifiedTable::DIFFERS.to_owned();
-            let mut result =
-                LastVerification { outcome, missing: check % 2, extra: 1 - check % 2, ..Default::default() };
-
-            inherit_repairs(&mut result, &last);
-            assert_eq!(count_repair(&mut result), check < 5, "{check}");
-            last = result;
-        }
-    }
-
-    #[test]
-    fn lasting_difference_is_repaired_twice_and_then_weekly() {
-        assert_eq!(repair_hours(|_| 1), [1, 1, 173]);
+        assert_eq!([None, Some(result(VerifiedTable::SKIPPED))].map(due_hour), [1, 1]);
+        assert_eq!([VerifiedTable::EQUAL, VerifiedTable::DIFFERS].map(result).map(Some).map(due_hour), [21, 21]);
     }
 }

@@ -20,20 +20,15 @@ pub fn endpoint(
     let mut url = DatabaseUrl::parse(&database.url)?;
     url.password = url.password.or_else(|| database.password.clone()).filter(|password| !password.is_empty());
 
-    let build = |url: &DatabaseUrl| {
-        let mut endpoint = Endpoint {
-            location: url.location.to_string(),
-            database: url.location.database(),
-            identities: url.location.identities(),
-            ..Endpoint::default()
-        };
-
-        configure(url, &mut endpoint);
-        endpoint
+    let mut endpoint = Endpoint {
+        location: url.location.to_string(),
+        database: url.location.database(),
+        identities: url.location.identities(),
+        ..Endpoint::default()
     };
 
-    let former = build(&url.with_former_location());
-    Ok(Endpoint { former: Some(Box::new(former)), ..build(&url) })
+    configure(&url, &mut endpoint);
+    Ok(endpoint)
 }
 
 /// Returns the settings `PREFIX.user` and `PREFIX.password`.

@@ -2,6 +2,8 @@
 
 use connect_api::Props;
 
+use crate::topic_name::HASH_SETTING;
+
 /// Names and values.
 pub type Settings<'a> = &'a [(&'a str, &'a str)];
 
@@ -9,7 +11,6 @@ pub const DEFINITIONS: &str = "provide.table.definitions";
 pub const POSITIONS: &str = "provide.positions";
 pub const AUTOMATIC_COPIES: &str = "snapshot.automatic";
 pub const SHAPES: &str = "provide.table.shapes";
-pub const MARK_INVALID_DATES: &str = "mark.invalid.dates";
 
 /// The size limit of a change event, 64 MiB. Brokers accept requests of 100 MiB by default.
 const RECORD_BYTES_MAX: &str = "67108864";
@@ -39,8 +40,6 @@ const DEBEZIUM_EVENTS: Settings =
     &[("skipped.operations", "none"), ("decimal.handling.mode", "precise"), ("column.propagate.source.type", ".*")];
 
 const SELF_REPAIR: Settings = &[(DEFINITIONS, "true"), (POSITIONS, "true"), (AUTOMATIC_COPIES, "true")];
-
-const MANAGED: Settings = &[(DEFINITIONS, "true"), (POSITIONS, "true"), (AUTOMATIC_COPIES, "true"), (SHAPES, "true")];
 
 /// Schemas and metadata would otherwise be most of each record.
 const SMALL_RECORDS: Settings = &[
@@ -74,17 +73,12 @@ impl Recommended {
         Recommended::default().with_general(SOURCE).with_copy_only(CONVERTERS)
     }
 
-    /// Returns what a source needs that takes Debezium's settings.
-    pub fn debezium_source() -> Recommended {
+    /// Returns what the built-in CDC connectors have in common.
+    pub fn built_in_source() -> Recommended {
         Recommended::source()
             .with_general(DEBEZIUM_EVENTS)
             .with_copy_only(&[("tombstones.on.delete", "false")])
             .explained("Send no tombstone after a delete. Compacted topics and some other sinks need one.")
-    }
-
-    /// Returns what the built-in CDC connectors have in common.
-    pub fn built_in_source() -> Recommended {
-        Recommended::debezium_source()
             .with_copy_only(SELF_REPAIR)
             .explained("Send table definitions and positions, so that the sink applies each change once and removes stale rows.")
             .explained("Copy a new or marked table without a request. A value that cannot be converted marks its table.")
@@ -116,34 +110,61 @@ impl Recommended {
     }
 }
 
-/// What a connector of a managed copy gets besides the recommended settings.
-pub struct ManagedSettings {
-    /// The settings without which it is not managed. A copy from an earlier release may lack any of them.
-    pub required: Settings<'static>,
+/// What a connector of a copy gets besides the recommended settings, in either format.
+#[derive(Default)]
+pub struct CopySettings {
+    /// The settings that it cannot do without. A copy from an earlier release may lack them.
+    required: Settings<'static>,
     /// The settings that keep a value which a user has chosen.
-    pub defaults: Props,
+    defaults: Props,
+    /// The settings that only a new connector gets, because they would change what an existing one has written.
+    initial: Props,
+    /// Whether the copy's [permission](crate::spec::CopySpec) for this side has an effect.
+    needs_permission: bool,
 }
 
-impl ManagedSettings {
-    pub fn new(required: Settings<'static>) -> ManagedSettings {
+impl CopySettings {
+    pub fn new() -> CopySettings {
         // A denied login fails a task, and may end without a change of its settings.
-        let restarts = [("restart.policy", "on-failure"), ("restart.max.attempts", "1000")];
-
-        ManagedSettings { required, defaults: Props::new() }.with_defaults(&restarts)
+        CopySettings::default().with_defaults(&[("restart.policy", "on-failure"), ("restart.max.attempts", "1000")])
     }
 
     /// Returns what the built-in CDC connectors have in common.
-    pub fn built_in_source() -> ManagedSettings {
-        ManagedSettings::new(MANAGED)
+    pub fn built_in_source() -> CopySettings {
+        CopySettings { required: &[(DEFINITIONS, "true"), (POSITIONS, "true")], ..CopySettings::new() }
+            .with_defaults(&[(SHAPES, "true"), (AUTOMATIC_COPIES, "true"), ("skip.oversized.rows", "true")])
+            .with_initial(&[(HASH_SETTING, "true")])
     }
 
     #[must_use]
-    pub fn with_defaults(mut self, settings: Settings<'_>) -> ManagedSettings {
+    pub fn with_defaults(mut self, settings: Settings<'_>) -> CopySettings {
         set(&mut self.defaults, settings);
         self
     }
 
-    pub fn apply(self, config: &mut Props) {
+    #[must_use]
+    pub fn with_initial(mut self, settings: Settings<'_>) -> CopySettings {
+        set(&mut self.initial, settings);
+        self
+    }
+
+    #[must_use]
+    pub fn with_permission(self) -> CopySettings {
+        CopySettings { needs_permission: true, ..self }
+    }
+
+    pub fn needs_permission(&self) -> bool {
+        self.needs_permission
+    }
+
+    /// Returns the settings of a connector that has written nothing yet.
+    #[must_use]
+    pub fn for_new_connector(mut self) -> CopySettings {
+        self.defaults.append(&mut self.initial);
+        self
+    }
+
+    pub(crate) fn apply(self, config: &mut Props) {
         set(config, self.required);
 
         for (name, value) in self.defaults {

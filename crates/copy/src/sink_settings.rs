@@ -2,11 +2,13 @@
 
 use connect_api::Props;
 
-use crate::settings::{ManagedSettings, Settings};
+use crate::settings::{CopySettings, is_enabled};
+use crate::spec::DROP_IN_TARGET;
 
-pub const FOLLOW_SCHEMA: &str = "schema.follow";
-pub const REPAIR_AUTOMATIC: &str = "repair.automatic";
 pub const DELETE_STALE_ROWS: &str = "delete.stale.rows";
+
+/// The name of the check that fails for the tables of another running copy.
+pub const OTHER_COPY_CHECK: &str = "other copy";
 
 const VERIFY_INTERVAL: &str = "verify.interval.ms";
 const DAY_MS: &str = "86400000";
@@ -31,24 +33,21 @@ pub fn may_miss_records(config: &Props) -> bool {
     has_transforms || skips_bad_records(config) || has_value(config, "errors.put.tolerance", "all")
 }
 
-/// Adds a daily verification to the settings that a managed sink requires.
-pub fn managed(required: Settings<'static>) -> ManagedSettings {
-    ManagedSettings::new(required).with_defaults(&[(VERIFY_INTERVAL, DAY_MS)])
+/// Returns what the built-in sinks have in common, which includes a daily verification.
+pub fn copy_settings() -> CopySettings {
+    CopySettings::new().with_permission().with_defaults(&[(VERIFY_INTERVAL, DAY_MS)])
 }
 
 /// Implements [`CopyConnector::permits`](crate::CopyConnector::permits).
 pub fn permits(config: &Props) -> Vec<String> {
-    let following = "Alter, rename and drop its own tables and columns to follow the source. What is dropped in the \
-                     source by mistake is lost here too.";
+    let dropping = "Drop, rename and retype its own tables and columns to follow the source. What is dropped in the \
+                    source by mistake is lost here too. --drop-in-target=false withholds this.";
 
     let interval = config.get(VERIFY_INTERVAL).map(|it| it.trim()).filter(|it| *it != "0");
     let verifying = interval.map(|interval| {
         let when = if interval == DAY_MS { "once a day".to_owned() } else { format!("every {interval} ms") };
-        format!(
-            "Read each table in both databases {when}, and repair it. That undoes changes made in the target, and \
-             deletes rows that only the target has."
-        )
+        format!("Read each table in both databases {when}, and report the rows that differ.")
     });
 
-    [following.to_owned()].into_iter().chain(verifying).collect()
+    is_enabled(config, DROP_IN_TARGET).then(|| dropping.to_owned()).into_iter().chain(verifying).collect()
 }

@@ -12,14 +12,6 @@ const MYSQL_PARAMETERS: &str = "sslMode useSSL requireSSL verifyServerCertificat
      keyStorePassword clientCertificateKeyStoreUrl clientCertificateKeyStorePassword sessionVariables connectTimeout \
      jdbcCompliantTruncation transformedBitIsBoolean tinyInt1isBit";
 
-/// What connects to the database.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Client {
-    BuiltIn,
-    /// Debezium's JAR for MySQL or MariaDB.
-    Debezium,
-}
-
 /// The parameters of a URL, as a connector takes them.
 #[derive(Clone, Default)]
 pub struct DriverOptions {
@@ -30,13 +22,11 @@ pub struct DriverOptions {
     pub current_schema: Option<String>,
     /// The mode that the URL asks for, if any.
     pub tls_mode: Option<TlsMode>,
-    /// The file of trusted authorities, for Debezium. The built-in connectors get it as a parameter.
-    pub truststore: Option<String>,
     pub problems: Vec<UrlProblem>,
 }
 
 impl DriverOptions {
-    pub fn new(url: &DatabaseUrl, client: Client) -> DriverOptions {
+    pub fn new(url: &DatabaseUrl) -> DriverOptions {
         let product = url.product();
         let mut options = DriverOptions { parameters: url.parameters.clone(), ..DriverOptions::default() };
 
@@ -53,16 +43,12 @@ impl DriverOptions {
             options.parameters.set("sslmode", mode.word(product));
         }
 
-        if client == Client::Debezium {
-            options.limit_to_debezium(url);
-        }
-
         if product == Product::Postgres {
             options.translate_postgres();
-            options.check_names(POSTGRES_PARAMETERS, client);
+            options.check_names(POSTGRES_PARAMETERS);
         } else {
             options.translate_mysql();
-            options.check_names(MYSQL_PARAMETERS, client);
+            options.check_names(MYSQL_PARAMETERS);
         }
         options
     }
@@ -109,29 +95,9 @@ impl DriverOptions {
         }
     }
 
-    /// Debezium reads the log with a second client, which gets none of the driver's parameters.
-    fn limit_to_debezium(&mut self, url: &DatabaseUrl) {
-        self.truststore = self.parameters.take("sslrootcert");
-
-        if url.location.hosts.len() > 1 {
-            self.problems.push(UrlProblem::fatal("Debezium reads the log of only one server", "Name one host."));
-        }
-
-        if url.location.socket.is_some() {
-            let message = "Debezium cannot use a Unix socket, and connects to localhost instead";
-            self.problems.push(UrlProblem::warning(message, "Name the host and the port."));
-        }
-
-        if url.product() == Product::MariaDb && self.tls_mode == Some(TlsMode::Preferred) {
-            let message = "Debezium uses TLS for MariaDB only if it is required";
-            self.problems.push(UrlProblem::warning(message, "Set sslmode=require."));
-            self.parameters.take("sslmode");
-        }
-    }
-
     /// Corrects the spelling of the `known` parameters, and reports the others. Those are still passed on, because the
-    /// connector rejects some, and a Java driver has hundreds.
-    fn check_names(&mut self, known: &str, client: Client) {
+    /// connector rejects some.
+    fn check_names(&mut self, known: &str) {
         for name in known.split(' ') {
             self.parameters.rename(name, name);
         }
@@ -141,8 +107,7 @@ impl DriverOptions {
                 let message = format!("the parameter {name} asks for a secure connection, but is not supported");
                 UrlProblem::fatal(message, "Replace it with sslmode=require or sslmode=verify-full.")
             } else {
-                let condition = if client == Client::BuiltIn { "" } else { ", unless Debezium's JDBC driver has it" };
-                UrlProblem::warning(format!("the parameter {name} is ignored{condition}"), "Correct it or remove it.")
+                UrlProblem::warning(format!("the parameter {name} is ignored"), "Correct it or remove it.")
             };
 
             self.problems.push(problem);

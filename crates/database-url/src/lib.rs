@@ -16,7 +16,7 @@ mod tests;
 mod tls;
 mod url;
 
-pub use driver::{Client, DriverOptions};
+pub use driver::DriverOptions;
 pub use location::{Host, Location};
 pub use parameters::Parameters;
 pub use tls::{TlsMode, take_demand};

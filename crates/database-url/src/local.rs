@@ -7,7 +7,7 @@ use std::{env, fs};
 use connect_files::FILE_BYTES_MAX;
 
 use crate::environment::{complete, find_password};
-use crate::{Client, DatabaseUrl, DriverOptions, Product, TlsMode};
+use crate::{DatabaseUrl, DriverOptions, Product, TlsMode};
 
 /// The user who runs a command.
 pub trait User {
@@ -88,7 +88,7 @@ fn warn_about_unused_defaults(url: &DatabaseUrl, user: &dyn User) {
     }
 
     let has_authority = env::home_dir().is_some_and(|home| home.join(".postgresql/root.crt").exists());
-    let options = DriverOptions::new(url, Client::BuiltIn);
+    let options = DriverOptions::new(url);
     let names_authority = options.parameters.iter().any(|(name, _)| name == "sslrootcert");
 
     if has_authority && !names_authority && options.tls_mode >= Some(TlsMode::Required) {

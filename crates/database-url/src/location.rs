@@ -56,13 +56,6 @@ impl Location {
         Ok(Location { product, hosts, socket, path: path(parts)? })
     }
 
-    /// Returns the location that the URL has if its parameters are ignored.
-    pub(crate) fn as_written(parts: &UrlParts) -> Option<Location> {
-        let hosts = hosts(parts.product, &parts.hosts, &parts.ports).ok()?;
-
-        Some(Location { product: parts.product, hosts, socket: None, path: parts.path.clone() })
-    }
-
     pub fn database(&self) -> String {
         decode(&self.path)
     }

@@ -1,5 +1,5 @@
 use crate::environment::{complete, find_password};
-use crate::{Client, DatabaseUrl, DriverOptions};
+use crate::{DatabaseUrl, DriverOptions};
 
 /// Each text with its user and location.
 const LOCATIONS: [(&str, &str); 16] = [
@@ -26,8 +26,8 @@ fn parse(text: &str) -> DatabaseUrl {
 }
 
 /// Translates `SCHEME?QUERY`.
-fn options(short_url: &str, client: Client) -> DriverOptions {
-    DriverOptions::new(&parse(&short_url.replacen('?', "://app@db/shop?", 1)), client)
+fn options(short_url: &str) -> DriverOptions {
+    DriverOptions::new(&parse(&short_url.replacen('?', "://app@db/shop?", 1)))
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn known_parameters_are_translated() {
         ("mariadb?ssl-mode=REQUIRED", "?sslMode=trust"),
         ("mariadb?useSSL=true", "?useSSL=true&sslMode=verify-full"),
     ] {
-        let options = options(url, Client::BuiltIn);
+        let options = options(url);
 
         assert_eq!(options.parameters.to_query(), expected, "{url}");
         assert_eq!(options.problems, [], "{url}");
@@ -90,20 +90,18 @@ fn known_parameters_are_translated() {
 
 #[test]
 fn only_an_unmet_demand_is_fatal() {
-    for (url, client, is_fatal) in [
-        ("postgres?pgbouncer=true", Client::BuiltIn, false),
-        ("postgres?sslsni=1", Client::BuiltIn, false),
-        ("postgres?sslrootcert=/ca", Client::BuiltIn, false),
-        ("postgres?sslmode=require&enable_ssl=true", Client::BuiltIn, false),
-        ("postgres?enable_ssl=true", Client::BuiltIn, true),
-        ("postgres?sslmod=require", Client::BuiltIn, true),
-        ("postgres?sslmode=requir", Client::BuiltIn, true),
-        ("postgres?channel_binding=required", Client::BuiltIn, true),
-        ("postgres?sslmode=verify-full&sslcrl=/crl", Client::BuiltIn, true),
-        ("mysql?ssl-mode=REQUIRED&ssl-ca=/ca", Client::Debezium, false),
-        ("mysql?host=a,b", Client::Debezium, true),
+    for (url, is_fatal) in [
+        ("postgres?pgbouncer=true", false),
+        ("postgres?sslsni=1", false),
+        ("postgres?sslrootcert=/ca", false),
+        ("postgres?sslmode=require&enable_ssl=true", false),
+        ("postgres?enable_ssl=true", true),
+        ("postgres?sslmod=require", true),
+        ("postgres?sslmode=requir", true),
+        ("postgres?channel_binding=required", true),
+        ("postgres?sslmode=verify-full&sslcrl=/crl", true),
     ] {
-        let found: Vec<bool> = options(url, client).problems.iter().map(|problem| problem.is_fatal).collect();
+        let found: Vec<bool> = options(url).problems.iter().map(|problem| problem.is_fatal).collect();
 
         assert_eq!(found, [is_fatal], "{url}");
     }
@@ -118,7 +116,7 @@ fn search_path_is_read_as_the_server_reads_it() {
         ("postgres?options=-c+search_path=reports+-c+a=b", "reports"),
         ("postgres?options=-c%20search_path=a%20--search-path=b", "b"),
     ] {
-        assert_eq!(options(url, Client::BuiltIn).current_schema.as_deref(), Some(expected), "{url}");
+        assert_eq!(options(url).current_schema.as_deref(), Some(expected), "{url}");
     }
 }
 

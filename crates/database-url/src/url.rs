@@ -11,8 +11,6 @@ pub struct DatabaseUrl {
     pub user: Option<String>,
     pub password: Option<String>,
     pub(crate) parameters: Parameters,
-    /// The location without parameters such as `host`, if the URL has one.
-    written_location: Option<Location>,
 }
 
 impl DatabaseUrl {
@@ -27,20 +25,12 @@ impl DatabaseUrl {
 
         let location = Location::new(&parts)?;
         let parameters = other_parameters(&parts, &location);
-        let written_location = Location::as_written(&parts);
 
-        Ok(DatabaseUrl { location, user, password: parts.get("password"), parameters, written_location })
+        Ok(DatabaseUrl { location, user, password: parts.get("password"), parameters })
     }
 
     pub fn product(&self) -> Product {
         self.location.product
-    }
-
-    /// Returns the URL with the location that version 0.4 read from it, which ignored parameters such as `host`.
-    pub fn with_former_location(&self) -> DatabaseUrl {
-        let location = self.written_location.as_ref().unwrap_or(&self.location);
-
-        DatabaseUrl { location: location.clone(), ..self.clone() }
     }
 }
 

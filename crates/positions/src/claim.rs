@@ -65,23 +65,6 @@ impl Claim {
         candidates.any(|claim| self.continues(claim))
     }
 
-    /// Returns whether one of the claims is known to be for the same source table, whatever the name of its copy.
-    pub fn shares_source_with(&self, claims: &[Claim]) -> bool {
-        let is_same_table = |other: &Claim| {
-            let sources = self.source.as_ref().zip(other.source.as_ref());
-            let has_same_database = sources.is_some_and(|(own, other)| own.may_be(other));
-
-            other.identifies_source() && has_same_database && self.table_name() == other.table_name()
-        };
-
-        self.identifies_source() && claims.iter().any(is_same_table)
-    }
-
-    /// Returns the source table's name and its schema's, with which the topic ends.
-    fn table_name(&self) -> Vec<&str> {
-        self.topic.rsplit('.').take(2).collect()
-    }
-
     fn identifies_source(&self) -> bool {
         self.source.as_ref().is_some_and(|source| source.id.is_some())
     }
@@ -125,24 +108,6 @@ mod tests {
             ("another copy", claim("other", 2, "shop", Some(7)), false),
         ] {
             assert_eq!(candidate.is_among(&owner), expected, "{case}");
-        }
-    }
-
-    #[test]
-    fn copies_share_a_source_only_if_both_identify_the_same_table() {
-        let owner = claim("sink", 1, "shop", Some(7));
-
-        for (case, topic, database, server, expected) in [
-            ("a renamed copy", "other.public.orders", "shop", Some(7), true),
-            ("another schema", "other.archive.orders", "shop", Some(7), false),
-            ("another database", "other.public.orders", "crm", Some(7), false),
-            ("another server", "other.public.orders", "shop", Some(8), false),
-            ("an unknown server", "other.public.orders", "shop", None, false),
-        ] {
-            let other = Claim { topic: topic.to_owned(), ..claim("other", 2, database, server) };
-
-            assert_eq!(other.shares_source_with(std::slice::from_ref(&owner)), expected, "{case}");
-            assert_eq!(owner.shares_source_with(&[other]), expected, "{case}");
         }
     }
 

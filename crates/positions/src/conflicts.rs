@@ -3,20 +3,7 @@
 //! Such a record gives its row a value that another row still has. Waiting would never end if the event that frees the
 //! value comes later, so the record is set aside.
 
-use connect_api::SinkRecord;
-use connect_change_events::{ChangeEvent, Entry, Operation, Placeholder};
-
-/// Returns whether a later record makes it unnecessary to write `old`. That record then gets the values that it omits.
-pub fn supersede(old: &SinkRecord, later: &mut [SinkRecord], placeholder: &Placeholder) -> bool {
-    let old = Entry::from(old);
-    let Some(index) = later.iter().position(|record| supersedes(&record.into(), &old)) else { return false };
-
-    let completed = Entry::from(&later[index]).with_omitted_values(&old, placeholder);
-    if let Some(completed) = completed {
-        later[index] = SinkRecord::clone(&completed);
-    }
-    true
-}
+use connect_change_events::{ChangeEvent, Entry, Operation};
 
 /// Returns whether a later change replaces or removes the row that `old` writes.
 pub(crate) fn supersedes(later: &Entry<'_>, old: &Entry<'_>) -> bool {

@@ -12,6 +12,7 @@
 mod alteration;
 mod claim;
 mod conflicts;
+mod existing_tables;
 pub mod memory;
 mod offset_change;
 mod offset_set;
@@ -25,18 +26,15 @@ mod state;
 mod step;
 mod store;
 mod stream;
+mod take_over;
+mod writers;
 
 pub use alteration::{Alteration, AppliedShape, Reshape};
 pub use claim::{Claim, SourceDatabase};
-pub use conflicts::supersede;
+pub use existing_tables::{ExistingTables, report_unchecked};
 pub use offset_change::{AlteredRows, add_topic_ids};
-pub use replica::{
-    Replica, Settings, are_stored, retry_delay, stored_partition, topic_with_earlier_rows, turn_off,
-    unchecked_position, unordered_block,
-};
+pub use replica::{Replica, Settings, retry_delay, stored_partition, topic_with_earlier_rows, unchecked_position};
 pub use state::{Facts, Recopy, TargetName};
 pub use store::{Failure, FailureKind, Marker, Row, Store, Work};
-
-/// The setting with which a sink stores positions. A replay of dead letters runs without it, because its records are
-/// out of order on purpose.
-pub const ENABLE_SETTING: &str = "positions.enable";
+pub use take_over::TakeOver;
+pub use writers::Writers;

@@ -207,39 +207,6 @@ impl Store for MemoryStore {
     fn keeps_reused_names(&self) -> bool {
         self.lock().keeps_reused_names
     }
-
-    fn matches_keys(&self) -> bool {
-        true
-    }
-
-    async fn list_keys(
-        &mut self,
-        table: &TargetName,
-        work_table: &TargetName,
-        _record: &Entry<'_>,
-    ) -> Result<(), Failure> {
-        let mut contents = self.lock();
-        let listed = contents.tables.get(&table.name).cloned().unwrap_or_default();
-
-        contents.tables.insert(work_table.name.clone(), listed);
-        Ok(())
-    }
-
-    async fn match_keys(
-        &mut self,
-        work_table: &TargetName,
-        records: &[Entry<'_>],
-        indexes: &[usize],
-    ) -> Result<bool, Failure> {
-        let mut contents = self.lock();
-        let rows = &mut contents.work_table(work_table)?.rows;
-
-        for index in indexes {
-            let sent = key_of(&records[*index])?;
-            rows.retain(|(key, _)| *key != sent);
-        }
-        Ok(rows.is_empty())
-    }
 }
 
 fn key_of(record: &Entry<'_>) -> Result<Value, Failure> {

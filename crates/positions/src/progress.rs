@@ -17,6 +17,8 @@ const MISSED_RECORDS: &str =
 const LOST_TABLE: &str = "the target's table was dropped or replaced";
 const NEW_NAME: &str = "its earlier rows were written to a table with another name";
 const DEFERRED_COPY: &str = "it may have missed changes while it had rows from before this copy";
+pub(crate) const TAKEN_OVER: &str = "it was taken over with rows from elsewhere";
+const LOST_BACKFILL: &str = "an upgrade has interrupted a repeated copy";
 pub(crate) const REPLAYED: &str = "its topic is written again over its existing rows";
 const OTHER_SOURCE: &str = "it has rows from another source than the database";
 const HAD_ROWS: &str = "it had rows before this copy began, which the next repeated copy removes. If they \
@@ -59,8 +61,10 @@ pub(crate) struct Found {
     pub shape: Option<Arc<AppliedShape>>,
     /// See [`Table::shape_precedes`].
     pub shape_precedes: Option<(u64, u64)>,
-    /// Whether the sink compares the keys of these rows with those that the source sends.
-    pub matches_keys: bool,
+    /// Whether its rows are from elsewhere, and a user has handed it over.
+    pub is_taken_over: bool,
+    /// See [`Store::has_lost_backfill`](crate::Store::has_lost_backfill).
+    pub has_lost_backfill: bool,
 }
 
 #[derive(Clone)]
@@ -177,15 +181,6 @@ impl Progress {
     }
 
     pub fn keep_mark(&mut self, table: &str, difference: Difference) {
-        // The mark now has another cause too, so it must outlast the earlier rows.
-        for index in 0..self.state.tables.len() {
-            let known = &self.state.tables[index];
-
-            if difference == Difference::ExtraRows && known.has_unmatched_rows() && known.target.to_string() == table {
-                self.keep_earlier_rows(index);
-            }
-        }
-
         for known in self.state.tables.iter_mut().filter(|it| it.shape.is_some() && it.target.to_string() == table) {
             self.is_dirty |= !std::mem::replace(&mut known.is_marked, true);
         }
@@ -261,8 +256,11 @@ impl Progress {
         }
     }
 
-    pub fn keep_earlier_rows(&mut self, index: usize) {
-        self.set_earlier_rows(index, Some(EarlierRows::Kept));
+    /// Migrates a state of version 0.6 or earlier, which compared the keys of earlier rows with the source's.
+    pub fn stop_matching_keys(&mut self, index: usize) {
+        if self.state.tables[index].earlier_rows.is_some() {
+            self.set_earlier_rows(index, Some(EarlierRows::Kept));
+        }
     }
 
     /// Notes that the source's events replace or delete all rows from before the copy.
@@ -417,10 +415,8 @@ impl Progress {
 
     /// Adds the table of a record.
     pub fn add_table(&mut self, record: &Entry<'_>, source: SourceTable<'_>, found: Found) {
-        let Found { target, facts, has_rows, is_merged, inherited_offsets, shape, shape_precedes, matches_keys } =
-            found;
-        let is_inherited = inherited_offsets.is_some();
-        let has_earlier_rows = self.had_earlier_rows && has_rows && matches_keys;
+        let Found { target, facts, has_rows, is_merged, inherited_offsets, shape, shape_precedes, .. } = found;
+        let has_earlier_rows = self.had_earlier_rows && has_rows && !found.is_taken_over;
         let State { history, tables, .. } = &mut self.state;
 
         let index = tables.len();
@@ -436,9 +432,9 @@ impl Progress {
         table.other_offsets = inherited_offsets;
         table.shape = shape;
         table.shape_precedes = shape_precedes;
-        table.is_foreign = is_merged || (has_rows && !is_inherited && *history == History::New);
-        table.is_foreign |= has_earlier_rows;
-        table.earlier_rows = has_earlier_rows.then_some(EarlierRows::Unlisted);
+        table.is_foreign = is_merged || has_earlier_rows || (has_rows && is_known_target && *history == History::New);
+        table.earlier_rows = has_earlier_rows.then_some(EarlierRows::Kept);
+        table.is_abandoned = found.has_lost_backfill;
         tables.push(table);
 
         let is_copy_on_its_way = (self.state.is_topic_marked && !self.had_earlier_rows)
@@ -455,13 +451,11 @@ impl Progress {
             History::Incomplete if is_copy_on_its_way => self.doubt_with(index, MISSED_RECORDS, Wish::Nothing),
             History::Incomplete => self.doubt(index, MISSED_RECORDS),
             History::Adopted if !exists => self.doubt(index, LOST_TABLE),
+            History::Adopted if found.has_lost_backfill => self.doubt(index, LOST_BACKFILL),
             History::Rewound if !(has_rows || is_merged) && record.original_offset > 0 => self.doubt(index, LOST_TABLE),
             History::Replayed if has_rows => self.doubt(index, REPLAYED),
-            History::New if is_inherited => self.doubt(index, "it has the rows of an ended copy"),
-            History::New if has_rows => {
-                self.mark_earlier_rows(index);
-                self.set_earlier_rows(index, matches_keys.then_some(EarlierRows::Unlisted));
-            }
+            History::New if found.is_taken_over => self.doubt(index, TAKEN_OVER),
+            History::New if has_rows => self.doubt(index, "it has the rows of an ended copy"),
             History::New | History::Replayed | History::Rewound | History::Adopted => {}
         }
     }
@@ -541,7 +535,8 @@ mod tests {
             inherited_offsets: None,
             shape: None,
             shape_precedes: None,
-            matches_keys: false,
+            is_taken_over: false,
+            has_lost_backfill: false,
         };
 
         progress.add_table(
@@ -556,6 +551,8 @@ mod tests {
         let mut progress = Progress::new(&Row::default(), State::new(History::New));
 
         add_filled_table(&mut progress, "orders");
+        progress.marks.clear();
+        progress.mark_earlier_rows(0);
         add_filled_table(&mut progress, "old_orders");
         progress.check_other_writers(0, Some(1));
         progress.check_other_writers(0, Some(2));

@@ -5,7 +5,6 @@
 
 mod cascades;
 mod check;
-mod earlier_rows;
 mod handover;
 mod late_key;
 mod partition;
@@ -30,8 +29,10 @@ use self::partition::Partition;
 use crate::progress::Progress;
 use crate::rule::Rule;
 use crate::store::{Failure, FailureKind, Store};
+use crate::take_over::TakeOver;
 
-/// Replaces the row's ID in the memo of a position, if the sink has run without positions since it last wrote the row.
+/// Has the place of the row's ID in the memo of a position, if version 0.6 or earlier has since run the sink without
+/// positions.
 const OFF: &str = "off";
 
 const OPEN: &str = "the partition is open";
@@ -52,9 +53,7 @@ pub struct Settings {
     pub may_miss_records: bool,
     /// Whether it alters, renames and drops its tables as the source states.
     pub follows_shapes: bool,
-    /// Whether it has a table copied again after the loss of its embedded store, or if a change lacks the row that it
-    /// needs. A sink that follows shapes does so anyway.
-    pub repairs_automatically: bool,
+    pub take_over: TakeOver,
     /// Whether an emptied row causes no doubt, unless the consumer group is ahead of the row's offset.
     pub allows_rewinds: bool,
     pub checks_while_idle: bool,
@@ -74,7 +73,7 @@ impl Settings {
             deletes_stale_rows: true,
             may_miss_records: false,
             follows_shapes: false,
-            repairs_automatically: false,
+            take_over: TakeOver::default(),
             allows_rewinds: false,
             checks_while_idle: true,
             defers_keys: false,
@@ -82,11 +81,6 @@ impl Settings {
             backoff: Duration::from_secs(1),
             conflicts_max: 1000,
         }
-    }
-
-    /// Returns whether a change that lacks the row that it needs has its table copied again.
-    pub fn repairs_missing_rows(&self) -> bool {
-        self.deletes_stale_rows && (self.follows_shapes || self.repairs_automatically)
     }
 }
 
@@ -307,7 +301,7 @@ fn group_by_partition<'a>(records: &'a [DecodedRecord<'a>]) -> Groups<'a> {
 
 /// Returns an error for a block in a topic with several partitions. Blocks have no key, so the changes of one row may
 /// be in any of them.
-pub fn unordered_block(context: &SinkTaskContext, record: &SinkRecord) -> Option<ConnectError> {
+fn unordered_block(context: &SinkTaskContext, record: &SinkRecord) -> Option<ConnectError> {
     block::of(record)?;
 
     let topic = &record.original.topic;
@@ -322,22 +316,6 @@ pub fn unordered_block(context: &SinkTaskContext, record: &SinkRecord) -> Option
 /// Returns a delay with which the retries of all waiting tables leave most of the time to the others.
 pub fn retry_delay(attempt: Duration, waiting: usize, backoff: Duration) -> Duration {
     (attempt * waiting.max(1) as u32 * DELAY_FACTOR).min(DELAY_MAX).max(backoff)
-}
-
-/// Notes that a sink is about to write without positions, which makes the stored ones useless.
-pub async fn turn_off(tables: &TableReporter) -> Result<()> {
-    for (key, memo) in tables.memos().await? {
-        if stored_partition(&key, &memo).is_some() {
-            tables.set_memo(&key, Some(OFF.to_owned()));
-        }
-    }
-
-    tables.flush().await
-}
-
-/// Returns whether the last run of a sink has stored positions.
-pub async fn are_stored(tables: &TableReporter) -> Result<bool> {
-    Ok(tables.memos().await?.iter().any(|(key, memo)| stored_partition(key, memo).is_some()))
 }
 
 /// Returns the partition for which a memo says that the target has a position.

@@ -12,16 +12,17 @@ mod source;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use connect_api::tables::{TableState, WANTED_COPY_PREFIX};
+use connect_api::tables::{Difference, TableState, WANTED_COPY_PREFIX};
 use connect_api::{HealthReporter, Record, SinkRecord, TopicPartition};
-use connect_change_events::{ChangeEvent, SourceId, is_own_table};
+use connect_change_events::{ChangeEvent, SourceId};
 use fastrand::Rng;
 
 use self::sink::{Log, Topics};
 use self::source::{Cells, Database, IDS, KEYED, TABLES, UNIQUE_COLUMN};
 use crate::Settings;
-use crate::memory::{Contents, MemoryStore};
+use crate::memory::{Contents, MemoryStore, MemoryTable};
 use crate::rule::{REMOVED, Rule};
+use crate::state::{EarlierRows, State, TargetName};
 
 const STEPS: usize = 200;
 /// The topic of both tables, in the histories that have only one.
@@ -96,7 +97,7 @@ impl World {
         let log = Log { id: if seed.is_multiple_of(2) { EMBEDDED_TOPIC_ID } else { u128::MAX }, ..Log::default() };
         let topics = names.iter().map(|name| (TopicPartition::new(*name, 0), log.clone())).collect();
         let health = HealthReporter::default();
-        let settings = Settings { conflicts_max: if random.bool() { 3 } else { 1000 }, ..repairing_sink() };
+        let settings = Settings { conflicts_max: if random.bool() { 3 } else { 1000 }, ..Settings::new("sink") };
 
         World {
             source: source::Task::start(&mut database),
@@ -155,7 +156,7 @@ impl World {
             // A table waits for good if more rows exchange their codes than the task can set aside.
             let is_waiting = self.health.tables().status(KEYED).is_some_and(|it| it.state == TableState::Waiting);
             if round >= 100 && is_waiting && self.settings.conflicts_max < IDS as usize {
-                self.settings = repairing_sink();
+                self.settings.conflicts_max = 1000;
                 self.replace_sink().await;
             }
 
@@ -346,19 +347,44 @@ impl World {
         }
     }
 
-    /// Gives the target the rows of the keyed table, as a restored dump does.
-    fn restore_dump(&mut self, has_other_row: bool) {
+    /// Gives the target the rows of the keyed table and another one, as a restored dump does.
+    fn restore_dump(&mut self) {
         let mut contents = self.target.lock();
         let rows = &mut contents.tables.entry(KEYED.to_owned()).or_default().rows;
 
-        for cells in self.database.rows(KEYED).into_iter().chain(has_other_row.then_some(SECOND_COPY_ROW)) {
+        for cells in self.database.rows(KEYED).into_iter().chain([SECOND_COPY_ROW]) {
             let record = source::event(KEYED, "r", None, Some(cells));
             let row = ChangeEvent::read(&record).unwrap().unwrap().after.unwrap().to_struct().unwrap();
 
             rows.push((record.key.value.clone(), row));
         }
+    }
 
-        self.has_second_copy = has_other_row;
+    /// Leaves the copy as version 0.6 did after it had written to a table with a row from elsewhere.
+    async fn add_earlier_row(&mut self) {
+        self.commit().await;
+        self.settle().await.unwrap();
+        self.add_second_copy().await;
+
+        let work_table = TargetName { schema: None, name: "__connect_copy_keys".to_owned() };
+        {
+            let mut contents = self.target.lock();
+            contents.tables.insert(work_table.name.clone(), MemoryTable::default());
+            contents.positions.retain(|_, row| row.connector == "sink");
+
+            for row in contents.positions.values_mut() {
+                let mut state = State::decode(&row.state).unwrap();
+
+                for table in state.tables.iter_mut().filter(|table| table.target.name == KEYED) {
+                    table.is_foreign = true;
+                    table.earlier_rows = Some(EarlierRows::Listed(work_table.clone()));
+                }
+                row.state = state.encode();
+            }
+        }
+
+        self.health.tables().mark(KEYED, Difference::ExtraRows, "it had rows before this copy began");
+        self.replace_sink().await;
     }
 
     async fn add_second_copy(&mut self) {
@@ -366,12 +392,10 @@ impl World {
         let topics = Topics::from([(TopicPartition::new("other", 0), Log { records, ..Log::default() })]);
         let health = HealthReporter::default();
 
-        let mut second = sink::Task::start(&Settings::new("second"), &topics, &self.target, &health).await;
+        let merging = Settings { deletes_stale_rows: false, ..Settings::new("second") };
+        let mut second = sink::Task::start(&merging, &topics, &self.target, &health).await;
         let batch = second.read(&topics, 1);
         second.put(&batch, i64::MAX).await;
-
-        // The second sink does not run long enough to drop its work table.
-        self.target.lock().tables.retain(|name, _| !is_own_table(name));
 
         self.has_second_copy = true;
     }
@@ -402,10 +426,6 @@ fn seeds() -> u64 {
     let is_quick = std::env::var("CONNECT_NODE_TESTS").is_ok_and(|tests| tests == "quick");
 
     std::env::var("CONNECT_NODE_COPY_SEEDS").map_or(if is_quick { 20 } else { 500 }, |count| count.parse().unwrap())
-}
-
-fn repairing_sink() -> Settings {
-    Settings { repairs_automatically: true, ..Settings::new("sink") }
 }
 
 #[tokio::test(start_paused = true)]
@@ -445,8 +465,10 @@ async fn shared_table_is_marked_and_keeps_the_other_rows() {
 async fn declaring_a_merge_removes_the_marks_for_other_rows() {
     for has_earlier_row in [false, true] {
         let mut world = World::new(0, &[KillSink]).await;
-        world.restore_dump(has_earlier_row);
-        world.commit().await;
+        match has_earlier_row {
+            true => world.add_earlier_row().await,
+            false => world.commit().await,
+        }
 
         for round in 0..100 {
             if round == 50 && !has_earlier_row {
@@ -467,12 +489,28 @@ async fn declaring_a_merge_removes_the_marks_for_other_rows() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn earlier_rows_that_the_source_has_leave_no_mark() {
+async fn table_with_rows_from_elsewhere_waits_untouched_until_it_is_taken_over() {
     for seed in 0..seeds() / 4 {
         let mut world = World::new(seed, &[KillSource, KillSink, FreezeSink, BreakConnection, RepeatRecord]).await;
-        world.restore_dump(false);
+        world.restore_dump();
+        let rows = world.rows(KEYED);
 
-        assert_eq!(world.run().await, Ok(()), "seed {seed}");
+        (0..20).for_each(|_| world.database.write(&mut world.random));
+
+        let mut is_explained = false;
+        for _ in 0..100 {
+            world.exchange(1).await;
+
+            let mut problems = world.health.tables().report().into_values().filter_map(|it| it.status.problem);
+            is_explained |= problems.any(|problem| problem.contains("--take-over"));
+        }
+
+        assert_eq!(world.rows(KEYED), rows, "seed {seed}");
+        assert!(is_explained, "seed {seed}");
+
+        world.settings.take_over.entries = vec![KEYED.to_owned()];
+        world.replace_sink().await;
+        assert_eq!(world.settle().await, Ok(()), "seed {seed}");
     }
 }
 
@@ -480,7 +518,7 @@ async fn earlier_rows_that_the_source_has_leave_no_mark() {
 async fn earlier_row_stays_after_the_stored_state_is_lost() {
     for seed in 0..seeds() / 2 {
         let mut world = World::new(seed, &[Retention]).await;
-        world.restore_dump(true);
+        world.add_earlier_row().await;
 
         // The sink cannot tell then which table of a merged topic had the earlier rows, and copies none of them again.
         if world.topics.len() == 1 {
@@ -503,8 +541,6 @@ async fn earlier_row_stays_after_the_stored_state_is_lost() {
         }
 
         world.exchange(100).await;
-
-        world.observe(Duration::from_secs(4000)).await.unwrap();
         assert_eq!(world.settle().await, Ok(()), "seed {seed}");
     }
 }
@@ -514,16 +550,14 @@ async fn earlier_row_stays_after_the_stored_state_is_lost() {
 async fn earlier_row_that_the_source_lacks_stays_and_is_marked() {
     for seed in 0..seeds() / 4 {
         let mut world = World::new(seed, &[EarlyStart]).await;
-        world.restore_dump(true);
+        world.add_earlier_row().await;
 
-        world.deliver(usize::MAX);
+        world.database.committed = None;
         world.replace_source();
         world.commit_source();
 
         world.exchange(100).await;
 
-        // The work table expires.
-        world.observe(Duration::from_secs(4000)).await.unwrap();
         assert_eq!(world.settle().await, Ok(()), "seed {seed}");
     }
 }

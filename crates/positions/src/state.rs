@@ -134,7 +134,7 @@ pub(crate) struct Table {
     /// Whether it has rows that this copy has not written.
     #[serde(skip_serializing_if = "Not::not")]
     pub is_foreign: bool,
-    /// Set while a table of an unmanaged copy may have rows from before the copy.
+    /// Set while it may have rows from before the copy, to which version 0.6 or earlier has added.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub earlier_rows: Option<EarlierRows>,
     /// Whether it has a mark other than doubt, and no repeated copy has begun since.
@@ -181,11 +181,6 @@ impl Table {
         self.is_doubted || self.is_marked || self.recopy.is_some() || self.unwritten.first().is_some()
     }
 
-    /// Returns whether its events may still replace all of its earlier rows.
-    pub fn has_unmatched_rows(&self) -> bool {
-        matches!(self.earlier_rows, Some(EarlierRows::Unlisted | EarlierRows::Listed(_)))
-    }
-
     /// Takes the stamp of a shape event. A sink that has gone back must not take an old shape for a change.
     pub fn forget_later_shape(&mut self, stamp: Option<Stamp>) {
         let Some(next) = self.shape_precedes.take() else { return };
@@ -219,11 +214,11 @@ pub(crate) enum Coverage {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum EarlierRows {
-    /// No row has been written yet.
+    /// Becomes `Kept` once it is read.
     Unlisted,
-    /// This work table has their keys, except those that the source has sent.
+    /// The same, and this work table is dropped.
     Listed(TargetName),
-    /// They are not compared any more, so the table stays marked.
+    /// The table stays marked, and is not copied again automatically.
     Kept,
 }
 

@@ -175,37 +175,6 @@ pub trait Store: Send {
     /// Drops a work table if it exists.
     async fn discard(&mut self, work_table: &TargetName) -> Result<(), Failure>;
 
-    /// Returns whether it implements [`Store::list_keys`] and [`Store::match_keys`].
-    fn matches_keys(&self) -> bool {
-        false
-    }
-
-    /// Returns the schema of the stored rows, in which the sink is most likely to be allowed a work table.
-    fn own_schema(&self) -> Option<String> {
-        None
-    }
-
-    /// Makes a work table have exactly the keys of a table. The record names the key columns. After a
-    /// [`FailureKind::Recopy`] of this method or the next, the table stays marked.
-    async fn list_keys(
-        &mut self,
-        _table: &TargetName,
-        _work_table: &TargetName,
-        _record: &Entry<'_>,
-    ) -> Result<(), Failure> {
-        Ok(())
-    }
-
-    /// Removes the keys of the records at these indexes from such a work table, and returns whether it is empty.
-    async fn match_keys(
-        &mut self,
-        _work_table: &TargetName,
-        _records: &[Entry<'_>],
-        _indexes: &[usize],
-    ) -> Result<bool, Failure> {
-        Ok(false)
-    }
-
     /// Returns the keys of at most `limit` rows that refer to the parents of a cascade, or the first ones of its range.
     /// The record names the key columns.
     ///
@@ -244,6 +213,11 @@ pub trait Store: Send {
 
     /// Returns whether an earlier run of the sink has written a topic, perhaps without positions.
     fn has_written(&self, _topic: &str) -> bool {
+        false
+    }
+
+    /// Returns whether a run without positions has left a repeated copy of the table unfinished.
+    fn has_lost_backfill(&self, _table: &TargetName) -> bool {
         false
     }
 

@@ -13,8 +13,7 @@ pub struct CopySummary {
     pub source: String,
     /// The name of the sink connector.
     pub sink: String,
-    pub is_managed: bool,
-    /// Whether it has the preset of `connect-node copy`.
+    /// Whether its topics have blocks of rows.
     #[serde(default)]
     pub has_private_topics: bool,
     /// The connector that does not exist, if the copy is half created or half deleted.
@@ -39,6 +38,9 @@ pub struct CopyDetails {
     /// The same for the target.
     pub target_database: String,
     pub options: CopyOptions,
+    /// Whether the target may still have values that the last change of the copy excludes or masks.
+    #[serde(default)]
+    pub is_hiding_pending: bool,
     /// Whether its target was promoted. Such a copy can only be ended.
     pub is_promoted: bool,
 }

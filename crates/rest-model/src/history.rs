@@ -147,6 +147,9 @@ pub struct RollbackResponse {
     pub replaced_etag: Option<String>,
     /// The differences from the configuration that is replaced.
     pub changes: Vec<SettingChange>,
+    /// The settings that hide columns or tables now, and would hide less.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lifted_rules: Vec<String>,
     /// The new configuration, with secrets hidden.
     pub config: BTreeMap<String, String>,
     /// The settings that the request must supply in `secrets`. If there are any, a dry run has not validated the

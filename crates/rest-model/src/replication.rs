@@ -17,11 +17,17 @@ pub struct ReplicationRequest {
     pub tables: Option<String>,
     /// The prefix of the connectors and topics. The default is derived from the source database's name.
     pub name: Option<String>,
-    /// Lets the copy do what the plan lists under `permits`, so that it stays equal without help.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub managed: bool,
-    /// Applies the preset of `connect-node copy`: the copy is managed, and its topics have blocks of rows, which other
-    /// programs cannot read.
+    /// Whether the copy may set replica identities in the source. The default is true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub alter_source: Option<bool>,
+    /// Whether the copy may drop, rename and retype its tables and columns in the target. The default is true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drop_in_target: Option<bool>,
+    /// The tables of the target whose rows from elsewhere the copy may replace: a comma-separated list of `TABLE`,
+    /// `SCHEMA.TABLE`, `SCHEMA.*` or `*`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub take_over: Option<String>,
+    /// Whether the topics have blocks of rows, as with `connect-node copy`. Other programs cannot read those.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub private_topics: bool,
     /// The tables to omit, with the syntax of `tables`.
@@ -45,13 +51,11 @@ pub struct ReplicationRequest {
 }
 
 impl ReplicationRequest {
-    pub fn is_managed(&self) -> bool {
-        self.managed || self.private_topics
-    }
-
     pub fn options(&self) -> CopyOptions {
         CopyOptions {
-            managed: self.is_managed().then_some(true),
+            alter_source: self.alter_source,
+            drop_in_target: self.drop_in_target,
+            take_over: self.take_over.clone(),
             private_topics: self.private_topics.then_some(true),
             tables: self.tables.clone(),
             exclude_tables: self.exclude_tables.clone(),
@@ -70,11 +74,18 @@ impl ReplicationRequest {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct CopyOptions {
-    /// It cannot be turned off.
+    /// Whether the copy may set replica identities in the source.
+    /// Any change grants this, unless it was withheld.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub managed: Option<bool>,
-    /// Converts the copy to the preset of `connect-node copy`, which makes it managed too. It cannot be turned off. A
-    /// response has `has_private_topics` beside the options instead.
+    pub alter_source: Option<bool>,
+    /// Whether the copy may drop, rename and retype its tables and columns in the target.
+    /// Any change grants this, unless it was withheld.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub drop_in_target: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub take_over: Option<String>,
+    /// Converts the topics to blocks of rows. It cannot be turned off. A response has `has_private_topics` beside the
+    /// options instead.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub private_topics: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -115,9 +126,9 @@ pub struct ReplicationPlan {
     /// Sentences about the copy as a whole.
     #[serde(default)]
     pub notes: Vec<String>,
-    /// Whether the copy is not managed, although it could be.
-    #[serde(default)]
-    pub suggests_managed: bool,
+    /// For an update, the version of the copy that was planned from. Send it as `If-Match` to apply exactly this plan.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<i64>,
 }
 
 impl ReplicationPlan {
@@ -140,12 +151,15 @@ pub struct PlannedConnector {
     pub exists: bool,
     /// What the connector creates in its database and in Kafka.
     pub creates: Vec<String>,
-    /// Sentences that say what a managed copy may do, and what that costs.
+    /// Sentences that say what the connector may do, and what that costs.
     #[serde(default)]
     pub permits: Vec<String>,
     /// Sentences that say what an update changes.
     #[serde(default)]
     pub changes: Vec<String>,
+    /// Those of `changes` that remove data from the target, or reveal hidden values.
+    #[serde(default)]
+    pub destructive_changes: Vec<String>,
     pub checks: Vec<ConnectionCheck>,
     /// Whether the request had no password, and the login failed.
     pub needs_password: bool,
@@ -157,12 +171,9 @@ pub struct PlannedConnector {
 pub struct CopyPlugins {
     pub sources: Vec<CopyPlugin>,
     pub targets: Vec<CopyPlugin>,
-    /// Whether the worker knows the option `private_topics`.
-    #[serde(default)]
-    pub supports_private_topics: bool,
 }
 
-/// A connector that can be the source or the sink of a copy. Its JAR may not be installed yet.
+/// A connector that can be the source or the sink of a copy.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct CopyPlugin {
@@ -179,9 +190,6 @@ pub struct CopyPlugin {
     pub copy_effects: Vec<String>,
     /// For a source, the field of an event's `source` that qualifies the table's name: `schema` or `db`.
     pub namespace_field: Option<String>,
-    /// Whether it can be part of a managed copy.
-    #[serde(default)]
-    pub can_be_managed: bool,
 }
 
 /// The response to `GET /connectors/{name}/external-resources`.

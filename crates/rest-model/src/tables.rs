@@ -115,12 +115,6 @@ pub struct LastVerification {
     /// Whether it ran in the background, for `verify.interval.ms`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_scheduled: bool,
-    /// The number of automatic repairs that have not removed the difference yet.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub repairs: Option<u32>,
-    /// The time of the last of them.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub repaired_ms: Option<i64>,
 }
 
 /// The body of `POST /connectors/{name}/tables/copy`.

@@ -40,9 +40,6 @@ pub struct Verification {
     pub activity: Option<String>,
     /// Why it has failed.
     pub error: Option<String>,
-    /// Why the source cannot repair differences, and what to do instead. Absent if it can.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub repair_obstacle: Option<String>,
     pub tables: Vec<VerifiedTable>,
 }
 
@@ -85,7 +82,7 @@ pub struct VerifiedTable {
     pub partial: bool,
     /// The columns that differ in at least one changed row.
     pub changed_columns: Vec<String>,
-    /// The columns that the target of a managed copy lacks, or has with another type.
+    /// The columns that a target that follows its source's schema lacks, or has with another type.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub mismatched_columns: Vec<String>,
     /// The columns that were not compared, because they are generated or describe the change event.

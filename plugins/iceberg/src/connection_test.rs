@@ -7,15 +7,15 @@ use std::time::Duration;
 use connect_api::{CapturedTables, ConnectionTest, Props, SinkRecord};
 use connect_change_events::{ChangeEvent, Operation, SourceTable, generated_columns};
 use connect_copy::name_format::{self, TOPIC_PLACEHOLDER};
-use connect_positions::{Claim, TargetName};
+use connect_positions::{Claim, ExistingTables, TargetName, report_unchecked};
 use tokio::time::{Instant, timeout_at};
 
 use crate::catalog::{self, Catalog};
 use crate::columns::check_collisions;
 use crate::error::{Error, Result};
-use crate::ownership::{Ownership, has_rows, waits_for_handover};
+use crate::ownership::{Ownership, has_rows};
 use crate::position;
-use crate::settings::{CatalogSettings, LOWERCASE_NAMES, Settings, TAKE_OVER, URI, WAREHOUSE, value};
+use crate::settings::{CatalogSettings, LOWERCASE_NAMES, Settings, URI, WAREHOUSE, value};
 use crate::spelling::Spelling;
 
 const CATALOG: &str = "catalog";
@@ -31,15 +31,13 @@ const NAMES_MAX: usize = 20;
 /// Tables by namespace and name.
 type TableNames = BTreeSet<(Option<String>, String)>;
 
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum TableState {
     Missing,
     Empty,
     Used {
-        ownership: Ownership,
-        has_rows: bool,
+        is_own: bool,
         /// The sinks whose positions it has.
-        sinks: BTreeSet<String>,
+        sinks: Vec<String>,
     },
     Unchecked,
 }
@@ -101,18 +99,31 @@ impl SinkTest<'_> {
 
         let database = planned.as_ref().map(|source| &*source.database);
         let deadline = Instant::now() + TIME_MAX;
-        let mut groups: BTreeMap<TableState, Vec<String>> = BTreeMap::new();
+        let replica = &self.settings.replica;
+
+        let mut used = ExistingTables::new(self.test, &replica.take_over, replica.deletes_stale_rows);
+        let [mut missing, mut empty] = [const { Vec::new() }; 2];
+        let mut unchecked = BTreeSet::new();
 
         for (schema, name) in names {
             let name = TargetName { schema, name };
-            let state = self.inspect(catalog, &name, database, deadline).await?;
 
-            groups.entry(state).or_default().push(name.to_string());
+            match self.inspect(catalog, &name, database, deadline).await? {
+                TableState::Missing => missing.push(name.to_string()),
+                TableState::Empty => empty.push(name.to_string()),
+                TableState::Used { is_own, sinks } => used.add(&name, sinks.iter().map(String::as_str), Some(is_own)),
+                TableState::Unchecked => _ = unchecked.insert(name.to_string()),
+            }
         }
 
-        for (state, tables) in groups {
-            self.report(&state, &tables, planned.is_some());
+        for (state, tables) in [("will be created", missing), ("exist and are empty", empty)] {
+            if !tables.is_empty() {
+                self.test.passed(TABLES, format!("these {state}: {}", list(&tables)));
+            }
         }
+
+        used.report();
+        report_unchecked(self.test, &replica.take_over, &unchecked);
         Ok(())
     }
 
@@ -243,84 +254,8 @@ impl SinkTest<'_> {
 
         Ok(match ownership {
             Ownership::Own | Ownership::Vacant | Ownership::Merged if !has_rows => TableState::Empty,
-            _ => TableState::Used { ownership, has_rows, sinks },
+            _ => TableState::Used { is_own: ownership == Ownership::Own, sinks },
         })
-    }
-
-    /// The rows of a planned table are not this sink's, even if an ended copy had its name.
-    fn report(&self, state: &TableState, names: &[String], is_planned: bool) {
-        let tables = list(names);
-
-        let (ownership, has_rows, sinks) = match state {
-            TableState::Missing => return self.test.passed(TABLES, format!("these will be created: {tables}")),
-            TableState::Empty => return self.test.passed(TABLES, format!("these exist and are empty: {tables}")),
-            TableState::Used { ownership: Ownership::Own, .. } if !is_planned => {
-                return self.test.passed(TABLES, format!("these have this sink's rows: {tables}"));
-            }
-            TableState::Unchecked => {
-                let message = format!("these were not checked for rows in time: {tables}");
-                let remedy = match waits_for_handover(&self.settings) {
-                    true => format!("A table with rows from elsewhere waits until {TAKE_OVER} hands it over."),
-                    false => {
-                        "Make sure that they are empty, because rows with the same key are overwritten.".to_owned()
-                    }
-                };
-                return self.test.warning(TABLES, self.address, message, remedy);
-            }
-            TableState::Used { ownership, has_rows, sinks } => (*ownership, *has_rows, sinks),
-        };
-
-        let sinks = list(&Vec::from_iter(sinks.iter().cloned()));
-        let problem = match has_rows {
-            true if sinks.is_empty() => "already have rows".to_owned(),
-            true => format!("already have rows from the sink {sinks}"),
-            false => format!("belong to the sink {sinks}"),
-        };
-
-        let setting = if ownership >= Ownership::HandedOver { TAKE_OVER } else { self.address };
-        self.test.warning(TABLES, setting, format!("these {problem}: {tables}"), self.remedy(ownership, names));
-    }
-
-    fn remedy(&self, ownership: Ownership, names: &[String]) -> String {
-        let consequence = match ownership {
-            Ownership::Foreign => {
-                let value = if names.len() <= NAMES_MAX { names.join(",") } else { "TABLES".to_owned() };
-                let exception = match self.settings.shares_tables {
-                    true => " A table from another copy of the same source table may be written at once.",
-                    false => "",
-                };
-
-                format!(
-                    "they stay untouched and wait, until you hand them over with the sink's setting \
-                     {TAKE_OVER}={value}, which replaces their rows and columns.{exception}"
-                )
-            }
-            Ownership::HandedOver => format!("their rows and columns are replaced, as {TAKE_OVER} permits."),
-            _ => {
-                let replica = &self.settings.replica;
-                let deletion = match (replica.deletes_stale_rows, replica.follows_shapes) {
-                    (false, _) => "",
-                    (true, false) if !replica.repairs_automatically => " Copying a table again deletes them.",
-                    (true, false) => {
-                        " Copying a table again deletes them, which happens at once if this copy wrote it before it lost \
-                         its embedded store."
-                    }
-                    (true, true) => {
-                        " Copying a table again deletes them, which happens at once if an ended copy of this name wrote it."
-                    }
-                };
-                let exception = match ownership {
-                    Ownership::Own if waits_for_handover(&self.settings) => {
-                        " A table from another server waits untouched."
-                    }
-                    _ => "",
-                };
-
-                format!("rows with the same key are overwritten, and the others stay.{deletion}{exception}")
-            }
-        };
-
-        format!("Drop them first, or choose another target schema. Otherwise {consequence}")
     }
 }
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use connect_api::Props;
 use connect_copy::preset::Preset;
-use connect_copy::settings::{ManagedSettings, Recommended, is_enabled};
-use connect_copy::sink_settings::{self, FOLLOW_SCHEMA};
+use connect_copy::settings::{CopySettings, Recommended};
+use connect_copy::sink_settings;
 use connect_copy::{
     CopyConnector, CopySource, CopyTarget, Endpoint, OpenTarget, ReplicationDatabase, UrlForm, name_format,
 };
@@ -15,8 +15,8 @@ use connect_copy::{
 use crate::columns::FINITE_TIMES_PROPERTY;
 use crate::connector::PLUGIN;
 use crate::settings::{
-    COMMIT_INTERVAL, DEFAULT_COMMIT_INTERVAL_MS, LOWERCASE_NAMES, PREFIX, SHARE_TABLES, TABLE_PROPERTY_PREFIX, TOKEN,
-    URI, WAREHOUSE, value,
+    COMMIT_INTERVAL, DEFAULT_COMMIT_INTERVAL_MS, LOWERCASE_NAMES, PREFIX, TABLE_PROPERTY_PREFIX, TAKE_OVER, TOKEN, URI,
+    WAREHOUSE, value,
 };
 use crate::upkeep::HISTORY_BYTES_PROPERTY;
 use crate::verification;
@@ -49,20 +49,16 @@ impl CopyConnector for IcebergTarget {
         ])
     }
 
-    fn managed_settings(&self, _is_same_product: bool) -> Option<ManagedSettings> {
-        Some(sink_settings::managed(&[(FOLLOW_SCHEMA, "true")]))
-    }
-
-    fn preset(&self) -> Option<Preset> {
+    fn copy_settings(&self, _is_same_product: bool) -> CopySettings {
         let finite_times = format!("{TABLE_PROPERTY_PREFIX}{FINITE_TIMES_PROPERTY}");
         let history_bytes = format!("{TABLE_PROPERTY_PREFIX}{HISTORY_BYTES_PROPERTY}");
 
         let initial = [(LOWERCASE_NAMES, "true"), (finite_times.as_str(), "true"), (history_bytes.as_str(), "262144")];
-        Some(Preset::sink().with_defaults(&[(SHARE_TABLES, "false")]).with_initial(&initial))
+        sink_settings::copy_settings().with_initial(&initial)
     }
 
-    fn is_managed(&self, config: &Props) -> bool {
-        is_enabled(config, FOLLOW_SCHEMA)
+    fn preset(&self) -> Option<Preset> {
+        Some(Preset::sink())
     }
 
     fn permits(&self, config: &Props) -> Vec<String> {
@@ -134,12 +130,8 @@ impl CopyTarget for IcebergTarget {
         Some(Duration::from_millis(millis.unwrap_or(DEFAULT_COMMIT_INTERVAL_MS).into()))
     }
 
-    fn requires_positions(&self) -> bool {
-        true
-    }
-
-    fn requires_topic_per_table(&self) -> bool {
-        true
+    fn take_over_setting(&self) -> Option<&'static str> {
+        Some(TAKE_OVER)
     }
 
     fn shares_database(&self, config: &Props, other: &Props) -> bool {

@@ -13,8 +13,10 @@ use std::time::Duration;
 use connect_api::{ConfigDef, ConfigValue, ParsedConfig, Props};
 use connect_change_events::Placeholder;
 use connect_copy::name_format;
-use connect_copy::sink_settings::{self, DELETE_STALE_ROWS, FOLLOW_SCHEMA, REPAIR_AUTOMATIC};
+use connect_copy::sink_settings::{self, DELETE_STALE_ROWS};
+use connect_copy::spec::DROP_IN_TARGET;
 use connect_object_store::store::{SettingError, StoreFamily, StoreSettings};
+use connect_positions::TakeOver;
 
 pub(crate) use self::definition::*;
 pub(crate) use self::rest::{Auth, RestSettings, http_url};
@@ -35,10 +37,6 @@ pub(crate) struct Settings {
     pub table_properties: HashMap<String, String>,
     pub does_upkeep: bool,
     pub has_one_task: bool,
-    /// The foreign tables that the user has handed over.
-    pub taken_over: Vec<String>,
-    /// Whether the sink writes to the tables of other copies of the same source tables.
-    pub shares_tables: bool,
     pub names: Names,
     pub replica: connect_positions::Settings,
 }
@@ -106,8 +104,6 @@ impl Settings {
             table_properties: table_properties::parse(props)?,
             does_upkeep: config.bool(UPKEEP),
             has_one_task: value(props, "tasks.max").is_none_or(|count| count == "1"),
-            taken_over: config.list(TAKE_OVER).to_vec(),
-            shares_tables: config.bool(SHARE_TABLES),
             names,
             replica: replica(config, props),
         })
@@ -201,8 +197,8 @@ fn replica(config: &ParsedConfig, props: &Props) -> connect_positions::Settings 
     connect_positions::Settings {
         deletes_stale_rows,
         // Tables with the rows of other writers must not be dropped.
-        follows_shapes: config.bool(FOLLOW_SCHEMA) && deletes_stale_rows,
-        repairs_automatically: config.bool(REPAIR_AUTOMATIC),
+        follows_shapes: config.bool(DROP_IN_TARGET) && deletes_stale_rows,
+        take_over: TakeOver { setting: TAKE_OVER, entries: config.list(TAKE_OVER).to_vec() },
         may_miss_records: sink_settings::may_miss_records(props),
         checks_while_idle: config.bool(HEALTH_CHECKS),
         placeholder: Placeholder::new(config.string(PLACEHOLDER)),

@@ -2,16 +2,17 @@
 
 use connect_api::{CapturedTables, Props};
 use connect_copy::preset::Preset;
-use connect_copy::settings::{ManagedSettings, Recommended, Settings, is_enabled};
-use connect_copy::sink_settings::{self, FOLLOW_SCHEMA};
+use connect_copy::settings::{CopySettings, Recommended, Settings, is_enabled};
+use connect_copy::sink_settings;
 use connect_copy::{
     CheckOutcome, CopyConnector, CopySource, CopyTarget, Endpoint, OpenTarget, PlannedConnector, ReplicationDatabase,
     URL_CHECK, Unapplied, UrlForm, check, name_format, server,
 };
-use connect_database_url::{Client, DatabaseUrl, DriverOptions, Parameters, Product, TlsMode};
+use connect_database_url::{DatabaseUrl, DriverOptions, Parameters, Product, TlsMode};
 use connect_sql::position_table::{OWN_SCHEMA, TABLE_NAME};
+use connect_sql::target_settings::replicates;
 
-use crate::sink::{AIVEN, CONFLUENT, verification_target};
+use crate::sink::{AIVEN, CONFLUENT, TAKE_OVER, verification_target};
 
 const DEFAULT_SCHEMA: &str = "public";
 
@@ -25,7 +26,6 @@ const SCHEMA_BYTES_MAX: usize = 63;
 
 const REPLICATION: Settings = &[
     ("insert.mode", "replicate"),
-    ("positions.enable", "true"),
     // Each batch is one transaction in the target.
     ("consumer.override.max.poll.records", "2000"),
     // A change waits for two batches and all prefetched records, which may be the backlog of another table.
@@ -63,16 +63,12 @@ impl CopyConnector for JdbcTarget {
             .explained("Store the sink's position in a table of the target, in the same transaction as the rows.")
     }
 
-    fn managed_settings(&self, _is_same_product: bool) -> Option<ManagedSettings> {
-        Some(sink_settings::managed(&[("positions.enable", "true"), (FOLLOW_SCHEMA, "true")]))
+    fn copy_settings(&self, _is_same_product: bool) -> CopySettings {
+        sink_settings::copy_settings()
     }
 
     fn preset(&self) -> Option<Preset> {
-        Some(Preset::sink().with_defaults(&[("key.after.snapshot", "true")]))
-    }
-
-    fn is_managed(&self, config: &Props) -> bool {
-        is_enabled(config, FOLLOW_SCHEMA)
+        Some(Preset::sink())
     }
 
     fn permits(&self, config: &Props) -> Vec<String> {
@@ -120,8 +116,15 @@ impl CopyTarget for JdbcTarget {
             _ => TABLE_NAME.to_owned(),
         };
 
-        let stores_positions = is_enabled(config, connect_positions::ENABLE_SETTING);
-        stores_positions.then(|| format!("the table {name} for the sink's positions, unless it exists"))
+        Some(format!("the table {name} for the sink's positions, unless it exists"))
+    }
+
+    fn applies_changes(&self, config: &Props) -> bool {
+        replicates(config)
+    }
+
+    fn take_over_setting(&self) -> Option<&'static str> {
+        Some(TAKE_OVER)
     }
 
     fn schema(&self, config: &Props) -> Option<String> {
@@ -155,20 +158,17 @@ impl CopyTarget for JdbcTarget {
         Ok(())
     }
 
-    /// Withdraws the schema of the URL if it would merge several schemas, or become a part of each name. Only a managed
-    /// copy keeps it, because version 0.4 ignored it.
+    /// Withdraws the schema of the URL if it would merge several schemas, or become a part of each name.
     fn fit_to_tables(&self, sink: &mut PlannedConnector, requested: &Props, source: &CapturedTables) {
         if requested.contains_key(TABLE_NAME_FORMAT) {
             return;
         }
 
-        let by_hand = "Choose the names with the sink setting table.name.format.";
-        let (reason, remedy) = if source.tables.windows(2).any(|pair| pair[0].0 != pair[1].0) {
-            ("the source's tables are in several schemas", by_hand)
+        let remedy = "Choose the names with the sink setting table.name.format.";
+        let reason = if source.tables.windows(2).any(|pair| pair[0].0 != pair[1].0) {
+            "the source's tables are in several schemas"
         } else if is_enabled(requested, NORMALIZE) {
-            ("table.name.normalize is set", by_hand)
-        } else if !self.is_managed(&sink.config) {
-            ("the copy is not managed", "Choose the schema with --target-schema.")
+            "table.name.normalize is set"
         } else {
             return;
         };
@@ -195,7 +195,7 @@ impl CopyTarget for JdbcTarget {
 }
 
 fn configure(url: &DatabaseUrl, source: &dyn CopySource, endpoint: &mut Endpoint) {
-    let options = DriverOptions::new(url, Client::BuiltIn);
+    let options = DriverOptions::new(url);
     endpoint.problems = options.problems;
     endpoint.is_local_file = url.product() == Product::Sqlite;
 

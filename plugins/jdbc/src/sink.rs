@@ -9,7 +9,7 @@
 //! * `table_cache` creates and alters tables. `tables` finds missing columns, and `evolution` and `capacity` find those
 //!   that are too narrow or too strict for change events.
 //! * `statement` and `cells` convert values for their columns, and `moved_rows` follows a changed key.
-//! * `replicator` chooses between `positions` and `unpositioned` for replicate mode. Both use `claims`.
+//! * `replica` starts replicate mode, in which `connect_positions` drives the store in `positions`. It uses `claims`.
 //! * `shapes` makes a table match the shape that its source states. Without one, `type_drift` names differing types.
 //! * `grouping` reorders change events into few statements, and `work_table` removes stale rows after a repeated copy.
 //! * `reports` tells the worker about each table.
@@ -45,7 +45,7 @@ mod mysql_dates;
 mod names;
 mod nul;
 mod positions;
-mod replicator;
+mod replica;
 mod reports;
 mod retries;
 mod search;
@@ -58,7 +58,6 @@ mod targets;
 #[cfg(all(test, feature = "sqlite"))]
 mod tests;
 mod type_drift;
-mod unpositioned;
 mod verification;
 mod work_table;
 mod writer;
@@ -72,15 +71,17 @@ use connect_api::{
     Result, SinkConnector, SinkRecord, SinkTask, SinkTaskContext, TopicPartition, async_trait,
 };
 use connect_change_events::{Entry, block};
+use connect_positions::Replica;
 use connect_sql::health::{outage, waiting_for_response};
 use connect_sql::login::explain_denial;
 use connect_sql::{ErrorReason, JdbcUrl, SqlError};
 
 use batch::{Batch, BatchRows};
-use replicator::Replicator;
+use positions::SqlStore;
 use retries::RetryBudget;
 use search::BatchSplitter;
 use settings::SinkSettings;
+pub(crate) use settings::TAKE_OVER;
 use targets::TargetCache;
 pub use verification::verification_target;
 use writer::BatchWriter;
@@ -149,7 +150,7 @@ pub struct JdbcSinkTask {
     context: SinkTaskContext,
     running: Option<RunningTask>,
     /// Takes the place of `running` in replicate mode.
-    replication: Option<Replicator>,
+    replication: Option<Box<Replica<SqlStore>>>,
     is_mysql: bool,
 }
 
@@ -169,12 +170,12 @@ impl SinkTask for JdbcSinkTask {
         writer.connect().await?;
 
         if let Some(requirement) = settings.unmet_for_shapes.filter(|_| !crate::copy::keeps_other_rows(&props)) {
-            replicator::report_unfollowed(self.context.health(), requirement);
+            replica::report_unfollowed(&self.context, requirement);
         }
 
         if settings.replicates() {
             self.is_mysql = settings.database.dialect().product == connect_sql::Product::MySql;
-            self.replication = Some(Replicator::start(self.context.clone(), settings, writer).await?);
+            self.replication = Some(Box::new(replica::start(self.context.clone(), settings, writer).await?));
             return Ok(());
         }
 
@@ -191,7 +192,7 @@ impl SinkTask for JdbcSinkTask {
 
     async fn open(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         if let Some(replication) = &mut self.replication {
-            replication.open(partitions).await?;
+            Box::pin(replication.open(partitions)).await?;
         }
         Ok(())
     }
@@ -200,7 +201,8 @@ impl SinkTask for JdbcSinkTask {
         if let Some(replication) = &mut self.replication {
             let records = if self.is_mysql { mysql_dates::restore(records) } else { records.into() };
 
-            return replication.put(&records).await.inspect_err(|_| self.context.timeout(retries::REPLICATION_DELAY));
+            let result = Box::pin(replication.put(&records)).await;
+            return result.inspect_err(|_| self.context.timeout(retries::REPLICATION_DELAY));
         }
 
         let Some(running) = &mut self.running else {

@@ -3,15 +3,13 @@
 use connect_api::Props;
 use connect_copy::moving::OpenMover;
 use connect_copy::preset::Preset;
-use connect_copy::settings::{
-    AUTOMATIC_COPIES, DEFINITIONS, ManagedSettings, POSITIONS, Recommended, SHAPES, is_enabled, set,
-};
+use connect_copy::settings::{AUTOMATIC_COPIES, CopySettings, DEFINITIONS, POSITIONS, Recommended, is_enabled, set};
 use connect_copy::table_list::{literal, literal_name};
 use connect_copy::{
     CheckOutcome, CopyConnector, CopySource, CopyTarget, Endpoint, NewCopy, OpenSource, PlannedConnector,
     ReplicationDatabase, UrlForm, check, server,
 };
-use connect_database_url::{Client, DatabaseUrl, DriverOptions, Product};
+use connect_database_url::{DatabaseUrl, DriverOptions, Product};
 
 use crate::connector::PLUGIN;
 use crate::moving::open_mover;
@@ -24,9 +22,6 @@ const PRODUCTS: [Product; 2] = [Product::MySql, Product::MariaDb];
 
 const SOCKET: &str = "database.unix.socket";
 const WHEN_NEEDED: &str = "when_needed";
-
-/// A sink of 0.6.0 or later stores an invalid date, or marks its table. Beside older workers, the plan omits this.
-const SINK_MARKS_DATES: &[(&str, &str)] = &[(MARK_INVALID_DATES, "false")];
 
 /// MySQL or MariaDB as the source of a copy.
 pub struct MySqlSource;
@@ -52,16 +47,13 @@ impl CopyConnector for MySqlSource {
         Recommended::built_in_source()
     }
 
-    fn managed_settings(&self, _is_same_product: bool) -> Option<ManagedSettings> {
-        Some(ManagedSettings::built_in_source().with_defaults(&[(SNAPSHOT_MODE, WHEN_NEEDED)]))
+    /// The sink stores an invalid date, or marks its table.
+    fn copy_settings(&self, _is_same_product: bool) -> CopySettings {
+        CopySettings::built_in_source().with_defaults(&[(SNAPSHOT_MODE, WHEN_NEEDED), (MARK_INVALID_DATES, "false")])
     }
 
     fn preset(&self) -> Option<Preset> {
-        Some(Preset::source().with_defaults(SINK_MARKS_DATES))
-    }
-
-    fn is_managed(&self, config: &Props) -> bool {
-        is_enabled(config, SHAPES)
+        Some(Preset::source())
     }
 
     fn permits(&self, config: &Props) -> Vec<String> {
@@ -99,11 +91,6 @@ impl CopySource for MySqlSource {
 
     fn plan(&self, copy: &NewCopy<'_>, source: &mut PlannedConnector) {
         set(&mut source.config, &[(DATABASE_INCLUDE_LIST, &literal(&copy.source.database))]);
-
-        // Only MySQL and MariaDB can store an invalid date. For other targets, scripts expect the mark on the source.
-        if self.product_of(&copy.target.location).is_some() {
-            set(&mut source.config, SINK_MARKS_DATES);
-        }
 
         let unsupported = unsupported_settings(copy.requested).join(", ");
         if !unsupported.is_empty() {
@@ -144,14 +131,11 @@ impl CopySource for MySqlSource {
 pub(crate) fn debezium_remedy(is_mariadb: bool) -> String {
     let jar = if is_mariadb { "debezium-mariadb" } else { "debezium-mysql" };
 
-    format!(
-        "use Debezium's connector: run `connect-node plugins install {jar}` for each worker. `replicate` then chooses \
-         it for a new copy without --managed."
-    )
+    format!("configure Debezium's connector by hand, after `connect-node plugins install {jar}` for each worker.")
 }
 
 fn configure(url: &DatabaseUrl, endpoint: &mut Endpoint) {
-    let DriverOptions { parameters, problems, .. } = DriverOptions::new(url, Client::BuiltIn);
+    let DriverOptions { parameters, problems, .. } = DriverOptions::new(url);
     let setting = |parameter: &str| match parameter {
         "sslMode" => LOGIN.tls.to_owned(),
         _ => format!("driver.{parameter}"),

@@ -32,7 +32,7 @@ pub(crate) const DATABASE_INCLUDE_LIST: &str = "database.include.list";
 pub(crate) const DATABASE_EXCLUDE_LIST: &str = "database.exclude.list";
 pub(crate) const BIGINT_UNSIGNED_MODE: &str = "bigint.unsigned.handling.mode";
 pub(crate) const TINYINT_MODE: &str = "tinyint.handling.mode";
-pub(crate) const MARK_INVALID_DATES: &str = connect_copy::settings::MARK_INVALID_DATES;
+pub(crate) const MARK_INVALID_DATES: &str = "mark.invalid.dates";
 pub(crate) const CASCADE_COPY_MAX_ROWS: &str = "cascade.copy.max.rows";
 pub(crate) const CASCADE_EVENTS: &str = "cascade.events";
 

@@ -5,19 +5,21 @@ use connect_copy::memo_keys::IDENTITY_PREFIX;
 use connect_copy::moving::OpenMover;
 use connect_copy::preset::Preset;
 use connect_copy::settings::{
-    AUTOMATIC_COPIES, DEFINITIONS, ManagedSettings, POSITIONS, Recommended, SHAPES, Settings, is_enabled,
+    AUTOMATIC_COPIES, CopySettings, DEFINITIONS, POSITIONS, Recommended, Settings, is_enabled,
 };
+use connect_copy::spec::ALTER_SOURCE;
 use connect_copy::{
     CopyConnector, CopySource, Endpoint, NewCopy, OpenSource, PlannedConnector, ReplicationDatabase, Unapplied,
     UrlForm, postgres, server,
 };
 use connect_database_url::{DatabaseUrl, Product, TlsMode};
 
-use crate::connector::{NULL_REMEDY, PLUGIN, open_mover, split_publication_names, verification_source};
+use crate::connector::{
+    NULL_REMEDY, PLUGIN, drop_statements, open_mover, split_publication_names, verification_source,
+};
 use crate::records::{EXACT_VALUES, PROVIDE_COLLATIONS};
 
 const SOCKET: &str = "database.unix.socket";
-const AUTOMATIC_IDENTITIES: &str = "replica.identity.automatic";
 const PREFER_KEYS: &str = "replica.identity.prefer.key";
 const SPLIT_TABLES: &str = "publication.split.tables";
 const VERIFY_GENERATED: &str = "verify.generated.columns";
@@ -50,34 +52,29 @@ impl CopyConnector for PostgresSource {
         postgres::recommended().with_general(GENERAL)
     }
 
-    fn managed_settings(&self, is_same_product: bool) -> Option<ManagedSettings> {
-        let defaults = [AUTOMATIC_IDENTITIES, REPLACE_SLOT, SKIP_NULLABLE_KEYS].map(|setting| (setting, "true"));
-        let settings = ManagedSettings::built_in_source().with_defaults(&defaults);
+    fn copy_settings(&self, is_same_product: bool) -> CopySettings {
+        let enabled = [REPLACE_SLOT, PREFER_KEYS, SPLIT_TABLES, PROVIDE_COLLATIONS, VERIFY_GENERATED];
+        let settings = CopySettings::built_in_source()
+            .with_permission()
+            .with_defaults(&enabled.map(|setting| (setting, "true")))
+            .with_initial(&[(SKIP_NULLABLE_KEYS, "true")]);
 
-        Some(if is_same_product { settings.with_defaults(&[(EXACT_VALUES, "true")]) } else { settings })
+        if is_same_product { settings.with_initial(&[(EXACT_VALUES, "true")]) } else { settings }
     }
 
     fn preset(&self) -> Option<Preset> {
         // The task converts rows about as fast as one session sends them, and each session has its buffers.
-        let sessions = ("snapshot.max.threads", "2");
-        let enabled =
-            [PREFER_KEYS, SPLIT_TABLES, PROVIDE_COLLATIONS, VERIFY_GENERATED].map(|setting| (setting, "true"));
-
-        Some(Preset::source().with_defaults(&[sessions]).with_defaults(&enabled))
-    }
-
-    fn is_managed(&self, config: &Props) -> bool {
-        is_enabled(config, SHAPES)
+        Some(Preset::source().with_defaults(&[("snapshot.max.threads", "2")]))
     }
 
     fn permits(&self, config: &Props) -> Vec<String> {
         let identities = "Set the replica identity of present and future tables. That locks each one briefly, and its \
-                          updates and deletes write more WAL. Ending the copy can undo it. On PostgreSQL 18, they \
+                          updates and deletes write more WAL. Ending the copy undoes it. On PostgreSQL 18, they \
                           fail after you add a virtual generated column, so set REPLICA IDENTITY DEFAULT in that \
-                          migration; the table needs a primary key.";
+                          migration; the table needs a primary key. --alter-source=false withholds this.";
         let slot = "Replace a lost replication slot, and then copy all tables again.";
 
-        let permits = [(AUTOMATIC_IDENTITIES, identities), (REPLACE_SLOT, slot)].into_iter();
+        let permits = [(ALTER_SOURCE, identities), (REPLACE_SLOT, slot)].into_iter();
         permits.filter(|(setting, _)| is_enabled(config, setting)).map(|(_, permit)| permit.to_owned()).collect()
     }
 
@@ -122,26 +119,16 @@ impl CopySource for PostgresSource {
         }
     }
 
-    /// Other copies keep a unique index as the key. Without one, the target gets no primary key, and a row that it
-    /// already has is added again.
-    fn fit_to_checks(&self, source: &mut PlannedConnector, requested: &Props) {
-        let warning = source.checks.iter().position(|check| check.setting.as_deref() == Some(SKIP_NULLABLE_KEYS));
-        let Some(warning) = warning.filter(|_| !requested.contains_key(SKIP_NULLABLE_KEYS)) else { return };
-
-        source.checks.remove(warning);
-        source.config.insert(SKIP_NULLABLE_KEYS.to_owned(), "true".to_owned());
-    }
-
-    fn settings_that_copy_again(&self) -> &'static [&'static str] {
-        &[EXACT_VALUES]
-    }
-
     fn checks_rules(&self) -> bool {
         true
     }
 
     fn states_definitions(&self, config: &Props) -> bool {
         is_enabled(config, DEFINITIONS)
+    }
+
+    fn drop_statements(&self, config: &Props) -> Vec<String> {
+        drop_statements(config)
     }
 
     fn is_undo_memo(&self, key: &str) -> bool {

@@ -228,7 +228,6 @@ fn replay_connector_config(connector: &str, config: &RawConfig) -> ConnectorFile
     let mut config = config.clone();
     config.extend(REPLAY_OVERRIDES.map(|(name, value)| (name.to_owned(), Some(value.to_owned()))));
     config.insert("name".to_owned(), Some(connector.to_owned()));
-    config.remove(connect_positions::ENABLE_SETTING);
     // A failure should end the replay rather than restart the task.
     config.insert("restart.policy".to_owned(), Some("never".to_owned()));
     config.remove(connect_config::labels::WORKER_SELECTOR);

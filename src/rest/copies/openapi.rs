@@ -18,7 +18,7 @@ pub fn copies() -> Vec<Operation> {
             .fails(404, NO_COPY),
         Operation::new("DELETE /replications/{copy}", "endCopy", "End a copy")
             .details("Deletes its connectors, topics, offsets and marks. The role must cover both connectors.")
-            .query("drop_resources", flag(false), "First drop the source's external resources.")
+            .query("drop_resources", flag(true), "First drop the source's slot and publications, and undo its changes.")
             .shared(&["Change-Note"])
             .returns(200, typed::<EndedCopy>(), "What was removed. The target's tables remain.")
             .accepts_dry_run()

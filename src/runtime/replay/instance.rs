@@ -41,12 +41,9 @@ impl ReplayInstance {
         let mut connector_props = host.connector_props.clone();
         connector_props.extend(REPLAY_OVERRIDES.map(|(name, value)| (name.to_owned(), value.to_owned())));
 
-        let mut props = host.props.clone();
-        props.remove(connect_positions::ENABLE_SETTING);
-
         let inputs = TaskInputs {
             id: ConnectorTaskId { connector: host.connector.clone(), task: 0 },
-            props,
+            props: host.props.clone(),
             connector_props,
             task_count: 1,
             topics: TopicTracker::disabled(),

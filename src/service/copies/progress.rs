@@ -234,6 +234,11 @@ impl CopyContext {
             .then_some(CopyRole::Source { states_positions, copies_automatically })
     }
 
+    /// Returns whether a source lets its tables be repaired without a user's request.
+    fn repairs_from(&self, source: &str) -> bool {
+        matches!(self.copy_role(source), Some(CopyRole::Source { copies_automatically: true, .. }))
+    }
+
     /// A team that may only read a topic must not put load on another team's database.
     fn may_load(&self, sink: &str, source: &str) -> bool {
         let team_of = |connector: &str| self.deps.config.teams.of(connector).map(|team| &team.name);

@@ -117,7 +117,7 @@ impl CopyContext {
             return Ok(());
         }
 
-        let able = titles(&self.deps.registry().copy_sources, |source| source.jar().is_none());
+        let able = titles(&self.deps.registry().copy_sources, |_| true);
         Err(HerderError::BadRequest(format!(
             "connector {name} cannot copy tables again; {able} can. For a sink, send the request to its source. For \
              another source, use its own signals or reset its offsets"

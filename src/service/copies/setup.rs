@@ -7,7 +7,6 @@ mod ending;
 mod explain;
 mod merged_tables;
 mod naming;
-mod older_workers;
 mod options;
 mod own_topics;
 mod plan;
@@ -19,23 +18,24 @@ mod retention;
 pub(in crate::service) mod stored;
 #[cfg(test)]
 mod tests;
+mod topic_check;
 mod update;
 mod views;
 
 use connect_access::Role;
 use connect_api::{ConnectionTest, Props};
-use connect_copy::moving::SchemaStage;
-use connect_copy::{CopyConnector, Endpoint, URL_CHECK, check};
+use connect_config::labels::WORKER_SELECTOR;
+use connect_copy::spec::{CopyConfigs, CopySpec, Format};
+use connect_copy::{CopyConnector, CopyTarget, Endpoint, URL_CHECK, check};
 use connect_rest_model::{CheckOutcome, PlannedConnector, ReplicationPlan, ReplicationRequest};
 use connect_storage::records::RawConfig;
 use futures_util::FutureExt;
 use tokio::sync::Semaphore;
 
-use crate::runtime::connector_plugin;
 use crate::service::copies::CopyContext;
 use crate::service::{HerderError, HerderResult, TrialConfig};
-use connectors::{source_for, source_of_class, sources_for};
-use options::{CopyConfigs, TABLE_LIST, has_rules};
+use connectors::{check_implementation, source_for};
+use options::{TABLE_LIST, has_rules};
 use plan::{Planner, is_same_connector};
 pub(in crate::service) use promotion::PromotionQuery;
 use stored::StoredCopy;
@@ -59,23 +59,21 @@ impl CopyContext {
         };
         self.require_same_options(&planner, &plan)?;
         self.adopt_both(&planner, &mut plan)?;
-        if request.private_topics && !plan.source.exists {
-            self.require_block_support(&planner.mapper(), &plan)?;
+        if !plan.source.exists {
+            let registry = self.deps.registry();
+            check_implementation(&registry, planner.source, &plan.source.config).map_err(HerderError::BadRequest)?;
+            check_implementation(&registry, planner.target, &plan.sink.config).map_err(HerderError::BadRequest)?;
+        }
 
-            // The topics of an earlier copy are deleted first.
-            if !naming::replaces_earlier_copy(&plan) {
-                self.require_topics_for_blocks(&StoredCopy::named(&plan.name)).boxed().await?;
-            }
+        // The topics of an earlier copy are deleted first.
+        if request.private_topics && !plan.source.exists && !naming::replaces_earlier_copy(&plan) {
+            self.require_topics_for_blocks(&StoredCopy::named(&plan.name)).boxed().await?;
         }
         planner.mapper().explain(&mut plan, self.deps.config.topic_creation_enable);
 
-        let versions = self.state.members().map(|(_, member)| member.record.node_version.as_str());
-        older_workers::fit_plan(&mut plan, &request.source.settings, versions);
-
         self.test_plan(&planner, &mut plan, test_slots).await?;
         if request.prepare_schema {
-            let stage = if request.private_topics { SchemaStage::Copy } else { SchemaStage::Move };
-            self.prepare_schema(planner.source, &mut plan, stage, is_dry_run, test_slots).boxed().await?;
+            self.prepare_schema(planner.source, &mut plan, is_dry_run, test_slots).boxed().await?;
         }
 
         let may_create = !is_dry_run && !plan.has_failure();
@@ -96,42 +94,29 @@ impl CopyContext {
         Ok(plan)
     }
 
-    /// Also returns the plan of the copy if it exists already. It keeps its source, whichever a new copy would get.
+    /// Also returns the plan of the copy if it exists already.
     fn choose_planner<'a>(
         &'a self,
         request: &'a ReplicationRequest,
     ) -> Result<(Planner<'a>, Option<ReplicationPlan>), String> {
         let registry = self.deps.registry();
-        let new_planner = |source| Planner::new(request, source, &registry, &self.deps.config);
+        let source = source_for(&registry, &request.source.url)?;
+        let planner = Planner::new(request, source, &registry, &self.deps.config)?;
 
-        for source in sources_for(&registry, &request.source.url) {
-            let current = new_planner(source)?;
-            let former = current.with_former_locations();
-
-            for planner in [current, former] {
-                if let Some(name) = self.find_existing(&planner) {
-                    let plan = planner.with_options()?.plan(&name);
-                    return Ok((new_planner(source)?.with_options()?, Some(plan)));
-                }
-            }
-        }
-
-        Ok((new_planner(source_for(&registry, request)?)?.with_options()?, None))
+        let name = self.find_existing(&planner);
+        let planner = planner.with_options()?;
+        let existing = name.map(|name| planner.plan(&name));
+        Ok((planner, existing))
     }
 
     /// Returns the name of the plan whose connectors exist already.
     fn find_existing(&self, planner: &Planner<'_>) -> Option<String> {
-        let has_same_source = |config: Props| {
-            let source = source_of_class(&self.deps.registry(), &planner.request.source.url, &config);
-            source.is_ok_and(|source| source.classes() == planner.source.classes())
-        };
-
         planner.names().into_iter().find(|name| {
             let plan = planner.plan(name);
 
             self.matches_stored(planner.source, &plan.source) == Some(true)
                 && self.matches_stored(planner.target, &plan.sink) == Some(true)
-                && self.stored_settings(&plan.source.name).is_some_and(has_same_source)
+                && self.copy_source(&plan.source.name).is_some()
         })
     }
 
@@ -150,11 +135,11 @@ impl CopyContext {
         let stored = CopyConfigs { source, sink };
         let planned = explain::configs_of(plan);
 
-        let has_private_topics = planner.mapper().has_private_topics(&stored);
+        let has_private_topics = CopySpec::of(&stored).format == Format::Blocks;
         if planner.request.private_topics && !has_private_topics {
             let name = &plan.name;
             let remedy = match self.missing_connector(&StoredCopy::named(name)) {
-                None => format!("convert it with `copy --update --copy {name}`"),
+                None => format!("convert it with `copy --update --private-topics --copy {name}`"),
                 Some(_) => format!("end it with `delete {name}`"),
             };
 
@@ -223,10 +208,6 @@ impl CopyContext {
         let source_test = ConnectionTest::default().with_offsets(has_offsets);
         self.test_planned(&mut plan.source, planner.source, &source_test, slots).await?;
 
-        if !plan.source.exists {
-            planner.source.fit_to_checks(&mut plan.source, &planner.request.source.settings);
-        }
-
         if !plan.sink.exists && planner.request.target_schema.as_deref().is_none_or(str::is_empty) {
             let tables = source_test.captured_tables().unwrap_or_default();
             planner.target.fit_to_tables(&mut plan.sink, &planner.request.target.settings, &tables);
@@ -236,7 +217,7 @@ impl CopyContext {
         if let Some(tables) = source_test.captured_tables().filter(|_| !plan.source.exists) {
             sink_test.set_captured_tables(tables);
         }
-        self.test_sink(&mut plan.sink, planner.target, &sink_test, slots).await?;
+        self.test_sink(&mut plan.sink, planner.target, sink_test, slots).await?;
 
         if !plan.source.exists && has_rules(&planner.request.options()) {
             planner.mapper().reject_ineffective_entries(&mut plan.source, &PlannedConnector::default());
@@ -251,6 +232,7 @@ impl CopyContext {
 
         if !plan.source.exists {
             self.check_team_topics(plan, &planner.source_endpoint.database, source_test.captured_tables());
+            self.check_topic_creation(plan).boxed().await;
         }
 
         self.check_workers(planner, plan);
@@ -260,11 +242,16 @@ impl CopyContext {
     async fn test_sink(
         &self,
         sink: &mut PlannedConnector,
-        plugin: &dyn CopyConnector,
-        test: &ConnectionTest,
+        target: &dyn CopyTarget,
+        test: ConnectionTest,
         slots: &Semaphore,
     ) -> HerderResult<()> {
-        self.test_planned(sink, plugin, test, slots).await?;
+        let shares_database =
+            |name: &&str| self.stored_settings(name).is_some_and(|other| target.shares_database(&sink.config, &other));
+        let others = self.state.connectors().map(|(name, _)| name).filter(|name| *name != sink.name);
+
+        let test = test.with_other_sinks(others.filter(shares_database).map(str::to_owned).collect());
+        self.test_planned(sink, target, &test, slots).await?;
 
         // The topics and records of new tables do not exist yet.
         sink.checks.retain(|it| it.outcome != CheckOutcome::Skipped);
@@ -295,33 +282,17 @@ impl CopyContext {
         Ok(())
     }
 
-    fn check_installed(&self, plugin: &dyn CopyConnector, connector: &mut PlannedConnector) {
-        let is_missing = connector_plugin::find(&self.deps.registry(), &connector.config).is_err();
-
-        if let Some(jar) = plugin.jar().filter(|_| is_missing) {
-            let command = format!("connect-node plugins install {jar}");
-            let remedy = match self.deps.config.java.plugin_path.is_empty() {
-                false => format!("Run `{command} --worker-config FILE` on each worker."),
-                true => format!(
-                    "Run `{command} --plugin-dir DIR`, and restart the worker with plugin.path=DIR. The quickstart \
-                     needs only the restart if DIR is connect-node-quickstart/plugins."
-                ),
-            };
-
-            let message = format!("{} for this database is not installed", plugin.title());
-            connector.checks = vec![check(CheckOutcome::Failure, "plugin", &message, &remedy)];
-        }
-    }
-
-    /// Checks that the plugins are installed, and that a file cannot end up on several workers.
+    /// Checks that a file cannot end up on several workers.
     fn check_workers(&self, planner: &Planner<'_>, plan: &mut ReplicationPlan) {
-        self.check_installed(planner.source, &mut plan.source);
-        self.check_installed(planner.target, &mut plan.sink);
+        let may_move = planner.target_endpoint.is_local_file && !plan.sink.config.contains_key(WORKER_SELECTOR);
 
-        if planner.target_endpoint.is_local_file && self.placement(&self.author.caller).workers.len() > 1 {
+        if may_move && self.placement(&self.author.caller).workers.len() > 1 {
             let message = "the cluster has several workers, and each would write to its own file";
-            let remedy = "Keep the sink on one machine with a worker label.";
-            plan.sink.checks.push(check(CheckOutcome::Warning, "file", message, remedy));
+            let remedy =
+                format!("Label the workers that share the file, and pass --sink-setting {WORKER_SELECTOR}=LABEL.");
+            let outcome = if plan.sink.exists { CheckOutcome::Warning } else { CheckOutcome::Failure };
+
+            plan.sink.checks.push(check(outcome, "file", message, &remedy));
         }
     }
 }

@@ -125,10 +125,6 @@ impl CopyContext {
             return Err(HerderError::Conflict(message.to_owned()));
         }
 
-        if let Some(obstacle) = status.repair_obstacle {
-            return Err(HerderError::BadRequest(obstacle));
-        }
-
         for repair in repairs {
             for keys in repair.selections() {
                 self.request_repair(&status.source, &repair.table, keys).await?;

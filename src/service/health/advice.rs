@@ -39,7 +39,8 @@ impl RequestContext {
         Settings { config, defined, is_custom_plugin }
     }
 
-    /// Suggests a rollback for each problem that followed a change, if an earlier version of the connector ran.
+    /// Suggests a rollback for each problem that followed a change, if an earlier version of the connector ran and
+    /// hid as much.
     pub(super) async fn offer_rollbacks(&self, problems: &mut [Problem]) {
         let (history, known) = (&self.deps.history, &self.deps.health.rollback_versions);
         let mut is_history_read = None;
@@ -57,6 +58,8 @@ impl RequestContext {
                 // The entry of the change itself may not have been written yet.
                 let version = history.last_version_that_ran(&connector, time);
                 let Some(version) = version.filter(|_| is_history_read == Some(true)) else { continue };
+
+                let version = version.filter(|version| !self.rollback_reveals(&connector, *version));
                 known.lock().insert(connector.clone(), (time, version));
             }
 

@@ -8,6 +8,7 @@ use connect_rest_model::{DryRunAction, ReplayRequest, RollbackDeadLetters, Rollb
 use connect_storage::ClusterState;
 use connect_storage::records::{RawConfig, non_null_settings};
 
+use super::hiding::lifted_rules;
 use super::{etag, masked};
 use crate::runtime::replay::DLQ_TOPIC_SETTING;
 use crate::service::context::{BROKER_TIMEOUT, RequestContext};
@@ -102,12 +103,28 @@ impl RequestContext {
                 &masked_new,
                 &changed_secrets([&old, &new], [&masked_old, &masked_new]),
             ),
+            lifted_rules: lifted_rules(&masked_old, &masked_new),
             config: masked_new,
             missing_secrets,
             dead_letters: dead_letters.filter(|it| it.records > 0),
             message,
         };
         Ok((response, offset))
+    }
+
+    /// Returns whether restoring a version could send columns that the connector hides now.
+    pub(in crate::service) fn rollback_reveals(&self, name: &str, version: u64) -> bool {
+        let present = masked(&self.deps, &self.stored_settings(name).unwrap_or_default());
+        let earlier = self.find_version(&self.state, name, Some(version), None);
+
+        earlier.is_ok_and(|(_, earlier)| !lifted_rules(&present, &earlier).is_empty())
+    }
+
+    /// Returns the last settings of a deleted connector, without its secrets.
+    pub(in crate::service) async fn deleted_settings(&self, name: &str) -> Option<Config> {
+        tokio::time::timeout(BROKER_TIMEOUT, self.deps.history.catch_up()).await.ok()?.ok()?;
+
+        self.find_version(&self.state, name, None, None).ok().map(|(_, config)| config)
     }
 
     /// Describes the connector's dead letters, and whether it could replay them with the configuration `replaying`.

@@ -28,7 +28,7 @@ use connect_config::connector_file::ConnectorFile;
 use connect_config::{properties, settings_file};
 use connect_converters::json::{JsonConverter, SCHEMA_CONTENT_CONFIG, SCHEMAS_ENABLE_CONFIG, STRICT_CONFIG};
 use connect_converters::simple_header::{self, SimpleHeaderConverter};
-use connect_database_url::{Client, DatabaseUrl, DriverOptions, environment};
+use connect_database_url::{DatabaseUrl, DriverOptions, environment};
 use connect_gossip::{GossipKeys, TestEndpoint};
 use connect_json::{Json, NameCache, Parser};
 use connect_mirror::formats::{Checkpoint, CheckpointDetails, OffsetSync, SyncDetails};
@@ -337,8 +337,7 @@ fn database_urls(input: &[u8]) {
     _ = environment::complete(url, |_| Some("1".to_owned()), |path| Some(format!("/{path}")));
 
     if let Ok(url) = DatabaseUrl::parse(url) {
-        _ = DriverOptions::new(&url, Client::BuiltIn);
-        _ = DriverOptions::new(&url, Client::Debezium);
+        _ = DriverOptions::new(&url);
         _ = environment::find_password(passwords, &url);
     }
 }

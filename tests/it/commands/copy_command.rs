@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use super::verify::Database;
 use super::{Finished, run};
+use crate::support::copy_worker::WITHHELD;
 use crate::support::node::{Setup, TestNode, until};
 use crate::support::postgres::postgres;
 
@@ -21,6 +22,7 @@ const TABLES: &str = "\
 /// It leaves the person with the ID 1 unchanged.
 const WRITES: &str = "UPDATE people SET visits = visits + 1 WHERE id BETWEEN 2 AND 50; INSERT INTO log VALUES ('b')";
 
+const CONVERT: &str = "--private-topics";
 const JSON_CONVERTER: &str = "value.converter=org.apache.kafka.connect.json.JsonConverter";
 
 struct Shop {
@@ -74,7 +76,7 @@ impl Shop {
 async fn copy_sends_blocks_and_replicate_leaves_them() {
     let shop = Shop::new().await;
 
-    shop.start("copy", &["--mask-columns=people.mail"]).await.expect(0, &["it may:", "are private", "has caught up"]);
+    shop.start("copy", &["--mask-columns=people.mail"]).await.expect(0, &["It may:", "are private", "has caught up"]);
     assert_eq!(shop.target.run("SELECT count(*), min(mail) FROM people"), "2000|********");
     assert!(shop.records_of_people().await < 200);
     shop.run(&["describe", "shop"]).await.expect(0, &["private, with blocks of rows"]);
@@ -84,7 +86,7 @@ async fn copy_sends_blocks_and_replicate_leaves_them() {
     shop.start("replicate", &["--wait=0"]).await.expect(0, &["exists already", "are private"]);
 
     shop.source.run(WRITES);
-    shop.update("replicate", &["--managed", "--exclude-tables=log"]).await.expect(0, &["has caught up"]);
+    shop.update("replicate", &["--exclude-tables=log"]).await.expect(0, &["has caught up"]);
     assert!(shop.has_private_topics().await);
     shop.run(&["verify", "shop"]).await.expect(0, &["is equal"]);
 
@@ -100,10 +102,15 @@ async fn copy_that_cannot_have_blocks_creates_nothing() {
         ("--source-setting=record.format=events", "record.format"),
         ("--sink-setting=key.converter=StringConverter", "key.converter"),
         (&format!("--sink-setting={JSON_CONVERTER}"), "value.converter"),
-        ("--source-setting=connector.class=com.example.Source", "no JAR"),
-        ("--sink-setting=connector.class=io.debezium.connector.jdbc.JdbcSinkConnector", "no JAR"),
     ] {
         shop.start("copy", &[option]).await.expect(2, &[cause, "`connect-node replicate`"]);
+    }
+
+    for option in [
+        "--source-setting=connector.class=com.example.Source",
+        "--sink-setting=connector.class=io.debezium.connector.jdbc.JdbcSinkConnector",
+    ] {
+        shop.start("replicate", &[option]).await.expect(2, &["no JAR"]);
     }
     assert_eq!(shop.get("/connectors").await, Value::Array(Vec::new()));
 }
@@ -111,7 +118,10 @@ async fn copy_that_cannot_have_blocks_creates_nothing() {
 async fn convert_under_load(options: &[&str]) {
     let shop = Shop::new().await;
     shop.start("replicate", &[options, &["--sink-setting=verify.interval.ms=0"]].concat()).await.expect(0, &[]);
-    shop.start("copy", &[]).await.expect(1, &["`copy --update --copy shop`"]);
+    shop.start("copy", &[]).await.expect(1, &["`copy --update --private-topics --copy shop`"]);
+
+    shop.update("copy", &["--wait=0"]).await.expect(0, &[]);
+    assert!(!shop.has_private_topics().await);
 
     // Reading the table again would undo this.
     shop.target.run("UPDATE people SET mail = 'changed' WHERE id = 1");
@@ -124,7 +134,7 @@ async fn convert_under_load(options: &[&str]) {
         }
     });
 
-    let converted = shop.update("copy", &[]).await;
+    let converted = shop.update("copy", &[CONVERT]).await;
     drop(stop);
     application.join().unwrap();
     converted.expect(0, &["Other consumers", "Changed the copy shop.", "has caught up"]);
@@ -147,40 +157,40 @@ async fn convert_under_load(options: &[&str]) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn managed_copy_is_converted_without_reading_its_tables() {
-    convert_under_load(&["--managed"]).await;
+async fn copy_is_converted_without_reading_its_tables() {
+    convert_under_load(&[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn unmanaged_copy_is_converted_without_reading_its_tables() {
-    convert_under_load(&[]).await;
+async fn copy_without_permissions_is_converted_without_reading_its_tables() {
+    convert_under_load(WITHHELD).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn conversion_names_other_readers_and_continues_after_an_interruption() {
     let shop = Shop::new().await;
-    shop.start("replicate", &["--managed"]).await.expect(0, &[]);
+    shop.start("replicate", &[]).await.expect(0, &[]);
 
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("audit").display().to_string();
     let reader = [("connector.class", "FileStreamSink"), ("topics", "shop.public.log"), ("file", &file)];
     shop.node.create("audit", &reader).await;
 
-    shop.update("copy", &["--print"]).await.expect(0, &["cannot read blocks: audit"]);
+    shop.update("copy", &[CONVERT, "--print"]).await.expect(0, &["cannot read blocks: audit"]);
     shop.run(&["delete", "audit", "--yes"]).await.expect(0, &[]);
 
     // This is the state after a conversion that has ended between the two connectors.
     let converted = [
         "value.converter=connect.node.BlockConverter",
         "header.converter=org.apache.kafka.connect.storage.SimpleHeaderConverter",
-        "key.after.snapshot=true",
+        "consumer.override.max.partition.fetch.bytes=1048576",
     ];
     shop.run(&[&["set", "shop-sink", "--yes"], &converted[..]].concat()).await.expect(0, &[]);
     shop.start("copy", &[]).await.expect(1, &["--update"]);
 
-    shop.update("copy", &[]).await.expect(0, &["shop-sink exists already", "has caught up"]);
+    shop.update("copy", &[CONVERT]).await.expect(0, &["shop-sink exists already", "has caught up"]);
     assert!(shop.has_private_topics().await);
 
     let filter = ["transforms=f", "transforms.f.type=org.apache.kafka.connect.transforms.Filter"];
@@ -193,8 +203,8 @@ async fn conversion_names_other_readers_and_continues_after_an_interruption() {
 #[ignore = "slow: runs in .ci/full"]
 async fn sink_that_is_rolled_back_to_json_fails_at_a_block() {
     let shop = Shop::new().await;
-    shop.start("replicate", &["--managed", "--sink-setting=errors.tolerance=all"]).await.expect(0, &[]);
-    shop.update("copy", &[]).await.expect(0, &[]);
+    shop.start("replicate", &["--sink-setting=errors.tolerance=all"]).await.expect(0, &[]);
+    shop.update("copy", &[CONVERT]).await.expect(0, &[]);
 
     shop.run(&["rollback", "shop-sink", "--yes"]).await.expect(0, &[]);
     shop.source.run(WRITES);

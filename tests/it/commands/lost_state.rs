@@ -7,7 +7,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 use super::{Finished, run};
-use crate::support::copy_worker::{SINK, SOURCE};
+use crate::support::copy_worker::{SINK, SOURCE, WITHHELD, note_earlier_rows};
 use crate::support::lake::{FREQUENT_COMMITS, Lake};
 use crate::support::postgres::{Postgres, dedicated_postgres};
 use crate::support::process::Worker;
@@ -21,8 +21,6 @@ const TABLES: &str = "
 
 const ROWS: &str =
     "SELECT 'order', id, note FROM orders UNION ALL SELECT 'visit', id, note FROM visits ORDER BY 1, 2, 3";
-
-const REPAIRS: &[&str] = &["--sink-setting=repair.automatic=true"];
 
 #[derive(Clone, Copy)]
 enum Target {
@@ -171,7 +169,7 @@ async fn check_restored_store(target: Target, options: &'static [&'static str]) 
 
 /// The sink never gets the first shape without the column.
 async fn check_missed_exclusion(target: Target, loses_topic: bool) {
-    let copy = Fixture::copied(target, &["--managed"]).await;
+    let copy = Fixture::copied(target, &[]).await;
     let topic_end = async || {
         let reply = copy.worker.get("/topics/copy.public.orders/records?limit=1").await;
         reply.body.json()["ends"][0].as_u64()
@@ -195,7 +193,7 @@ async fn check_missed_exclusion(target: Target, loses_topic: bool) {
 }
 
 async fn check_missing_row(target: Target) {
-    let copy = Fixture::copied(target, REPAIRS).await;
+    let copy = Fixture::copied(target, WITHHELD).await;
 
     copy.change_rows(1);
     copy.await_equal().await;
@@ -208,7 +206,7 @@ async fn check_missing_row(target: Target) {
 }
 
 async fn check_column_mark(target: Target, remedy: &str) {
-    let copy = Fixture::copied(target, &[]).await;
+    let copy = Fixture::copied(target, WITHHELD).await;
 
     copy.exclude_card().await;
     copy.worker.eventually("the column is marked", async || copy.has_column_mark().await).await;
@@ -224,52 +222,38 @@ async fn check_column_mark(target: Target, remedy: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn unmanaged_copy_that_repairs_ends_equal_after_its_store_is_lost() {
-    check_lost_store(Target::Postgres, REPAIRS).await;
+async fn copy_without_permissions_ends_equal_after_its_store_is_lost() {
+    check_lost_store(Target::Postgres, WITHHELD).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn unmanaged_copy_writes_all_rows_and_deletes_none_after_its_store_is_lost() {
-    let mut copy = Fixture::copied(Target::Postgres, &[]).await;
-
-    copy.worker.kill().await;
-    fs::remove_file(copy.store_file()).unwrap();
-    copy.change_rows(1);
-
-    copy.start_worker().await;
-    copy.replicate().await.expect(0, &["it had rows before", "has caught up"]);
-    assert_eq!(copy.query_target("SELECT note FROM orders WHERE id IN (1, 5) ORDER BY id").unwrap(), "new\nv1");
-
-    copy.run("snapshot copy-source --all").await.expect(0, &[]);
-    copy.await_equal().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: runs in .ci/full"]
-async fn managed_copy_ends_equal_after_its_store_is_lost() {
-    check_lost_store(Target::Postgres, &["--managed"]).await;
+async fn copy_ends_equal_after_its_store_is_lost() {
+    check_lost_store(Target::Postgres, &[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn copy_ends_equal_after_its_store_is_restored() {
-    check_restored_store(Target::Postgres, &["--managed"]).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: runs in .ci/full"]
-async fn unmanaged_copy_ends_equal_after_its_store_is_restored() {
     check_restored_store(Target::Postgres, &[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
+async fn copy_without_permissions_ends_equal_after_its_store_is_restored() {
+    check_restored_store(Target::Postgres, WITHHELD).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
 async fn earlier_row_outlasts_a_restored_and_a_lost_store() {
-    let mut copy = Fixture::start(Target::Postgres, REPAIRS).await;
-    let setup = "CREATE TABLE orders (id int PRIMARY KEY, note text, card text); INSERT INTO orders VALUES (99, 'old')";
-    copy.query_target(setup).unwrap();
-    copy.replicate().await.expect(0, &["it had rows before"]);
+    let mut copy = Fixture::copied(Target::Postgres, WITHHELD).await;
+
+    copy.run("stop copy-sink").await.expect(0, &[]);
+    copy.query_target("INSERT INTO orders VALUES (99, 'old')").unwrap();
+    copy.query_target(&note_earlier_rows("__connect.__connect_positions", "orders")).unwrap();
+    copy.run("resume copy-sink").await.expect(0, &[]);
+    copy.replicate().await.expect(0, &["has caught up"]);
 
     copy.worker.terminate().await;
     let backup = fs::read(copy.store_file()).unwrap();
@@ -289,9 +273,8 @@ async fn earlier_row_outlasts_a_restored_and_a_lost_store() {
     copy.change_rows(2);
 
     copy.start_worker().await;
-    copy.replicate().await.expect(0, &["it had rows before", "has caught up"]);
+    copy.replicate().await.expect(3, &["has not written: public.orders."]);
     assert_eq!(copy.query_target("SELECT note FROM orders WHERE id = 99").unwrap(), "old");
-    assert_eq!(copy.query_target("SELECT count(*) FROM visits").unwrap(), "3");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -336,8 +319,9 @@ async fn table_without_a_key_is_copied_again_if_a_delete_finds_no_row() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn publication_and_row_policy_of_the_target_do_not_fail_an_unmanaged_copy() {
-    let copy = Fixture::start(Target::Postgres, &["--sink-setting=connection.user=copier"]).await;
+async fn row_policy_of_the_target_needs_attention_and_its_publication_does_not() {
+    let copy =
+        Fixture::start(Target::Postgres, &["--sink-setting=connection.user=copier", "--drop-in-target=false"]).await;
     let setup = "
         CREATE ROLE copier LOGIN; GRANT CREATE ON DATABASE target TO copier; GRANT CREATE ON SCHEMA public TO copier;
         CREATE TABLE visits (id int, note text); ALTER TABLE visits OWNER TO copier, REPLICA IDENTITY FULL;
@@ -347,7 +331,7 @@ async fn publication_and_row_policy_of_the_target_do_not_fail_an_unmanaged_copy(
     copy.query_target(setup).unwrap();
 
     let plan = "Will create the table __connect.__connect_positions";
-    copy.replicate().await.expect(0, &[plan, "publication everything", "row security can silently", "has caught up"]);
+    copy.replicate().await.expect(3, &[plan, "publication everything", "row security can silently", "needs attention"]);
     copy.run("status").await.expect(3, &[]);
 
     copy.query_target("ALTER ROLE copier BYPASSRLS").unwrap();
@@ -370,15 +354,15 @@ mod iceberg {
     #[tokio::test(flavor = "multi_thread")]
     #[ignore = "slow: runs in .ci/full"]
     async fn copy_ends_equal_after_its_store_is_lost() {
-        check_lost_store(Target::Iceberg, REPAIRS).await;
-        check_lost_store(Target::Iceberg, &["--managed"]).await;
+        check_lost_store(Target::Iceberg, WITHHELD).await;
+        check_lost_store(Target::Iceberg, &[]).await;
     }
 
     #[tokio::test(flavor = "multi_thread")]
     #[ignore = "slow: runs in .ci/full"]
     async fn copy_ends_equal_after_its_store_is_restored() {
         check_restored_store(Target::Iceberg, &[]).await;
-        check_restored_store(Target::Iceberg, &["--managed"]).await;
+        check_restored_store(Target::Iceberg, WITHHELD).await;
     }
 
     #[tokio::test(flavor = "multi_thread")]

@@ -62,7 +62,7 @@ impl<'a> Move<'a> {
 
     async fn replicate(&self, options: &[&str]) -> Finished {
         let [source, target] = self.urls();
-        let arguments = ["replicate", &source, &target, "--name=shop", "--managed", "--prepare-schema", "--yes"];
+        let arguments = ["replicate", &source, &target, "--name=shop", "--prepare-schema", "--yes"];
 
         run(&self.url, &[&arguments, options].concat()).await
     }

@@ -39,22 +39,15 @@ async fn postgres_is_copied_to_sqlite_and_the_slot_is_dropped() {
 
     let printed = replicate(&target, "--print").await.expect(0, &["shop-source exists already", "[hidden]"]).json();
     assert_eq!(printed[0]["config"]["provide.positions"], "true");
-    assert_eq!(printed[1]["config"]["positions.enable"], "true");
 
-    // A copy from a release without positions is found, and does not get them.
-    let patch = r#"{"positions.enable": null}"#.to_owned();
-    assert_eq!(node.call("PATCH", "/connectors/shop-sink/config", Some(patch)).await.status, 200);
-    replicate(&target, "--wait=0").await.expect(0, &["shop-sink exists already"]);
-    assert_eq!(node.get("/connectors/shop-sink/config").await.body.json().get("positions.enable"), None);
-
-    run(&node.url, &["replicate", &source, &target, "--print"]).await.expect(0, &["already have rows"]);
+    run(&node.url, &["replicate", &source, &target, "--print"]).await.expect(3, &["whose sink is shop-sink"]);
 
     run(&node.url, &["delete", "shop-*", "--yes", "--drop-resources"])
         .await
         .expect(0, &["Dropped the replication slot"]);
     assert_eq!(server.run(&format!("SELECT count(*) FROM pg_replication_slots WHERE database = '{name}'")).trim(), "0");
 
-    replicate(&target, "--yes").await.expect(1, &["the name shop is taken"]);
+    replicate(&target, "--print").await.expect(0, &["deletes the offsets and marks of the ended copy"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::run;
+use crate::support::copy_worker::{WITHHELD, note_earlier_rows};
 use crate::support::node::{Setup, TestNode};
 use crate::support::postgres::postgres;
 use crate::support::process::free_port;
@@ -54,6 +55,20 @@ impl Shop {
         let arguments = ["replicate", &self.source_url, &target, "--name", &self.name, "--yes", "--wait=50s"];
 
         run(&self.node.url, &[&arguments, options].concat()).await.expect(code, &[text]);
+    }
+
+    /// Returns a copy whose table `t` had a row before version 0.6 began to write it.
+    async fn with_earlier_row(node: TestNode) -> Shop {
+        let shop = Shop::copy(node, WITHHELD).await;
+        let sink = shop.connector("sink");
+
+        run(&shop.node.url, &["stop", &sink]).await.expect(0, &[]);
+        shop.target().execute_batch("INSERT INTO t VALUES (9)").unwrap();
+        shop.target().execute_batch(&note_earlier_rows("__connect_positions", "t")).unwrap();
+        run(&shop.node.url, &["resume", &sink]).await.expect(0, &[]);
+
+        shop.catch_up().await;
+        shop
     }
 
     async fn catch_up(&self) {
@@ -164,11 +179,8 @@ async fn deleted_topic_is_copied_once_and_a_table_dropped_on_both_sides_keeps_no
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn verification_does_not_hold_back_the_age_of_a_table_with_earlier_rows() {
-    let shop = Shop::new(Setup::memory().start().await).await;
+    let shop = Shop::with_earlier_row(Setup::memory().start().await).await;
     let sink = shop.connector("sink");
-
-    shop.target().execute_batch("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (9)").unwrap();
-    shop.replicate(&[], 0, "it had rows before").await;
 
     shop.target().execute_batch("DELETE FROM t WHERE id = 1").unwrap();
     run(&shop.node.url, &["verify", &sink]).await.expect(3, &[]);
@@ -185,11 +197,8 @@ async fn verification_does_not_hold_back_the_age_of_a_table_with_earlier_rows() 
 #[ignore = "slow: runs in .ci/full"]
 async fn deleted_topic_is_not_copied_over_earlier_rows() {
     let setup = Setup::memory();
-    let shop = Shop::new(setup.start().await).await;
+    let shop = Shop::with_earlier_row(setup.start().await).await;
     let (sink, topic) = (shop.connector("sink"), format!("{}.public.t", shop.name));
-
-    shop.target().execute_batch("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (9)").unwrap();
-    shop.replicate(&[], 0, "it had rows before").await;
 
     shop.node.change_state(&sink, "stop").await;
     shop.node.wait_for_state(&sink, None, "STOPPED").await;
@@ -211,10 +220,9 @@ async fn deleted_topic_is_not_copied_over_earlier_rows() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn earlier_rows_do_not_hide_dropped_records() {
+async fn dropped_records_fail_the_command() {
     let shop = Shop::new(Setup::memory().start().await).await;
 
-    shop.target().execute_batch("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (9)").unwrap();
     (shop.source)("INSERT INTO u VALUES (1)");
 
     let reject_table_u = [
@@ -320,12 +328,10 @@ async fn workers_that_cannot_reach_each_other_know_the_age_of_an_exactly_once_co
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn replicate_ends_after_the_snapshot_of_a_source_that_does_not_stream() {
-    for option in ["--managed", "--tables=t,u"] {
-        let shop = Shop::new(Setup::memory().start().await).await;
+    let shop = Shop::new(Setup::memory().start().await).await;
 
-        shop.replicate(&[option, "--source-setting=snapshot.mode=initial_only"], 0, "no further changes").await;
-        assert_eq!(shop.rows(), 2);
-    }
+    shop.replicate(&["--source-setting=snapshot.mode=initial_only"], 0, "no further changes").await;
+    assert_eq!(shop.rows(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -340,7 +346,7 @@ async fn replicate_gives_up_on_an_unreadable_table_until_it_can_be_read() {
     shop.source_url = shop.source_url.replace("//postgres:", &format!("//{user}:"));
 
     let arguments = ["replicate", &shop.source_url, &format!("sqlite:{}/copy.db", shop.directory.path().display())];
-    let arguments = [&arguments[..], &["--name", &shop.name, "--managed", "--yes"]].concat();
+    let arguments = [&arguments[..], &["--name", &shop.name, "--yes"]].concat();
     run(&shop.node.url, &arguments).await.expect(0, &["has caught up"]);
 
     (shop.source)("ALTER TABLE t ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY");

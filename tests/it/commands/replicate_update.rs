@@ -2,6 +2,7 @@
 
 use super::verify::Database;
 use super::{Finished, run};
+use crate::scenarios::client::call;
 use crate::support::node::{Setup, until};
 use crate::support::postgres::postgres;
 use crate::support::process::Worker;
@@ -43,7 +44,7 @@ impl Shop {
     }
 
     async fn end(self) {
-        run(&self.worker, &["delete", "shop", "--yes", "--drop-resources"]).await.expect(0, &[]);
+        run(&self.worker, &["delete", "shop", "--yes"]).await.expect(0, &[]);
     }
 }
 
@@ -72,11 +73,11 @@ async fn rule_without_an_effect_creates_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn existing_rows_of_a_managed_copy_follow_its_options() {
+async fn existing_rows_of_a_copy_follow_its_options() {
     let node = Setup::kafka().await.start().await;
     let shop = Shop::new(&node.url);
 
-    shop.replicate(&["--managed", "--exclude-tables=log"]).await.expect(0, &["it may:", "after 7 days"]);
+    shop.replicate(&["--exclude-tables=log"]).await.expect(0, &["It may:", "after 7 days"]);
     shop.replicate(&["--exclude-tables=orders"]).await.expect(1, &["--update"]);
 
     let swapped = shop.replicate(&["--update", "--exclude-tables=orders"]).await;
@@ -101,8 +102,49 @@ async fn existing_rows_of_a_managed_copy_follow_its_options() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn update_is_rejected_if_the_copy_has_changed_since_its_plan() {
+    let node = Setup::memory().start().await;
+    let shop = Shop::new(&node.url);
+    shop.replicate(&["--wait=0"]).await.expect(0, &[]);
+
+    let change = || Some(r#"{"mask_columns": "people.mail"}"#.to_owned());
+    let version = node.call("PATCH", "/replications/shop?dryRun=true", change()).await.body.json()["version"].clone();
+    shop.update(&["--mask-columns=people.phone", "--wait=0"]).await.expect(0, &["Changed the copy"]);
+
+    let headers = [("Content-Type", "application/json".to_owned()), ("If-Match", format!("\"{version}\""))];
+    let headers = headers.map(|(name, value)| (name.to_owned(), value));
+    assert_eq!(call(&node.url, "PATCH", "/replications/shop", &headers, change()).await.unwrap().status, 412);
+    assert_eq!(node.get("/replications/shop").await.body.json()["options"]["mask_columns"], "people.phone");
+
+    shop.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn editor_of_both_connectors_makes_an_earlier_copy_managed() {
+async fn mask_is_pending_until_it_has_reached_the_target_and_a_rollback_says_that_it_lifts_it() {
+    let node = Setup::memory().start().await;
+    let shop = Shop::new(&node.url);
+    let command = async |line: &str| run(&node.url, &Vec::from_iter(line.split(' '))).await;
+
+    shop.replicate(&[]).await.expect(0, &[]);
+    command("pause shop").await.expect(0, &[]);
+    shop.update(&["--mask-columns=people.mail", "--wait=0"]).await.expect(0, &[]);
+
+    command("describe shop").await.expect(0, &["Pending:"]);
+    command("delete shop --dry-run").await.expect(0, &["may still have the values that it hides"]);
+
+    command("resume shop").await.expect(0, &[]);
+    shop.update(&[]).await.expect(0, &["has caught up"]);
+    assert_eq!(shop.rows("people").unwrap(), "(1,********,5,7)");
+    assert!(!command("describe shop").await.stdout.contains("Pending:"));
+
+    command("rollback shop-source --dry-run").await.expect(0, &["hidden now, by column.mask.with.8.chars"]);
+    shop.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn editor_of_both_connectors_grants_an_earlier_copy_its_permissions() {
     let directory = tempfile::tempdir().unwrap();
     let [users, roles, store] = ["users", "roles", "store"].map(|it| directory.path().join(it).display().to_string());
     std::fs::write(&users, "root=a\nhalf=a\n").unwrap();
@@ -116,25 +158,36 @@ async fn editor_of_both_connectors_makes_an_earlier_copy_managed() {
     let [root, half] = ["root", "half"].map(|user| worker.url().replace("://", &format!("://{user}:a@")));
     let shop = Shop::new(&root);
 
-    let earlier = ["--source-setting=provide.positions=false", "--sink-setting=positions.enable=false", "--wait=0"];
-    shop.replicate(&earlier).await.expect(0, &["With --managed", "grows without limit"]);
+    // `replicate` of version 0.6 has stated no permission, and no retention.
+    let mut earlier = shop.replicate(&["--print"]).await.json();
+    for connector in earlier.as_array_mut().unwrap() {
+        let is_later = |name: &str| {
+            ["schema.follow", "replica.identity.automatic", "provide.table.shapes", "exact.values"].contains(&name)
+                || name.contains("retention")
+        };
+        connector["config"].as_object_mut().unwrap().retain(|name, _| !is_later(name));
+    }
+
+    let file = directory.path().join("earlier.json");
+    std::fs::write(&file, earlier.to_string().replace("[hidden]", "hunter2")).unwrap();
+    run(&root, &["apply", file.to_str().unwrap(), "--yes"]).await.expect(0, &[]);
     until("the rows are copied", async || shop.rows("people").is_some_and(|rows| !rows.is_empty())).await;
 
-    shop.replicate(&["--managed"]).await.expect(1, &["--update"]);
-    run(&half, &["replicate", "--update", "--copy=shop", "--managed", "--yes"]).await.expect(1, &["role edit"]);
+    shop.replicate(&["--drop-in-target=true"]).await.expect(1, &["--update"]);
+    run(&half, &["replicate", "--update", "--copy=shop", "--yes"]).await.expect(1, &["role edit"]);
 
-    shop.update(&["--managed", "--exclude-tables=orders"]).await.expect(3, &["Make it managed first"]);
+    shop.update(&["--exclude-tables=orders"]).await.expect(3, &["without other options first"]);
 
     run(&root, &["set", "shop-sink", "verify.interval.ms=0", "--yes"]).await.expect(0, &[]);
-    shop.update(&["--managed"]).await.expect(0, &["exact.values=true", "of the existing topics", "has caught up"]);
+    shop.update(&[]).await.expect(0, &["It may:", "schema.follow=true", "of the existing topics", "has caught up"]);
     assert_eq!(shop.rows("log").unwrap(), "(a)");
 
-    let repeated = shop.update(&["--managed", "--print"]).await.expect(0, &["shop-source exists already"]).json();
+    let repeated = shop.update(&["--print"]).await.expect(0, &["shop-source exists already"]).json();
     assert_eq!(repeated[1]["config"]["verify.interval.ms"], "0");
     assert_eq!(repeated[1]["config"]["connection.password"], "[hidden]");
 
     run(&root, &["topics", "describe", "shop.public.people"]).await.expect(0, &["retention.consumed.ms", "604800000"]);
-    run(&root, &["history", "shop-source"]).await.expect(0, &["replicate --update"]);
+    run(&root, &["history", "shop-source"]).await.expect(0, &["copy --update"]);
 
     for (user, status) in [("\"half\"", "status=403"), ("\"root\"", "status=200")] {
         let parts = [" audit: ", "PATCH", "/replications/shop", user, status];

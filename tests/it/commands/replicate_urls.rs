@@ -36,10 +36,10 @@ async fn copy_uses_a_socket_a_schema_and_the_environment_of_the_command() {
 
     let mut plain = command(&node.url, &["replicate", &source, &target, "--print"]);
     plain.env("HOME", home.path()).env("PGUSER", "postgres");
-    Finished::of(&mut plain).await.expect(0, &["--target-schema", "public.people"]);
+    Finished::of(&mut plain).await.expect(0, &["Reports.people"]);
 
     let mut replicate = command(&node.url, &["replicate", &source, &target, "--name=shop", "--yes", "--wait=0"]);
-    replicate.arg("--managed").env("HOME", home.path()).env("PGUSER", "postgres").env_remove("PGPASSWORD");
+    replicate.env("HOME", home.path()).env("PGUSER", "postgres").env_remove("PGPASSWORD");
     Finished::of(&mut replicate).await.expect(0, &["Using PGUSER", "Created"]);
 
     let tables = "SELECT schemaname FROM pg_tables WHERE tablename = 'people'";
@@ -91,9 +91,9 @@ async fn demand_for_tls_fails_a_new_copy_and_is_named_for_an_existing_one() {
 
     replicate(&source, &target, "--source-setting=tasks.max=1").await.expect(0, &["Created"]);
 
-    let other_target = format!("{target}?dbname=other&schema=reports&sslmod=require");
+    let other_target = format!("{target}?schema=reports&sslmod=require");
     let repeated = replicate(&bound_source, &other_target, "--sink-setting=tasks.max=1").await;
-    repeated.expect(0, &["exists already", "database.channelBinding", "/other", "tables stay", "sslmod "]);
+    repeated.expect(0, &["exists already", "database.channelBinding", "tables stay", "sslmod "]);
     assert_eq!(node.get("/connectors").await.body.json().as_array().unwrap().len(), 2);
 
     run(&node.url, &["delete", "*", "--yes", "--drop-resources"]).await.expect(0, &[]);

@@ -114,13 +114,13 @@ async fn commands_take_the_name_of_a_copy_unless_a_connector_has_it() {
     copy.run("delete shop --yes").await.expect(0, &["Deleted shop.\n"]);
 
     copy.run("delete shop").await.expect(2, &["This deletes 2 topics", "--yes"]);
-    copy.run("delete shop --dry-run").await.expect(0, &["Would delete 2 topics", "Would keep the replication slot"]);
+    copy.run("delete shop --dry-run").await.expect(0, &["Would delete 2 topics", "Would drop the replication slot"]);
 
     copy.run("delete shop-sink --yes").await.expect(0, &[]);
     copy.run("verify shop").await.expect(1, &["lacks its connector shop-sink"]);
     copy.run("describe shop").await.expect(0, &["shop: failed"]);
 
-    let ended = copy.run("delete shop --yes --drop-resources --json").await.expect(0, &["Dropped"]).json();
+    let ended = copy.run("delete shop --yes --json").await.expect(0, &["Dropped"]).json();
     assert_eq!(ended[0]["copy"]["topics"], json!(["shop.public.no_rows", "shop.public.orders"]));
     assert_eq!(copy.slots(), "0");
     assert_eq!(copy.sql("a", ROWS), copy.sql("", ROWS));
@@ -128,10 +128,10 @@ async fn commands_take_the_name_of_a_copy_unless_a_connector_has_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn managed_copy_that_keeps_other_rows_is_announced_and_healthy() {
+async fn copy_that_keeps_other_rows_is_announced_and_healthy() {
     let copy = Fixture::start("memory:a", &[]).await;
 
-    let created = copy.copy_anew("a", "--managed --sink-setting=delete.stale.rows=false").await;
+    let created = copy.copy_anew("a", "--sink-setting=delete.stale.rows=false").await;
     assert!(!created.expect(0, &["neither checks itself nor follows"]).stdout.contains("once a day"));
     assert_ne!(copy.run("describe @ --json").await.json()["health"], "at_risk");
 
@@ -139,57 +139,24 @@ async fn managed_copy_that_keeps_other_rows_is_announced_and_healthy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: runs in .ci/full"]
-async fn table_with_rows_is_named_only_if_it_keeps_some_that_the_source_lacks() {
+async fn rows_from_elsewhere_are_replaced_only_once_they_are_taken_over() {
     let copy = Fixture::start("memory:a", &[]).await;
-    for (target, last_id) in [("a", 9), ("b", 10)] {
-        copy.sql(target, "CREATE TABLE orders (id int PRIMARY KEY, note text)");
-        copy.sql(target, &format!("INSERT INTO orders SELECT generate_series(1, {last_id}), 'old'"));
-    }
+    copy.sql("a", "CREATE TABLE orders (id int PRIMARY KEY, note text); INSERT INTO orders VALUES (1, 'a'), (99, 'b')");
 
-    for name in ["first", "again"] {
-        copy.replicate("a", &format!("--name=@{name}")).await.expect(0, &["has caught up"]);
-        assert_eq!(copy.sql("a", ROWS), copy.sql("", ROWS));
+    copy.replicate("a", "--name=@").await.expect(3, &["--take-over public.orders", "Nothing was changed"]);
+    assert_eq!((copy.sql("a", ROWS), copy.slots()), ("1a,99b".to_owned(), "0".to_owned()));
 
-        copy.run(&format!("delete @{name} --yes --drop-resources")).await.expect(0, &[]);
-    }
+    copy.replicate("a", "--name=@ --take-over=orders").await.expect(0, &["has caught up"]);
+    assert_eq!(copy.sql("a", ROWS), copy.sql("", ROWS));
 
-    copy.replicate("b", "--name=@").await.expect(0, &["it had rows before", "has caught up"]);
-    assert_eq!(copy.sql("b", "SELECT note FROM orders WHERE id = 10"), "old");
+    let second = copy.replicate("a", "--name=@b --take-over=*").await;
+    second.expect(3, &[&format!("whose sink is {}-sink: public.no rows, public.orders", copy.name)]);
 
-    // Changing the offsets discards the stored state. The sink must still not ask for a copy, which deletes that row.
-    copy.run("stop @-sink").await.expect(0, &[]);
-    copy.sql("", "INSERT INTO orders VALUES (20, 'skipped')");
-    copy.run("offsets @-sink --to latest --yes").await.expect(0, &[]);
-    copy.run("resume @-sink").await.expect(0, &[]);
+    copy.run("delete @ --yes").await.expect(0, &["Dropped the replication slot"]);
+    assert_eq!(copy.slots(), "0");
 
-    copy.sql("", "INSERT INTO orders VALUES (21, 'new')");
-    let has_arrived = async || copy.sql("b", "SELECT count(*) FROM orders WHERE id = 21") == "1";
-    copy.worker.eventually("the new row has arrived", has_arrived).await;
-
-    let state = copy.sql("b", "SELECT string_agg(state, '') FROM __connect.__connect_positions");
-    assert!(state.contains("earlier_rows"), "{state}");
-    assert_eq!(copy.sql("b", "SELECT note FROM orders WHERE id = 10"), "old");
-
-    copy.run("delete @ --yes --drop-resources").await.expect(0, &[]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: runs in .ci/full"]
-async fn nullable_unique_index_is_the_key_unless_it_has_a_null() {
-    let copy = Fixture::start("memory:a", &[]).await;
-    copy.sql("", "CREATE TABLE seats (n int UNIQUE); ALTER TABLE seats REPLICA IDENTITY FULL");
-
-    let keys = "SELECT count(*) FROM pg_index WHERE indrelid = 'seats'::regclass AND indisprimary";
-    for (target, values, key_count) in [("a", "(1), (2)", "1"), ("b", "(NULL), (NULL)", "0")] {
-        copy.sql("", &format!("INSERT INTO seats VALUES {values}"));
-        copy.replicate(target, &format!("--name=@{target}")).await.expect(0, &["has caught up"]);
-
-        assert_eq!(copy.sql(target, keys), key_count);
-        assert_eq!(copy.sql(target, "SELECT count(*) FROM seats"), copy.sql("", "SELECT count(*) FROM seats"));
-
-        copy.run(&format!("delete @{target} --yes --drop-resources")).await.expect(0, &[]);
-    }
+    copy.replicate("a", "--name=@ --print").await.expect(0, &["this copy's own rows: public.orders"]);
+    copy.replicate("a", "--name=@b --print").await.expect(3, &["has not written: public.orders"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -198,15 +165,13 @@ async fn key_that_works_is_kept_and_a_later_null_marks_its_table() {
     const SEATS: &str = "CREATE TABLE seats (n int UNIQUE, place int, CONSTRAINT z UNIQUE (place) DEFERRABLE)";
 
     let copy = Fixture::start("memory:a", &[]).await;
-    for database in ["", "a"] {
-        copy.sql(database, &format!("{SEATS}; INSERT INTO seats VALUES (1, 1)"));
-    }
+    copy.sql("", &format!("{SEATS}; INSERT INTO seats VALUES (1, 1)"));
 
     copy.sql("", "ALTER TABLE seats REPLICA IDENTITY FULL");
     copy.sql("", "CREATE TABLE pairs (a int NOT NULL UNIQUE, b int NOT NULL UNIQUE)");
     copy.sql("", "ALTER TABLE pairs REPLICA IDENTITY USING INDEX pairs_b_key");
 
-    copy.replicate("a", "--name=@").await.expect(0, &["has caught up"]);
+    copy.replicate("a", &format!("--name=@ {EARLIER_KEYS}")).await.expect(0, &["has caught up"]);
     assert_eq!(copy.sql("a", "SELECT count(*) FROM seats"), "1");
 
     copy.sql("", "INSERT INTO seats VALUES (NULL, 2); DELETE FROM seats WHERE place = 2");
@@ -240,7 +205,7 @@ async fn named_key_keeps_other_keys_and_an_unsafe_key_change_marks_its_table() {
 
     let options = "--name=@ --source-setting=snapshot.automatic=false --source-setting=message.key.columns=\
                    public.named:id;public.ranks:place;public.pairs:id,place;public.codes:code";
-    copy.replicate("a", options).await.expect(0, &["has caught up"]);
+    copy.replicate("a", &format!("{options} {EARLIER_KEYS}")).await.expect(0, &["has caught up"]);
     assert_eq!(copy.sql("a", "SELECT count(*) FROM pg_index WHERE indrelid = 'nullable'::regclass"), "1");
 
     copy.sql("", "UPDATE essays SET n = 2");
@@ -282,7 +247,7 @@ async fn named_key_of_a_partitioned_table_is_judged_by_the_old_row_of_its_partit
     let keys = tables.map(|(table, _, key, _)| format!("public.{table}:{key}")).join(";");
     let options =
         format!("--name=@ --source-setting=snapshot.automatic=false --source-setting=message.key.columns={keys}");
-    copy.replicate("a", &options).await.expect(0, &["has caught up"]);
+    copy.replicate("a", &format!("{options} {EARLIER_KEYS}")).await.expect(0, &["has caught up"]);
 
     for (table, .., assignment) in tables {
         copy.sql("", &format!("UPDATE {table} SET {assignment}"));
@@ -298,6 +263,10 @@ async fn named_key_of_a_partitioned_table_is_judged_by_the_old_row_of_its_partit
     copy.run("delete @ --yes --drop-resources").await.expect(0, &[]);
 }
 
+/// Keeps the keys and the replica identities that `replicate` of version 0.6 had.
+const EARLIER_KEYS: &str =
+    "--alter-source=false --drop-in-target=false --source-setting=message.key.skip.nullable.indexes=false";
+
 const DEFERRED_KEY: &str = "its deferrable key";
 const PARTIAL_KEY: &str = "lacked its old key";
 
@@ -308,34 +277,6 @@ async fn has_mark(copy: &Fixture, table: &str, cause: &str) -> bool {
     tables.iter().any(|it| it["name"] == format!("public.{table}") && it.to_string().contains(cause))
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: runs in .ci/full"]
-async fn earlier_keys_are_listed_in_whichever_schema_the_user_may_create_a_table() {
-    let copy = Fixture::start("memory:a", &[]).await;
-    let user = &copy.name;
-    copy.sql("", &format!("CREATE USER {user} PASSWORD 'hunter2'"));
-
-    for (target, schema) in [("a", "__connect"), ("b", "public")] {
-        // This leaves the table of positions, and equal rows.
-        copy.replicate(target, &format!("--name=@first{target}")).await.expect(0, &["has caught up"]);
-        copy.run(&format!("delete @first{target} --yes --drop-resources")).await.expect(0, &[]);
-
-        copy.sql(target, "REVOKE CREATE ON SCHEMA public FROM PUBLIC");
-        copy.sql(target, &format!("GRANT USAGE ON SCHEMA public, __connect TO {user}"));
-        copy.sql(target, &format!("GRANT ALL ON ALL TABLES IN SCHEMA public, __connect TO {user}"));
-        copy.sql(target, &format!("GRANT CREATE ON SCHEMA {schema} TO {user}"));
-
-        let address = format!("hunter2@127.0.0.1:{}/{}", copy.server.port, copy.name);
-        let [from, to] = [format!("postgres://postgres:{address}"), format!("postgres://{user}:{address}{target}")];
-        let name = format!("{}{target}", copy.name);
-
-        let finished = run(&copy.url, &["replicate", &from, &to, "--name", &name, "--yes"]).await;
-        assert!(!finished.expect(0, &["has caught up"]).stdout.contains("it had rows before"), "{schema}");
-
-        copy.run(&format!("delete {name} --yes --drop-resources")).await.expect(0, &[]);
-    }
-}
-
 async fn check_reuse(bootstrap: &str) {
     let copy = Fixture::start(bootstrap, &[]).await;
     copy.copy_anew("a", "--name=@").await;
@@ -343,32 +284,22 @@ async fn check_reuse(bootstrap: &str) {
     // This leaves a mark and a result, and then a slot.
     copy.sql("a", "DELETE FROM orders WHERE id = 9");
     copy.run("verify @").await.expect(3, &[]);
-    copy.run("delete @ --yes").await.expect(0, &["has left the replication slot"]);
+    copy.run("delete @ --yes --keep-resources").await.expect(0, &["has left the replication slot"]);
     assert!(!copy.has_topic("public.orders").await);
 
-    assert!(!copy.copy_anew("a", "--managed --tables=orders").await.stdout.contains("marks of the ended copy"));
+    assert!(!copy.copy_anew("a", "--tables=orders").await.stdout.contains("marks of the ended copy"));
     let tables = copy.run("tables @ --json").await.json()["tables"].take();
     assert!(tables[1].is_null() && tables[0]["verification"].is_null() && tables[0]["marks"] == json!([]), "{tables}");
     assert_eq!(copy.worker.get(&format!("/connectors/{}-sink/verification", copy.name)).await.status, 404);
 
     copy.run("delete @-source @-sink --yes --drop-resources").await.expect(0, &[]);
-    for options in ["--print", "--print --managed"] {
-        assert_eq!(copy.replicate("b", options).await.json()[0]["name"], format!("{}_2-source", copy.name));
-    }
+    assert_eq!(copy.replicate("b", "--print").await.json()[0]["name"], format!("{}_2-source", copy.name));
 
-    copy.replicate("b", "--name=@").await.expect(1, &["is taken", "--managed --name"]);
-    copy.copy_anew("b", "--managed --name=@").await.expect(0, &["deletes the offsets and marks of the ended copy"]);
+    copy.copy_anew("b", "--name=@").await.expect(0, &["deletes the offsets and marks of the ended copy"]);
 
     copy.run("delete @-source --yes --drop-resources").await.expect(0, &[]);
     copy.replicate("b", "--name=@").await.expect(1, &["end that copy"]);
-    copy.run("delete @ --yes").await.expect(0, &["Deleted 2 topics"]);
-
-    copy.sql("b", "INSERT INTO orders VALUES (100, 'x')");
-    copy.replicate("b", "--name=@ --wait=0").await.expect(0, &["the others stay"]);
-    let is_marked = async || copy.run("tables @ --json").await.stdout.contains("it had rows before");
-    copy.worker.eventually("the table is marked", is_marked).await;
-
-    copy.run("delete @ --yes --drop-resources").await.expect(0, &[]);
+    copy.run("delete @ --yes").await.expect(0, &["Deleted 2 topics", "SELECT pg_drop_replication_slot("]);
     assert_eq!(copy.slots(), "0");
 }
 
@@ -393,7 +324,7 @@ async fn name_stays_taken_if_kafka_forbids_deleting_topics() {
     copy.copy_anew("a", "--name=@").await;
 
     copy.run("delete @ --yes --drop-resources").await.expect(0, &["Topics remain", "delete.topic.enable"]);
-    copy.replicate("b", "--managed --name=@").await.expect(1, &["is taken", "delete.topic.enable"]);
+    copy.replicate("b", "--name=@").await.expect(1, &["is taken", "delete.topic.enable"]);
 
     assert_eq!(*copy.worker.get("/connectors").await.body.json(), json!([]));
     assert_eq!(copy.slots(), "0");
@@ -419,7 +350,7 @@ async fn foreign_and_shared_topics_remain() {
     let event = json!({"payload": {"source": {"connector": "postgresql", "table": "leads"}}}).to_string();
     let path = format!("/topics/{}.crm.leads/records", copy.name);
     copy.worker.call("POST", &path, Some(&json!({"records": [{"value": event}]}))).await.unwrap();
-    copy.replicate("b", "--managed --name=@").await.expect(1, &causes).expect(1, &["crm.leads"]);
+    copy.replicate("b", "--name=@").await.expect(1, &causes).expect(1, &["crm.leads"]);
 
     for (topic, remains) in [("public.orders", true), ("web.clicks", true), ("public.no_rows", false)] {
         assert_eq!(copy.has_topic(topic).await, remains, "{topic}");
@@ -448,7 +379,7 @@ async fn team_reuses_its_name_and_others_need_the_role_on_both_connectors() {
 
     copy.copy_anew("a", "--name=shop").await;
     copy.run("delete shop-* --yes --drop-resources").await.expect(0, &[]);
-    copy.copy_anew("b", "--managed --name=shop").await;
+    copy.copy_anew("b", "--name=shop").await;
 
     let headers = [
         ("Authorization".to_owned(), format!("Basic {}", STANDARD.encode("half:secret"))),

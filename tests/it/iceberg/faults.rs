@@ -24,7 +24,7 @@ impl Pipeline {
 }
 
 async fn check_kills(failpoint: &str) {
-    let mut pipeline = Pipeline::managed(&[VISITS]).await;
+    let mut pipeline = Pipeline::copied(&[VISITS]).await;
 
     // A kill before the source has stored its offset would repeat the first copy.
     pipeline.copy.worker.terminate().await;
@@ -67,7 +67,7 @@ async fn kills_after_a_commit_apply_each_change_once() {
 
 /// Damages a table, and returns while the source is copying it again.
 async fn begin_repeated_copy() -> Pipeline {
-    let mut pipeline = Pipeline::managed(&[ITEMS]).await;
+    let mut pipeline = Pipeline::copied(&[ITEMS]).await;
     pipeline.copy.worker.terminate().await;
 
     pipeline.lake.execute("UPDATE items SET note = 'stale'; INSERT INTO items VALUES (0, 'stale')").unwrap();
@@ -124,7 +124,7 @@ async fn repeated_copy_survives_a_schema_change() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn tables_that_another_engine_drops_return() {
-    let mut pipeline = Pipeline::managed(&[ORDERS, VISITS]).await;
+    let mut pipeline = Pipeline::copied(&[ORDERS, VISITS]).await;
 
     // Only one of them gets changes.
     pipeline.lake.execute("DROP TABLE orders; DROP TABLE visits").unwrap();
@@ -141,7 +141,7 @@ async fn tables_that_another_engine_drops_return() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn tables_that_another_engine_rolls_back_are_repaired() {
-    let pipeline = Pipeline::managed(&[ORDERS, VISITS]).await;
+    let pipeline = Pipeline::copied(&[ORDERS, VISITS]).await;
     let snapshots = ["orders", "visits"].map(|table| (table, pipeline.lake.snapshot(table)));
 
     pipeline.source.run(&format!("DELETE FROM orders WHERE id < 3; {CHANGE_VISITS}"));
@@ -161,7 +161,7 @@ async fn tables_that_another_engine_rolls_back_are_repaired() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn columns_that_another_engine_drops_or_renames_return() {
-    let pipeline = Pipeline::managed(&[ORDERS, VISITS]).await;
+    let pipeline = Pipeline::copied(&[ORDERS, VISITS]).await;
 
     // Only one of them gets changes.
     pipeline.lake.execute("ALTER TABLE orders DROP note; ALTER TABLE visits RENAME note TO remark").unwrap();
@@ -173,7 +173,7 @@ async fn columns_that_another_engine_drops_or_renames_return() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn files_that_another_engine_rewrites_need_no_copy() {
-    let pipeline = Pipeline::managed(&[ORDERS, VISITS]).await;
+    let pipeline = Pipeline::copied(&[ORDERS, VISITS]).await;
 
     for id in 1..4 {
         pipeline.lake.execute("UPDATE orders SET id = id; UPDATE visits SET page = page").unwrap();
@@ -188,7 +188,7 @@ async fn files_that_another_engine_rewrites_need_no_copy() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn altered_offsets_cause_another_copy() {
-    let pipeline = Pipeline::managed(&[VISITS]).await;
+    let pipeline = Pipeline::copied(&[VISITS]).await;
     let copy = &pipeline.copy;
 
     for destination in ["latest", "earliest"] {
@@ -209,13 +209,13 @@ async fn altered_offsets_cause_another_copy() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn ended_copy_starts_again_in_the_same_directory() {
-    let pipeline = Pipeline::managed(&[ORDERS, VISITS]).await;
+    let pipeline = Pipeline::copied(&[ORDERS, VISITS]).await;
 
     pipeline.copy.run(&["delete", "copy", "--yes", "--drop-resources"]).await.expect(0, &[]);
     pipeline.compare().unwrap();
 
     pipeline.source.run(&format!("DELETE FROM orders WHERE id < 3; ALTER TABLE orders DROP note; {CHANGE_VISITS}"));
-    pipeline.replicate(&["--managed"]).await;
+    pipeline.replicate(&[]).await;
     pipeline.await_equal().await;
 
     pipeline.source.run(&format!("DROP TABLE orders; {CHANGE_VISITS}"));

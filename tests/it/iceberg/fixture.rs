@@ -36,11 +36,11 @@ impl Pipeline {
         Pipeline { copy, source, lake }
     }
 
-    /// Also creates a managed copy, and waits for its rows.
-    pub async fn managed(statements: &[&str]) -> Pipeline {
+    /// Also creates a copy, and waits for its rows.
+    pub async fn copied(statements: &[&str]) -> Pipeline {
         let pipeline = Pipeline::new(statements).await;
 
-        pipeline.replicate(&["--managed"]).await;
+        pipeline.replicate(&[]).await;
         pipeline.await_equal().await;
         pipeline
     }

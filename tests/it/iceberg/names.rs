@@ -56,10 +56,10 @@ async fn names_change_only_when_the_user_changes_the_setting() {
     let Pipeline { copy, source, lake } = &pipeline;
     let rename = |name: &str| source.run(&format!(r#"UPDATE users SET "Name" = '{name}' WHERE "Id" = 1"#));
 
-    pipeline.replicate(&["--managed"]).await;
+    pipeline.replicate(&[&format!("--sink-setting={LOWERCASE_NAMES}=false")]).await;
     pipeline.await_target("SELECT * FROM users ORDER BY 1", "1|Ann\n2|Bob").await;
 
-    copy.run(&["copy", "--update", "--copy=copy", "--yes"]).await.expect(0, &[]);
+    copy.run(&["copy", "--update", "--private-topics", "--copy=copy", "--yes"]).await.expect(0, &[]);
     rename("Amy");
 
     pipeline.await_target("SELECT * FROM users ORDER BY 1", "1|Amy\n2|Bob").await;

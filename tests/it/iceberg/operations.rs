@@ -15,7 +15,7 @@ async fn plan_names_shared_tables_and_unsupported_operations_are_rejected() {
     pipeline.await_target("SELECT count(*) FROM orders", "9").await;
 
     for (option, expected) in [
-        ("--managed", "these already have rows from the sink copy-sink: public.orders"),
+        ("--yes", "whose sink is copy-sink: public.orders"),
         ("--target-schema=raw", "several source tables would be written to raw.orders"),
         ("--prepare-schema", "the source and the target must both be PostgreSQL"),
     ] {
@@ -37,7 +37,7 @@ async fn plan_names_shared_tables_and_unsupported_operations_are_rejected() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn copy_ends_while_its_catalog_does_not_respond() {
-    let pipeline = Pipeline::managed(&[ORDERS]).await;
+    let pipeline = Pipeline::copied(&[ORDERS]).await;
     let copy = &pipeline.copy;
 
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();

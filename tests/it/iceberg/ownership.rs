@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::fixture::{ORDERS, Pipeline, VISITS};
-use crate::support::copy_worker::{CopyWorker, SINK};
+use crate::support::copy_worker::{CopyWorker, SINK, SOURCE};
 use crate::support::lake::{FREQUENT_COMMITS, Lake};
 use crate::support::mariadb::logging_server;
 use crate::support::postgres::dedicated_postgres;
@@ -20,7 +20,7 @@ async fn copy_other_database(pipeline: &Pipeline, name: &str) {
     pipeline.source.run_in("other", OTHER_TABLES);
 
     let url = format!("postgres://postgres@127.0.0.1:{}/other", pipeline.source.port);
-    let command = ["replicate", &url, &pipeline.lake.url(), "--name", name, "--managed", "--yes", FREQUENT_COMMITS];
+    let command = ["replicate", &url, &pipeline.lake.url(), "--name", name, "--yes", FREQUENT_COMMITS];
     pipeline.copy.run(&command).await.expect(0, &["has caught up"]);
 }
 
@@ -34,12 +34,12 @@ async fn tables_of_another_copy_wait_until_they_are_handed_over() {
     copy_other_database(&pipeline, "other").await;
     let before = ["orders", "notes"].map(|table| pipeline.metadata(table));
 
-    let plan = copy.run(&["replicate", &pipeline.source_url(), &lake.url(), "--name=copy", "--managed"]).await;
-    for expected in [&format!("{TAKE_OVER}=public.orders"), "these belong to the sink other-sink: public.notes"] {
-        assert!(format!("{plan:?}").contains(expected), "{plan:?}");
-    }
+    let plan = copy.run(&["replicate", &pipeline.source_url(), &lake.url(), "--name=copy", "--take-over=*"]).await;
+    plan.expect(3, &["whose sink is other-sink: public.notes, public.orders"]);
 
-    pipeline.replicate(&["--managed"]).await;
+    // The plan cannot know the tables that join a copy later.
+    pipeline.replicate(&["--tables=leads"]).await;
+    copy.send("PATCH", &format!("{SOURCE}/config"), json!({ "table.include.list": null })).await;
     pipeline.await_target("SELECT * FROM leads", "1").await;
     pipeline.await_report("notes", TAKE_OVER).await;
     assert!(copy.reaches(async || pipeline.status("orders").await["setting"] == TAKE_OVER).await);
@@ -61,37 +61,20 @@ async fn tables_of_another_copy_wait_until_they_are_handed_over() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn table_of_an_ended_copy_of_another_database_waits_until_it_is_dropped() {
+async fn table_of_an_ended_copy_of_another_database_fails_the_plan_until_it_is_dropped() {
     let pipeline = Pipeline::new(&[ORDERS]).await;
 
     copy_other_database(&pipeline, "copy").await;
     pipeline.copy.run(&["delete", "copy", "--yes", "--drop-resources"]).await.expect(0, &[]);
     let before = pipeline.metadata("orders");
 
-    pipeline.replicate(&["--sink-setting=repair.automatic=true"]).await;
-    pipeline.await_report("orders", TAKE_OVER).await;
-    pipeline.await_report("orders", "To merge the rows").await;
+    let plan = pipeline.copy.run(&["replicate", &pipeline.source_url(), &pipeline.lake.url(), "--name=copy"]).await;
+    plan.expect(3, &["--take-over public.orders", "To merge the rows"]);
     assert_eq!(pipeline.metadata("orders"), before);
 
     pipeline.lake.execute("DROP TABLE orders; DROP TABLE notes").unwrap();
-    pipeline.await_equal().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: runs in .ci/full"]
-async fn unmanaged_copy_marks_a_table_with_other_rows_until_it_is_copied_again() {
-    let pipeline = Pipeline::new(&[ORDERS]).await;
-
-    copy_other_database(&pipeline, "other").await;
-    pipeline.copy.run(&["delete", "other", "--yes", "--drop-resources"]).await.expect(0, &[]);
-    pipeline.lake.execute("DROP TABLE notes").unwrap();
-
     pipeline.replicate(&[]).await;
-    pipeline.await_target("SELECT count(*) FROM orders", "10").await;
-    pipeline.await_report("orders", "it had rows before this copy began").await;
-
-    pipeline.copy.run(&["snapshot", "copy", "--all"]).await.expect(0, &[]);
-    pipeline.await_target("SELECT count(*) FROM orders", "9").await;
+    pipeline.await_equal().await;
 }
 
 /// Copies the orders under another name, ends that copy, and then replaces an order in the source.
@@ -109,38 +92,14 @@ async fn pipeline_after_an_ended_copy() -> Pipeline {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn copy_continues_the_tables_of_an_ended_copy_with_another_name() {
-    let pipeline = pipeline_after_an_ended_copy().await;
-
-    pipeline.replicate(&[]).await;
-
-    pipeline.await_target("SELECT count(*) FROM orders", "10").await;
-    pipeline.await_report("orders", "it had rows before this copy began").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: runs in .ci/full"]
 async fn handover_replaces_the_rows_of_a_copy_of_the_same_table() {
     let pipeline = pipeline_after_an_ended_copy().await;
 
-    pipeline.replicate(&[&format!("--sink-setting={TAKE_OVER}=public.orders")]).await;
+    let plan = pipeline.copy.run(&["copy", &pipeline.source_url(), &pipeline.lake.url(), "--name=copy"]).await;
+    plan.expect(3, &["has not written: public.orders"]);
 
-    pipeline.await_equal().await;
-}
+    pipeline.replicate(&["--take-over=orders"]).await;
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: runs in .ci/full"]
-async fn copy_command_leaves_the_tables_of_a_copy_of_the_same_source_untouched() {
-    let mut pipeline = pipeline_after_an_ended_copy().await;
-    let before = pipeline.metadata("orders");
-
-    pipeline.copy.use_blocks();
-    pipeline.replicate(&[]).await;
-
-    pipeline.await_report("orders", "it belongs to another copy, with the sink first-sink").await;
-    assert_eq!(pipeline.metadata("orders"), before);
-
-    pipeline.copy.send("PATCH", &format!("{SINK}/config"), json!({ TAKE_OVER: "public.orders" })).await;
     pipeline.await_equal().await;
 }
 
@@ -157,7 +116,7 @@ async fn sink_that_merges_rows_does_not_wait() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn sink_with_another_name_continues_the_tables_of_its_topics() {
+async fn sink_with_another_name_waits_until_it_may_take_over_the_tables_of_its_topics() {
     let pipeline = Pipeline::new(&[ORDERS, VISITS]).await;
     pipeline.replicate(&[]).await;
     pipeline.await_equal().await;
@@ -169,16 +128,11 @@ async fn sink_with_another_name_continues_the_tables_of_its_topics() {
 
     pipeline.source.run("UPDATE orders SET note = 'changed' WHERE id = 1");
 
-    pipeline.await_target("SELECT note FROM orders WHERE id = 1", "changed").await;
+    let waits = async || pipeline.copy.get("/connectors/renamed/tables").await.to_string().contains(TAKE_OVER);
+    assert!(pipeline.copy.reaches(waits).await);
 
-    // It has written the topic again, which duplicates the rows of a table without a key.
-    let is_marked = async || {
-        let list = pipeline.copy.get("/connectors/renamed/tables").await;
-        let mut tables = list["tables"].as_array().into_iter().flatten();
-
-        tables.any(|table| table["name"] == "public.visits" && table.to_string().contains("it had rows before"))
-    };
-    assert!(pipeline.copy.reaches(is_marked).await);
+    pipeline.copy.send("PATCH", "/connectors/renamed/config", json!({ TAKE_OVER: "*" })).await;
+    assert!(pipeline.copy.reaches(async || pipeline.compare().is_ok()).await);
 }
 
 /// Creates a copy in a new cluster.
@@ -198,14 +152,14 @@ async fn waits_for_handover(copy: &CopyWorker) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn copy_of_another_server_with_the_same_names_leaves_the_table_untouched() {
-    let production = Pipeline::managed(&[ORDERS]).await;
+    let production = Pipeline::copied(&[ORDERS]).await;
     let position = || production.metadata("orders")["properties"].to_string();
 
     let server = dedicated_postgres();
     server.run(OTHER_TABLES);
 
     let url = format!("postgres://postgres@127.0.0.1:{}/postgres", server.port);
-    let staging = start_copy(&url, &production.lake, &["--managed", "--tables=orders"]).await;
+    let staging = start_copy(&url, &production.lake, &["--tables=orders"]).await;
     assert!(waits_for_handover(&staging).await);
 
     // Moving the offsets empties the state in a sink's own positions.
@@ -230,7 +184,7 @@ async fn copy_of_another_server_with_the_same_names_leaves_the_table_untouched()
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn copy_continues_its_table_after_it_loses_both_its_store_and_its_primary() {
-    let Pipeline { mut copy, source, lake } = Pipeline::managed(&[ORDERS]).await;
+    let Pipeline { mut copy, source, lake } = Pipeline::copied(&[ORDERS]).await;
     let standby = source.start_standby(source.port);
 
     copy.worker.kill().await;
@@ -239,7 +193,7 @@ async fn copy_continues_its_table_after_it_loses_both_its_store_and_its_primary(
     standby.run("DELETE FROM orders WHERE id < 3");
 
     let url = format!("postgres://postgres@127.0.0.1:{}/postgres", standby.port);
-    let copy = start_copy(&url, &lake, &["--managed"]).await;
+    let copy = start_copy(&url, &lake, &[]).await;
 
     Pipeline { copy, source: standby, lake }.await_equal().await;
 }
@@ -257,7 +211,7 @@ async fn mysql_servers_with_the_same_server_id_are_told_apart() {
     });
 
     let urls = servers.each_ref().map(|server| format!("mysql://copier:secret@127.0.0.1:{}/shop", server.port));
-    let options = ["--target-schema=public", "--sink-setting=repair.automatic=true"];
+    let options = ["--target-schema=public"];
     let has_rows = |rows: &str| lake.execute("SELECT * FROM orders ORDER BY id").is_ok_and(|found| found == rows);
 
     let mut production = start_copy(&urls[0], &lake, &options).await;

@@ -43,7 +43,7 @@ pub async fn check_swap(pipeline: &Pipeline) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn table_stays_readable_through_a_swap() {
-    check_swap(&Pipeline::managed(&[ORDERS]).await).await;
+    check_swap(&Pipeline::copied(&[ORDERS]).await).await;
 }
 
 /// A copy with a custom query has no markers, so it could never replace a table that is kept.
@@ -52,7 +52,6 @@ async fn table_stays_readable_through_a_swap() {
 async fn table_with_a_custom_query_is_filled_again_after_a_swap() {
     let pipeline = Pipeline::new(&[ORDERS]).await;
     let options = [
-        "--managed",
         "--source-setting=snapshot.select.statement.overrides=public.orders",
         "--source-setting=snapshot.select.statement.overrides.public.orders=SELECT * FROM orders WHERE id > 8",
     ];

@@ -46,7 +46,7 @@ impl RestCatalog {
     async fn start(pipeline: &Pipeline, options: &[&str]) -> RestCatalog {
         let catalog = RestCatalog::launch(pipeline);
 
-        let options = [&["--managed", FREQUENT_COMMITS], options].concat();
+        let options = [&[FREQUENT_COMMITS], options].concat();
         pipeline.copy.create_copy(&pipeline.source_url(), &catalog.url(pipeline), &options).await;
 
         pipeline.await_equal().await;

@@ -16,7 +16,7 @@ const NO_RESELECTION: &str = "--source-setting=post.processors=";
 #[ignore = "slow: runs in .ci/full"]
 async fn omitted_values_come_from_the_earlier_row() {
     let pipeline = Pipeline::new(&[POSTS]).await;
-    pipeline.replicate(&["--managed", NO_RESELECTION]).await;
+    pipeline.replicate(&[NO_RESELECTION]).await;
     pipeline.await_equal().await;
 
     for transaction in [
@@ -53,8 +53,8 @@ async fn omitted_value_without_an_earlier_row_is_reported() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn managed_copy_follows_renamed_swapped_and_dropped_tables() {
-    let pipeline = Pipeline::managed(&[ORDERS, VISITS, POSTS]).await;
+async fn copy_follows_renamed_swapped_and_dropped_tables() {
+    let pipeline = Pipeline::copied(&[ORDERS, VISITS, POSTS]).await;
 
     for transaction in [
         "DELETE FROM orders WHERE id = 1; ALTER TABLE orders RENAME TO sales; DELETE FROM sales WHERE id = 2",
@@ -77,7 +77,7 @@ async fn managed_copy_follows_renamed_swapped_and_dropped_tables() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn topic_with_two_partitions_is_reported_while_other_tables_continue() {
-    let pipeline = Pipeline::managed(&[ORDERS, VISITS]).await;
+    let pipeline = Pipeline::copied(&[ORDERS, VISITS]).await;
     let copy = &pipeline.copy;
 
     // The restart makes the producer use the new partition.
@@ -97,7 +97,7 @@ async fn topic_with_two_partitions_is_reported_while_other_tables_continue() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn non_ascii_names_of_equal_length_stay_separate() {
-    let mut pipeline = Pipeline::managed(&[&ORDERS.replace("orders", "注文"), &VISITS.replace("visits", "訪問")]).await;
+    let mut pipeline = Pipeline::copied(&[&ORDERS.replace("orders", "注文"), &VISITS.replace("visits", "訪問")]).await;
 
     pipeline.source.run("DELETE FROM 注文 WHERE id = 1; INSERT INTO 訪問 VALUES (1, 'late')");
     pipeline.await_equal().await;

@@ -77,7 +77,7 @@ async fn every_type_is_equal() {
         [0, 1, 2].map(select).join(" UNION ALL ")
     );
 
-    for options in [&["--managed", "--mask-columns=public.keyed.c17"][..], &[]] {
+    for options in [&["--mask-columns=public.keyed.c17"][..], crate::support::copy_worker::WITHHELD] {
         let pipeline = Pipeline::new(&[TYPES, &tables]).await;
         pipeline.replicate_and_wait(options).await;
         pipeline.assert_verified().await;
@@ -117,17 +117,16 @@ async fn writes_neither_cause_nor_hide_a_difference() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn scheduled_verification_repairs_a_busy_table() {
+async fn scheduled_verification_marks_a_busy_table() {
     let pipeline = Pipeline::new(&[ORDERS]).await;
-    pipeline.replicate_and_wait(&["--managed"]).await;
+    pipeline.replicate_and_wait(&[]).await;
     pipeline.lake.execute(DAMAGE).unwrap();
 
     let _writes = Writes::start(&pipeline.source, "UPDATE orders SET note = random() WHERE id = 1;");
     pipeline.copy.send("PATCH", &format!("{SINK}/config"), json!({"verify.interval.ms": "5000"})).await;
 
-    pipeline.await_target("SELECT * FROM orders WHERE id > 6 ORDER BY id", "7|new\n8|new\n9|new").await;
-    assert!(pipeline.copy.reaches(async || pipeline.copy.is_healthy().await).await);
-    assert_eq!(pipeline.copied_rows("orders").await, 9 + 2);
+    pipeline.await_report("orders", "a verification found").await;
+    assert_eq!(pipeline.copied_rows("orders").await, 9);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -167,7 +166,7 @@ async fn infinite_keys_are_stored_within_the_year_9999_and_repaired() {
         CREATE TABLE prices (day date PRIMARY KEY, at timestamptz, note text);
         INSERT INTO prices VALUES ('infinity', '-infinity', 'a'), ('-infinity', 'infinity', 'b'), ('2020-01-01', NULL, 'c')"])
     .await;
-    pipeline.replicate_and_wait(&["--managed", FINITE_TIMES]).await;
+    pipeline.replicate_and_wait(&[FINITE_TIMES]).await;
 
     let rows = "SELECT * FROM prices WHERE at IS NOT NULL ORDER BY day";
     let expected = "0001-01-01|9999-12-31 23:59:59.999999|b\n9999-12-31|0001-01-01 00:00:00.000000|a";

@@ -1,7 +1,6 @@
 //! Tests `connect-node plugins install` with Maven and real plugins. crates/install tests the rest.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Stdio;
 
@@ -94,73 +93,6 @@ async fn install_and_apply_stream_changes_from_mariadb() {
     };
     worker.eventually("the insert arrives", has_both_rows).await;
     assert_eq!(changes, [json!(["r", 1]), json!(["c", 2])]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: runs in .ci/full"]
-async fn copy_of_mariadb_verifies_its_source_with_a_pem_file() {
-    let home = tempfile::tempdir().unwrap();
-    let dir = home.path();
-    let path = |name: &str| dir.join(name).display().to_string();
-
-    for name in ["own", "other"] {
-        let arguments =
-            format!("req -x509 -newkey rsa:2048 -nodes -subj /CN={name} -keyout {name}.key -out {name}.pem");
-        let output = Command::new("openssl").args(arguments.split(' ')).current_dir(dir).output().await.unwrap();
-        assert!(output.status.success(), "{output:?}");
-    }
-
-    // The server runs as another user.
-    fs::set_permissions(dir, fs::Permissions::from_mode(0o755)).unwrap();
-    fs::set_permissions(path("own.key"), fs::Permissions::from_mode(0o644)).unwrap();
-
-    let mut options = Vec::from(["--log-bin=binlog", "--binlog-format=ROW", "--server-id=1"].map(str::to_owned));
-    options.extend([format!("--ssl-cert={}", path("own.pem")), format!("--ssl-key={}", path("own.key"))]);
-    let database = tokio::task::spawn_blocking(move || dedicated_mariadb(&options)).await.unwrap();
-    database.run(
-        "CREATE DATABASE shop; CREATE DATABASE reports; CREATE TABLE shop.orders (id int PRIMARY KEY); \
-         INSERT INTO shop.orders VALUES (1); CREATE USER cdc@'127.0.0.1' IDENTIFIED BY 'secret' REQUIRE SSL; \
-         GRANT ALL ON *.* TO cdc@'127.0.0.1'",
-    );
-
-    run(dir, &["plugins", "install", "--plugin-dir", "plugins", "kafka-libs", "debezium-mariadb"]).await.unwrap();
-    let [plugins, cache] = ["plugins", "cache"].map(path);
-    let settings = [("plugin.path", plugins.as_str()), ("java.cache.dir", cache.as_str())];
-    let mut worker = Worker::new(broker().await.bootstrap(), &[&settings[..], &LONG_SHUTDOWN_TIMEOUTS].concat());
-    worker.start();
-    worker.ready().await;
-
-    let name = unique("shop");
-    let [untrusted, source, target] = ["shop?ssl-ca=other.pem", "shop?ssl-ca=own.pem", "reports?ssl-ca=own.pem"]
-        .map(|rest| format!("mariadb://cdc:secret@127.0.0.1:{}/{rest}", database.port));
-    let replicate = async |source: &str| {
-        run(dir, &["replicate", source, &target, "--yes", "--wait=2m", "--name", &name, "--url", worker.url()]).await
-    };
-
-    let error = replicate(&untrusted).await.unwrap_err();
-    assert!(error.to_lowercase().contains("certifica"), "{error}");
-
-    let output = replicate(&source).await.unwrap();
-    assert!(output.contains("has caught up") && output.contains("wrong without being named"), "{output}");
-
-    let has_rows = |count: &str| database.try_run("SELECT count(*) FROM reports.orders").is_ok_and(|it| it == count);
-    assert!(has_rows("1"));
-
-    database.run("INSERT INTO shop.orders VALUES (2)");
-    worker.eventually("the insert arrives", async || has_rows("2")).await;
-
-    // A copy keeps its source in either direction, whichever a new one would get.
-    let managed = ["replicate", &source, &target, "--yes", "--managed", "--name", &name, "--url", worker.url()];
-    let error = run(dir, &managed).await.unwrap_err();
-    assert!(error.contains("end it first"), "{error}");
-
-    run(dir, &["delete", &name, "--yes", "--url", worker.url()]).await.unwrap();
-    database.run("SET GLOBAL binlog_row_metadata = FULL; DELETE FROM shop.orders WHERE id = 1");
-    run(dir, &managed).await.unwrap();
-    assert!(has_rows("1"));
-
-    let output = replicate(&source).await.unwrap();
-    assert!(output.contains("exists already") && !output.contains("Debezium"), "{output}");
 }
 
 #[tokio::test]

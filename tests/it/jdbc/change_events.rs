@@ -10,7 +10,10 @@ mod positions;
 mod recopy;
 mod upsert_columns;
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use connect_api::schema::{self, logical};
+use connect_api::sink::Offsets;
 use connect_api::tables::{Difference, TableReporter, TableState};
 use connect_api::testing::{props, sink_records};
 use connect_api::{
@@ -23,6 +26,7 @@ use tempfile::TempDir;
 
 use crate::support::mariadb::mariadb;
 use crate::support::postgres::postgres;
+use crate::support::process::{WAIT_TIMEOUT, holds_within};
 use crate::support::unique;
 
 const OMITTED: &str = "__debezium_unavailable_value";
@@ -95,13 +99,17 @@ fn unwrapped(id: i32, others: &[Cell]) -> SinkRecord {
     record("t", &key, structure("t.Value", &[&key[..], others].concat()).2)
 }
 
-/// A sink task with a database of its own.
+/// A sink task with a database and topics of its own.
 struct Replica {
     database: Database,
     task: JdbcSinkTask,
     context: SinkTaskContext,
     config: Props,
-    next_offset: i64,
+    topics: BTreeMap<TopicPartition, Vec<SinkRecord>>,
+    ends: Offsets,
+    /// The offset to deliver next, for each partition that the task has opened.
+    offsets: Offsets,
+    paused: BTreeSet<TopicPartition>,
     _dir: TempDir,
 }
 
@@ -134,7 +142,8 @@ impl Replica {
         task.start(config.clone()).await.unwrap();
 
         let database = Database::new(Settings::new(JdbcUrl::parse(&url, None, None).unwrap()));
-        Replica { database, task, context, config, next_offset: 0, _dir: dir }
+        let (topics, ends, offsets, paused) = Default::default();
+        Replica { database, task, context, config, topics, ends, offsets, paused, _dir: dir }
     }
 
     /// Starts another task, which has the marks and memos of this one.
@@ -142,16 +151,70 @@ impl Replica {
         self.task = JdbcSinkTask::default();
         self.task.initialize(self.context.clone()).await.unwrap();
         self.task.start(self.config.clone()).await.unwrap();
+
+        self.paused.clear();
+        self.open(self.offsets.clone()).await;
     }
 
+    async fn open(&mut self, offsets: Offsets) {
+        self.offsets.extend(offsets.clone());
+        self.context.set_assignment(self.offsets.keys().cloned().collect());
+        self.context.set_read_starts(offsets.clone());
+
+        self.task.open(&Vec::from_iter(offsets.into_keys())).await.unwrap();
+    }
+
+    /// Follows the task's seeks and pauses as the worker does, and returns the records that are due.
+    fn read(&mut self) -> Vec<SinkRecord> {
+        let requests = self.context.take_requests();
+
+        self.context.set_read_starts(requests.rewinds.clone());
+        self.offsets.extend(requests.rewinds);
+        self.paused.extend(requests.pause);
+        self.paused.retain(|name| !requests.resume.contains(name));
+
+        let mut batch = vec![];
+        for (name, records) in self.topics.iter().filter(|(name, _)| !self.paused.contains(name)) {
+            let start = self.offsets.insert(name.clone(), self.ends[name]).unwrap();
+            batch.extend(records.iter().filter(|record| record.original_offset >= start).cloned());
+        }
+        batch
+    }
+
+    /// Calls the task until it has written the whole topic `t`.
+    async fn catch_up(&mut self) {
+        let is_done = async || {
+            self.put(&[]).await;
+            self.paused.is_empty() && self.committable().await == self.ends[&TopicPartition::new("t", 0)]
+        };
+
+        let is_done = holds_within(WAIT_TIMEOUT, is_done).await;
+        assert!(is_done, "{:?}", self.tables().report());
+    }
+
+    /// Appends records to their topics, and delivers all that the task has not paused.
     async fn put(&mut self, records: &[SinkRecord]) {
-        let mut records = records.to_vec();
-        for record in &mut records {
-            record.original_offset = self.next_offset;
-            self.next_offset += 1;
+        for mut record in records.iter().cloned() {
+            let name = record.original.clone();
+            if !self.offsets.contains_key(&name) {
+                self.open([(name.clone(), 0)].into()).await;
+            }
+
+            let end = self.ends.entry(name.clone()).or_default();
+            record.original_offset = *end;
+            *end += 1;
+            self.topics.entry(name).or_default().push(record);
         }
 
-        self.task.put(&records).await.unwrap();
+        let mut batch = self.read();
+        loop {
+            self.task.put(&batch).await.unwrap();
+
+            batch = self.read();
+            if batch.is_empty() {
+                return;
+            }
+        }
     }
 
     async fn run(&self, sql: &str) {
@@ -172,7 +235,7 @@ impl Replica {
     async fn committable(&mut self) -> i64 {
         let partition = TopicPartition::new("t", 0);
 
-        self.task.pre_commit(&[(partition.clone(), self.next_offset)].into()).await.unwrap()[&partition]
+        self.task.pre_commit(&self.ends).await.unwrap().get(&partition).copied().unwrap_or(0)
     }
 
     /// Asserts that no table has a problem, and that `t` has these rows.
@@ -269,20 +332,15 @@ async fn table_waits_until_its_statement_is_run(product: Product) {
     let mut replica = Replica::with(product, [("insert.mode", "replicate"), ("auto.evolve", "false")]).await;
     let wide = event("c", 2, &[price(i64::MAX)]);
     replica.put(&[event("c", 2, &[int("price", 1)])]).await;
-    replica.put(&[wide.clone(), event_of("u", "c", &[int("id", 1)], &[])]).await;
+    replica.put(&[wide, event_of("u", "c", &[int("id", 1)], &[])]).await;
 
     let statuses: Vec<_> = replica.tables().report().into_values().map(|report| report.status).collect();
     assert_eq!([statuses[0].state, statuses[1].state], [TableState::Waiting, TableState::Streaming]);
-    assert_eq!(replica.context.take_requests().pause, [TopicPartition::new("t", 0)]);
+    assert_eq!(replica.paused, [TopicPartition::new("t", 0)].into());
     assert_eq!(replica.committable().await, 1);
 
     replica.run(statuses[0].statement.as_deref().unwrap()).await;
-    while replica.context.take_requests().resume.is_empty() {
-        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-        replica.put(&[]).await;
-    }
-
-    replica.put(&[wide]).await;
+    replica.catch_up().await;
     replica.assert_rows("id, price", &["2|92233720368547758.07"]).await;
 }
 

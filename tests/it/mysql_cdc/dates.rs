@@ -68,14 +68,14 @@ async fn copy_to_mysql(options: &[&str]) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn managed_mysql_target_gets_every_date_unchanged() {
-    copy_to_mysql(&["--managed"]).await;
+async fn mysql_target_gets_every_date_unchanged() {
+    copy_to_mysql(&[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn unmanaged_mysql_target_gets_every_date_unchanged() {
-    copy_to_mysql(&[]).await;
+async fn mysql_target_that_keeps_its_columns_gets_every_date_unchanged() {
+    copy_to_mysql(crate::support::copy_worker::WITHHELD).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

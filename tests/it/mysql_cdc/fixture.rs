@@ -106,7 +106,7 @@ impl Pipeline {
 
     /// Creates a managed copy, without waiting for its rows.
     pub async fn replicate(&self, options: &[&str]) {
-        let mut options = [&["--managed"], options].concat();
+        let mut options = options.to_vec();
         if matches!(self.target, Target::Iceberg(_)) {
             options.extend([FREQUENT_COMMITS, SOURCE_NAMES]);
         }

@@ -26,7 +26,7 @@ async fn every_connector_logs_in_with_ed25519_and_a_missing_method_is_explained(
     assert!(output.contains("the method dialog") && output.contains("a single supported method"), "{output}");
 
     // This tests both connections, and then starts the sink and the source.
-    copy.create_copy(&shop.url("admin"), &target, &["--managed"]).await;
+    copy.create_copy(&shop.url("admin"), &target, &[]).await;
     let has_rows = |ids: &str| shop.try_run("SELECT id FROM moved.t ORDER BY id").is_ok_and(|rows| rows == ids);
     assert!(copy.reaches(async || has_rows("1")).await);
 

@@ -96,7 +96,7 @@ async fn updates_reach_existing_rows_and_an_ended_name_is_free() {
 
     // Each command waits for its effect.
     for (options, query, expected) in [
-        (&["--managed", "--tables="][..], "TABLE notes", "1"),
+        (&["--tables="][..], "TABLE notes", "1"),
         (&["--mask-columns=*.email", "--exclude-columns=people.phone"], "TABLE people", "1|********"),
         (&["--mask-columns=", "--exclude-columns="], "TABLE people", "1|a@b|123"),
         (&["--exclude-tables=notes"], TARGET_TABLES, "public|people"),
@@ -109,7 +109,7 @@ async fn updates_reach_existing_rows_and_an_ended_name_is_free() {
     copy.run(&["delete", "copy", "--yes", "--drop-resources"]).await.expect(0, &[]);
     shop.run("UPDATE people SET id = 2");
 
-    replicate(&pipeline, &["--managed", "--target-schema=hr"]).await.expect(0, &["has caught up"]);
+    replicate(&pipeline, &["--target-schema=hr"]).await.expect(0, &["has caught up"]);
     assert_eq!(pipeline.on_target("TABLE hr.people").as_deref(), Ok("2|a@b|123"));
 }
 

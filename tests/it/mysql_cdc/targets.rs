@@ -29,7 +29,7 @@ const TRIGGER: &str = "CREATE TRIGGER bonus BEFORE INSERT ON posts FOR EACH ROW 
 async fn copy_to_mysql(pipeline: &Pipeline) {
     let source = pipeline.shop.url("admin");
 
-    pipeline.copy.create_copy(&source, &source.replace("/shop", "/moved"), &["--managed"]).await;
+    pipeline.copy.create_copy(&source, &source.replace("/shop", "/moved"), &[]).await;
     await_moved(pipeline, "SELECT doubled FROM posts JOIN users ON users.id = author", "8").await;
     pipeline.await_healthy().await;
 }

@@ -83,7 +83,7 @@ async fn writes_neither_cause_nor_hide_a_difference() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn background_check_repairs_a_table_and_keeps_its_masks() {
+async fn background_check_marks_a_table_and_its_repair_keeps_the_masks() {
     let pipeline = Pipeline::new(&[]).await;
     pipeline.shop.run(
         "CREATE TABLE people (secret int NOT NULL, id int PRIMARY KEY, mail varchar(30), age int);
@@ -98,6 +98,9 @@ async fn background_check_repairs_a_table_and_keeps_its_masks() {
     pipeline
         .on_target("UPDATE people SET mail = 'a@example.com' WHERE id = 1; DELETE FROM people WHERE id = 2")
         .unwrap();
+    assert!(pipeline.copy.reaches(async || pipeline.copy.sink_problem().await.is_some()).await);
+
+    assert_eq!(repair(&pipeline).await, json!([["shop.people", 1, 0, 1]]));
     pipeline.await_target("SELECT * FROM people ORDER BY id", "1|********|30\n2|********|40").await;
     pipeline.await_healthy().await;
 }

@@ -50,7 +50,7 @@ impl ManagedCopy {
     }
 
     pub async fn replicate(&self, target: &str) {
-        self.replicate_with(target, &["--managed"]).await;
+        self.replicate_with(target, &[]).await;
     }
 
     pub async fn replicate_with(&self, target: &str, options: &[&str]) {

@@ -87,7 +87,7 @@ async fn large_rows_are_skipped_with_a_transformation() {
 async fn large_rows_are_skipped_in_transactions() {
     let copy = CopyWorker::launch_with("public", None, &[EXACTLY_ONCE], "");
 
-    copy_large_rows(copy, REQUEST_BYTES, &[REQUEST_LIMIT, SKIP_ROWS, "--managed"]).await;
+    copy_large_rows(copy, REQUEST_BYTES, &[REQUEST_LIMIT, SKIP_ROWS]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -96,7 +96,7 @@ async fn rows_that_a_broker_rejects_are_skipped() {
     let broker = Broker::start().await;
     let copy = CopyWorker::launch_with("public", Some(broker.bootstrap()), &[], "");
 
-    copy_large_rows(copy, TOPIC_BYTES, &[TOPIC_LIMIT, SKIP_ROWS, "--managed"]).await;
+    copy_large_rows(copy, TOPIC_BYTES, &[TOPIC_LIMIT, SKIP_ROWS]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

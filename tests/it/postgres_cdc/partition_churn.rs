@@ -9,6 +9,7 @@ use tokio::time::interval;
 
 use super::CdcDatabase;
 use super::followed_schemas::ManagedCopy;
+use crate::support::copy_worker::WITHHELD;
 use crate::support::process::holds_within;
 
 /// The name of each table, its key, and the key of each partition.
@@ -47,9 +48,9 @@ fn transactions(table: &str, key: &str, day: usize) -> [String; 3] {
     ]
 }
 
-/// Without `--managed`, the application has to set the replica identities, and does so late.
-async fn copy_during_churn(is_managed: bool) {
-    let identity = |table: &str, root_key: &str| match is_managed || !root_key.is_empty() {
+/// Without the permissions, the application has to set the replica identities, and does so late.
+async fn copy_during_churn(has_permissions: bool) {
+    let identity = |table: &str, root_key: &str| match has_permissions || !root_key.is_empty() {
         true => String::new(),
         false => format!("ALTER TABLE {table} REPLICA IDENTITY FULL;"),
     };
@@ -63,7 +64,7 @@ async fn copy_during_churn(is_managed: bool) {
 
     let copy = ManagedCopy::new(&TABLES.map(create).concat()).await;
     let mut options = vec!["--source-setting=publication.split.tables=true"];
-    options.extend(is_managed.then_some("--managed"));
+    options.extend(if has_permissions { &[] } else { WITHHELD });
 
     copy.replicate_with(&copy.url("target"), &options).await;
     copy.await_equal(ROWS).await;
@@ -79,12 +80,12 @@ async fn copy_during_churn(is_managed: bool) {
         }
 
         // This comes too late for the statements above.
-        if !is_managed {
+        if !has_permissions {
             application.run(&[&format!("ALTER TABLE no_key_{day} REPLICA IDENTITY FULL")]).await;
         }
     }
 
-    if is_managed {
+    if has_permissions {
         copy.await_equal(ROWS).await;
 
         // No table was copied again in full.
@@ -124,15 +125,15 @@ async fn follow_advice(copy: &ManagedCopy, application: &CdcDatabase) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: runs in .ci/full"]
 async fn partition_every_second_fails_no_statement_and_is_copied_from_postgres_13() {
-    let is_managed = true;
+    let has_permissions = true;
 
-    copy_during_churn(is_managed).await;
+    copy_during_churn(has_permissions).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: runs in .ci/full"]
-async fn partition_every_second_fails_no_statement_of_an_unmanaged_copy_from_postgres_13() {
-    let is_managed = false;
+async fn partition_every_second_fails_no_statement_of_a_copy_without_permissions_from_postgres_13() {
+    let has_permissions = false;
 
-    copy_during_churn(is_managed).await;
+    copy_during_churn(has_permissions).await;
 }

@@ -474,6 +474,7 @@ impl ManagementApi for FakeService {
         &self,
         _: String,
         _: connect_rest_model::CopyOptions,
+        _: Precondition,
         is_dry_run: bool,
     ) -> Pending<'_, connect_rest_model::ReplicationPlan> {
         self.replicate(Default::default(), is_dry_run)
@@ -562,6 +563,7 @@ impl ManagementApi for FakeService {
             let kind = if is_dry_run { "dry run roll back" } else { "roll back" };
             self.record_call(format!("{kind} {name:?} {request:?} {precondition:?}"));
             let response = RollbackResponse {
+                lifted_rules: Vec::new(),
                 dead_letters: None,
                 dry_run: is_dry_run,
                 name: name.clone(),

@@ -69,7 +69,7 @@ const SETTINGS_BY_TEST: &[(&str, &[&str])] = &[
     ("pin_passes_to_the_replacement_of_its_worker", &["worker.deployment"]),
     ("jar_handler_logs_in_and_needs_permission_in_connectors", &["connector.client.config.override.login.handlers"]),
     ("blocked_put_is_reported_by_every_worker_until_it_returns", &["task.stall.report.ms"]),
-    ("rows_changed_by_hand_are_repaired_in_the_background", &["verify.interval.ms"]),
+    ("rows_changed_by_hand_are_reported_and_stay_until_a_repair", &["verify.interval.ms"]),
     ("sink_elects_its_leader_and_the_worker_commits_through_its_member", &["consumer.group.member"]),
     ("sink_with_old_unwritten_records_is_behind", &["health.lag.max.ms"]),
     ("worker_cut_off_from_gossip_only_keeps_its_units", &["cluster.advertised.listener"]),

@@ -13,9 +13,21 @@ use crate::commands::{Finished, run};
 pub const SOURCE: &str = "/connectors/copy-source";
 pub const SINK: &str = "/connectors/copy-sink";
 
+/// The options of a copy that may neither alter its source nor drop things in its target.
+pub const WITHHELD: &[&str] = &["--alter-source=false", "--drop-in-target=false"];
+
 /// At full size, an unoptimized worker that shares its cores with other tests needs minutes for one copy.
 const TIMEOUT: Duration = Duration::from_secs(240);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Returns the statement that gives a table the state which version 0.6 has stored if it had rows before the copy.
+pub fn note_earlier_rows(positions: &str, table: &str) -> String {
+    let fields = r#""is_shared":false,"is_foreign":true,"earlier_rows":"unlisted""#;
+
+    format!(
+        r#"UPDATE {positions} SET state = replace(state, '"is_shared":false', '{fields}') WHERE topic LIKE '%.{table}'"#
+    )
+}
 
 /// A worker in its own process, with an embedded store.
 pub struct CopyWorker {

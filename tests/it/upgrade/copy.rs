@@ -111,7 +111,7 @@ impl DatabaseCopy {
         run(worker.url(), &["set", &sink, "verify.interval.ms=0", "--yes"]).await.expect(0, &[]);
         self.server.run_in(TARGET, "UPDATE accounts SET balance = -1 WHERE id = 1");
 
-        let update = ["copy", "--update", "--copy", &self.name, "--yes", "--wait=0"];
+        let update = ["copy", "--update", "--private-topics", "--copy", &self.name, "--yes", "--wait=0"];
         run(worker.url(), &update).await.expect(0, &["record.format=blocks", "Changed the copy"]);
     }
 

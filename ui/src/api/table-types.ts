@@ -4,7 +4,9 @@ import type { Config, ConnectionCheck, MissingWorker } from './types';
 
 /** In a request, an absent option stays as it is. In a response, it stands for a setting that was written by hand. */
 export interface CopyOptions {
-  managed?: boolean;
+  alter_source?: boolean;
+  drop_in_target?: boolean;
+  take_over?: string;
   private_topics?: boolean;
   tables?: string;
   exclude_tables?: string;
@@ -17,7 +19,6 @@ export interface CopySummary {
   name: string;
   source: string;
   sink: string;
-  is_managed: boolean;
   has_private_topics: boolean;
   missing_connector: string | null;
 }
@@ -25,6 +26,7 @@ export interface CopySummary {
 export interface CopyDetails extends CopySummary {
   source_database: string;
   target_database: string;
+  is_hiding_pending: boolean;
   is_promoted: boolean;
   options: CopyOptions;
 }
@@ -48,7 +50,7 @@ export interface ReplicationPlan {
   source: PlannedConnector;
   sink: PlannedConnector;
   notes: string[];
-  suggests_managed: boolean;
+  version?: number;
 }
 
 export interface PlannedConnector {
@@ -59,6 +61,7 @@ export interface PlannedConnector {
   creates: string[];
   permits: string[];
   changes: string[];
+  destructive_changes: string[];
   checks: ConnectionCheck[];
   needs_password: boolean;
 }
@@ -66,7 +69,6 @@ export interface PlannedConnector {
 export interface CopyPlugins {
   sources: CopyPlugin[];
   targets: CopyPlugin[];
-  supports_private_topics: boolean;
 }
 
 export interface CopyPlugin {
@@ -77,7 +79,6 @@ export interface CopyPlugin {
   copy_settings: Config;
   copy_effects: string[];
   namespace_field: string | null;
-  can_be_managed: boolean;
 }
 
 export interface ExternalResources {
@@ -131,9 +132,6 @@ export interface LastVerification {
   changed: number;
   undecided: number;
   is_scheduled?: boolean;
-  /** The automatic repairs that have not removed the difference yet. */
-  repairs?: number;
-  repaired_ms?: number;
 }
 
 export interface CopyTablesRequest {
@@ -175,7 +173,6 @@ export interface Verification {
   equal: boolean;
   started_ms: number;
   activity: string | null;
-  repair_obstacle?: string;
   error: string | null;
   tables: VerifiedTable[];
 }

@@ -671,6 +671,7 @@ export interface RollbackResponse {
   replaced_etag: string | null;
   changes: SettingChange[];
   config: Config;
+  lifted_rules?: string[];
   missing_secrets: string[];
   dead_letters?: RollbackDeadLetters;
   message: string;

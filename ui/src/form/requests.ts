@@ -19,7 +19,6 @@ import type {
   TrialResponse,
   ValidationResponse,
 } from '../api/types';
-import { FALLBACK_COPY_PLUGINS } from '../plugins/fallback-copies';
 import { type Draft, toDraft, toPatch } from './draft';
 import { convertersWithSchemas, initialSettings, type Writer } from './suggestions';
 import { isSubscribed, readsTablesOf, type Subscription } from './topics';
@@ -53,10 +52,7 @@ export function loadPlugins(signal: AbortSignal): Promise<PluginInfo[]> {
 }
 
 export function loadCopyPlugins(signal: AbortSignal): Promise<CopyPlugins> {
-  return api.get<CopyPlugins>('replications/plugins', { signal }).catch((error) => {
-    if (isUnknownPath(error)) return FALLBACK_COPY_PLUGINS;
-    throw error;
-  });
+  return api.get<CopyPlugins>('replications/plugins', { signal });
 }
 
 export async function loadConnector(name: string, signal?: AbortSignal): Promise<StoredConnector> {

@@ -17,7 +17,7 @@ const KEEP_NULL = { 'value.converter.replace.null.with.default': 'false' };
 
 function served(className: string, fields: Partial<CopyPlugin>): CopyPlugin {
   const empty = { products: [], url_forms: [], settings: {}, copy_settings: {}, copy_effects: [] };
-  return { classes: [className], namespace_field: null, can_be_managed: false, ...empty, ...fields };
+  return { classes: [className], namespace_field: null, ...empty, ...fields };
 }
 
 const copies = {
@@ -28,9 +28,8 @@ const copies = {
       copy_effects: ['Send markers.'],
     }),
   ],
-  supports_private_topics: true,
   targets: [
-    served('io.confluent.connect.jdbc.JdbcSinkConnector', { copy_settings: { 'positions.enable': 'true' } }),
+    served('io.confluent.connect.jdbc.JdbcSinkConnector', { copy_settings: { 'insert.mode': 'replicate' } }),
     served('example.LakeSink', { copy_settings: { merge: 'true' } }),
   ],
 };
@@ -52,7 +51,7 @@ test('a JDBC sink of change events is offered all that it needs to copy the tabl
     'key.converter': JSON_CONVERTER,
     ...KEEP_NULL,
     'insert.mode': 'replicate',
-    'positions.enable': 'true',
+    'insert.mode': 'replicate',
     'table.name.format': `copy_\${source.schema}_\${source.table}`,
   };
   assert.deepEqual(suggested(SINK, CDC), changes);

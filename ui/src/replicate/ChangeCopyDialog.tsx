@@ -1,13 +1,11 @@
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { api, errorMessage, path } from '../api/client';
-import { useLoad } from '../api/hooks';
 import type { ReplicationPlan } from '../api/types';
 import { Button, Dialog, ErrorMessage, NoteInput, toast } from '../components';
-import { loadCopyPlugins } from '../form/requests';
 import { sentence } from '../format';
 import type { CopyDialogProps } from './copy';
-import { ManagedField, PrivateTopicsField, RuleFields } from './fields';
-import { canBeManaged, changedOptions, type OptionValues, toValues } from './options';
+import { Input, PermissionFields, PrivateTopicsField, RuleFields } from './fields';
+import { changedOptions, type OptionValues, toValues, withAddedTables } from './options';
 import { hasChanges, Plan } from './Plan';
 import { hasFailure, usePlan } from './use-plan';
 
@@ -27,7 +25,9 @@ function useChange({ copy, onClose }: CopyDialogProps, body: object, note: strin
   return usePlan(body, async (accepted) => {
     if (!accepted) return api.patch<ReplicationPlan>(url, { body, dryRun: true });
 
-    const applied = await api.patch<ReplicationPlan>(url, { body, note }).catch((error) => {
+    // Someone else may have changed the copy since the user has reviewed the plan.
+    const ifMatch = `"${accepted.version}"`;
+    const applied = await api.patch<ReplicationPlan>(url, { body, note, ifMatch }).catch((error) => {
       reportIfClosed(errorMessage(error));
       throw error;
     });
@@ -46,16 +46,14 @@ function useChange({ copy, onClose }: CopyDialogProps, body: object, note: strin
 
 /** Edits the options of a copy. They can be applied only after the user has seen the difference. */
 export function ChangeCopyDialog({ copy, onClose }: CopyDialogProps) {
-  const { options, has_private_topics, source_database, target_database } = copy.details;
-  const { data: plugins } = useLoad(loadCopyPlugins, []);
-  const isManageable = !plugins || canBeManaged(plugins, source_database, target_database);
-
+  const { options, has_private_topics } = copy.details;
   const [original] = useState(() => toValues({ ...options, private_topics: has_private_topics }));
   const [values, setValues] = useState(original);
+  const [added, setAdded] = useState('');
   const [note, setNote] = useState('');
   const change = (changes: Partial<OptionValues>) => setValues((former) => ({ ...former, ...changes }));
 
-  const body = changedOptions(original, values);
+  const body = changedOptions(original, withAddedTables(values, added));
   const { plan, error, isStale, isReady, busy, test, apply } = useChange({ copy, onClose }, body, note.trim());
   const canApply = isReady && plan !== undefined && hasChanges(plan);
 
@@ -79,15 +77,16 @@ export function ChangeCopyDialog({ copy, onClose }: CopyDialogProps) {
   return (
     <Dialog title={`Change the copy ${copy.name}`} wide onClose={onClose} footer={footer}>
       <form class="fields copy-fields" onSubmit={test}>
-        {!original.managed && <ManagedField values={values} isSupported={isManageable} onChange={change} />}
-        {!original.private_topics && (
-          <PrivateTopicsField values={values} isSupported={isManageable} onChange={change} />
+        {original.tables && (
+          <Input label="Add tables" help="Keeps the present tables." wide value={added} onInput={setAdded} />
         )}
         <RuleFields values={values} stored={options} onChange={change} />
+        <PermissionFields values={values} stored={options} onChange={change} />
+        {!original.private_topics && <PrivateTopicsField values={values} onChange={change} />}
         {/* Enter submits only a form that has such a button. */}
         <button type="submit" hidden />
       </form>
-      {plan && <Plan plan={plan} isStale={isStale} wasManaged={original.managed} />}
+      {plan && <Plan plan={plan} isStale={isStale} />}
       {canApply && <NoteInput value={note} onInput={setNote} />}
       <ErrorMessage message={error} />
     </Dialog>

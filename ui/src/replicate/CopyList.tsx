@@ -9,7 +9,7 @@ import { plural } from '../format';
 import { href } from '../router';
 import { useSession } from '../session/session';
 import { visible } from '../visible';
-import { worseHealth } from './status';
+import { describeTopics, worseHealth } from './status';
 
 const RETRY_MS = 1000;
 const COLLAPSED_MAX = 5;
@@ -35,7 +35,7 @@ const COLUMNS: Column<CopySummary & { health: Health }>[] = [
         <HealthBadge health={health} plain />
       ),
   },
-  { header: 'Mode', cell: (copy) => <span class="muted">{copy.is_managed ? 'Managed' : 'Not managed'}</span> },
+  { header: 'Topics', cell: (copy) => <span class="muted">{describeTopics(copy)}</span> },
 ];
 
 function loadCopies(signal: AbortSignal): Promise<CopySummary[]> {

@@ -19,7 +19,7 @@ import type { Copy, CopyProps } from './copy';
 import { EndCopyDialog } from './EndCopyDialog';
 import { RULE_FIELDS } from './fields';
 import { RULES } from './options';
-import { describeAge, worseHealth } from './status';
+import { describeAge, describeTopics, worseHealth } from './status';
 import { VerificationCard } from './VerificationCard';
 import './replicate.css';
 
@@ -77,7 +77,7 @@ function Page({ name, onEnd }: { name: string; onEnd(): void }) {
         <span class="row" role="status" aria-label="Health">
           <HealthBadge health={worseHealth(data.source.summary.health, data.sink.summary.health)} />
         </span>
-        <span class="muted">Database copy · {data.details.is_managed ? 'managed' : 'not managed'}</span>
+        <span class="muted">Database copy · {describeTopics(data.details)}</span>
       </PageHeader>
       {error && !cluster.error && (
         <Banner tone="warn" title={`This is the state at ${formatTime(data.sink.time_ms)}`}>
@@ -86,6 +86,11 @@ function Page({ name, onEnd }: { name: string; onEnd(): void }) {
       )}
       <ProblemBanner connector={source} entries={[]} subject="Source" />
       <ProblemBanner connector={sink} entries={[]} subject="Target" />
+      {data.details.is_hiding_pending && (
+        <Banner tone="warn" title="The exclusions and masks are pending">
+          The target may still have the hidden values, until the copy runs and catches up.
+        </Banner>
+      )}
       <Summary copy={copy} />
       <VerificationCard copy={copy} />
       <TablesCard connector={source} copy={copy} />

@@ -16,8 +16,6 @@ export function hasChanges({ source, sink }: ReplicationPlan): boolean {
 interface PlanProps {
   plan: ReplicationPlan;
   isStale: boolean;
-  /** Omits what the plan permits, because the user has accepted that before. */
-  wasManaged?: boolean;
 }
 
 function Verdict({ plan, isStale }: PlanProps) {
@@ -28,9 +26,8 @@ function Verdict({ plan, isStale }: PlanProps) {
   return <Banner tone="accent" title="Review the plan. Nothing has been changed yet." />;
 }
 
-export function Plan({ plan, isStale, wasManaged }: PlanProps) {
+export function Plan({ plan, isStale }: PlanProps) {
   const section = useRef<HTMLElement>(null);
-  const shown = (connector: PlannedConnector) => (wasManaged ? { ...connector, permits: [] } : connector);
 
   // The plan can appear outside the window, and a screen reader would not announce it. If it is stale already, the
   // user is typing.
@@ -38,15 +35,15 @@ export function Plan({ plan, isStale, wasManaged }: PlanProps) {
     if (isStale) return;
 
     section.current?.focus({ preventScroll: true });
-    section.current?.scrollIntoView({ block: 'nearest' });
+    section.current?.scrollIntoView({ block: 'start' });
   }, [plan]);
 
   return (
     <section ref={section} class="stack replication-plan" aria-label="Plan" tabIndex={-1}>
       <Verdict plan={plan} isStale={isStale} />
       <div class="replication-ends">
-        <ConnectorPlan end="Source" connector={shown(plan.source)} />
-        <ConnectorPlan end="Target" connector={shown(plan.sink)} />
+        <ConnectorPlan end="Source" connector={plan.source} />
+        <ConnectorPlan end="Target" connector={plan.sink} />
       </div>
       <List title="Notes" kind="info" items={plan.notes} />
     </section>
@@ -54,7 +51,8 @@ export function Plan({ plan, isStale, wasManaged }: PlanProps) {
 }
 
 function ConnectorPlan({ end, connector }: { end: string; connector: PlannedConnector }) {
-  const { name, database, config, checks, exists, creates, changes, permits } = connector;
+  const { name, database, config, checks, exists, creates, changes, destructive_changes, permits } = connector;
+  const otherChanges = changes.filter((change) => !destructive_changes.includes(change));
   const findings = findingsOf(checks);
   const passed = checks.filter((check) => check.outcome === 'ok');
 
@@ -65,7 +63,8 @@ function ConnectorPlan({ end, connector }: { end: string; connector: PlannedConn
       </h3>
       {findings.length > 0 && <Checks checks={findings} />}
       {exists && !changes?.length && <p class="muted">The connector {visible(name)} stays as it is.</p>}
-      <List title="Difference" kind="info" icon="edit" items={changes} />
+      <List title="Removes or reveals data" kind="bad" items={destructive_changes} />
+      <List title="Difference" kind="info" icon="edit" items={otherChanges} />
       <List
         title="Will create"
         kind="info"
@@ -73,7 +72,7 @@ function ConnectorPlan({ end, connector }: { end: string; connector: PlannedConn
         items={exists ? creates : [`the connector ${name}`, ...creates]}
       />
       <List title="Permits" kind="warn" items={permits} />
-      {/* The checks of a managed copy list the statements that it will run. */}
+      {/* The checks of a new copy list the statements that it will run. */}
       {passed.length > 0 && (
         <details open={permits?.length > 0}>
           <summary>{plural(passed.length, 'check')} passed</summary>

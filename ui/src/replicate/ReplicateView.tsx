@@ -8,8 +8,8 @@ import { Button, Card, Empty, ErrorMessage, Loaded, PageHeader, toast } from '..
 import { loadCopyPlugins } from '../form/requests';
 import { href, navigateLater, useTitle } from '../router';
 import { useSession } from '../session/session';
-import { Checkbox, Input, ManagedField, PrivateTopicsField, RuleFields } from './fields';
-import { canBeManaged, changedOptions, passwordHelp, toValues } from './options';
+import { Checkbox, Input, PermissionFields, PrivateTopicsField, RuleFields } from './fields';
+import { changedOptions, passwordHelp, toValues } from './options';
 import { Plan } from './Plan';
 import { hasFailure, usePlan } from './use-plan';
 import './replicate.css';
@@ -18,7 +18,7 @@ const NO_LOGIN = { url: '', password: '' };
 type Login = typeof NO_LOGIN;
 
 const INITIAL = {
-  ...toValues({ managed: true, private_topics: true }),
+  ...toValues({ private_topics: true }),
   source: NO_LOGIN,
   target: NO_LOGIN,
   name: '',
@@ -27,12 +27,12 @@ const INITIAL = {
 type Values = typeof INITIAL;
 
 const PREPARE_HELP =
-  'First copies the indexes, defaults and functions, so that an application can move to the target. Only for a ' +
+  'First copies the types and functions. connect-node promote adds the indexes and defaults later. Only for a ' +
   'whole database without exclusions or masks, from PostgreSQL to PostgreSQL. The worker needs pg_dump.';
 
-function toRequest(values: Values, isManageable: boolean): ReplicationRequest {
+function toRequest(values: Values): ReplicationRequest {
   return {
-    ...changedOptions(toValues({}), { ...values, managed: values.managed && isManageable }),
+    ...changedOptions(toValues({}), values),
     source: values.source,
     target: values.target,
     name: values.name.trim() || undefined,
@@ -67,8 +67,7 @@ function Form({ plugins }: { plugins: CopyPlugins }) {
   const [values, setValues] = useState(INITIAL);
   const change = (changes: Partial<Values>) => setValues((former) => ({ ...former, ...changes }));
 
-  const isManageable = canBeManaged(plugins, values.source.url, values.target.url);
-  const body = toRequest(values, isManageable);
+  const body = toRequest(values);
 
   const { plan, error, isStale, isReady, busy, test, apply } = usePlan(body, async (accepted) => {
     if (!accepted) return api.post<ReplicationPlan>('replications', { body, dryRun: true });
@@ -101,8 +100,8 @@ function Form({ plugins }: { plugins: CopyPlugins }) {
       </div>
       <Card title="Options">
         <div class="fields copy-fields">
-          <ManagedField values={values} isSupported={isManageable} onChange={change} />
-          <PrivateTopicsField values={values} isSupported={isManageable} onChange={change} />
+          <PermissionFields values={values} onChange={change} />
+          <PrivateTopicsField values={values} onChange={change} />
           <Checkbox
             label="Prepare the schema"
             help={PREPARE_HELP}

@@ -39,8 +39,7 @@ export function VerificationCard({ copy }: CopyProps) {
 
   const isRunning = latest?.state === 'running';
   const differs = latest && !isRunning && tablesWith(latest, 'differs').length > 0;
-  const obstacle = latest?.repair_obstacle;
-  const canRepair = copy.canEdit && differs && !obstacle;
+  const canRepair = copy.canEdit && differs;
 
   async function repair(body: RepairRequest, tables: string[], note: string) {
     await api.post(`${url}/repair`, { body, note }).finally(reload);
@@ -73,7 +72,6 @@ export function VerificationCard({ copy }: CopyProps) {
           {latest && verdictOf(latest).title}
         </span>
         {latest && <Result key={latest.id} verification={latest} />}
-        {differs && obstacle && <p class="muted">{sentence(obstacle)}</p>}
         {latest === null && (
           <p class="muted">None was started recently. The table list has earlier and scheduled results.</p>
         )}

@@ -3,7 +3,7 @@
 import { useId } from 'preact/hooks';
 import type { CopyOptions } from '../api/types';
 import { classes } from '../components';
-import { type OptionValues, RULES, type Rule } from './options';
+import { type OptionValues, PERMISSIONS, type Permission, RULES, type Rule } from './options';
 
 export const RULE_FIELDS: Record<Rule, { label: string; help: string }> = {
   tables: { label: 'Tables', help: 'For example: orders, sales.*. If empty, all present and future tables.' },
@@ -11,17 +11,27 @@ export const RULE_FIELDS: Record<Rule, { label: string; help: string }> = {
   exclude_columns: { label: 'Excluded columns', help: 'For example: users.password, *.secret' },
   mask_columns: { label: 'Masked columns', help: 'Text that becomes asterisks. For example: users.email' },
   target_schema: { label: 'Target schema', help: 'Optional schema or namespace for all tables in the target.' },
+  take_over: { label: 'Tables to take over', help: 'Tables of the target whose existing rows the copy may replace.' },
 };
 
 const CUSTOM_HELP = 'The connector has a custom setting for this. A value here replaces it.';
 
-const MANAGED_HELP =
-  'The copy follows schema changes, sets replica identities in PostgreSQL, and verifies and repairs itself. ' +
-  'The plan lists what this permits.';
+const WHOLE_LIST_HELP = 'The whole list. A table that you remove here leaves the copy.';
+
+const PERMISSION_FIELDS: Record<Permission, { label: string; help: string }> = {
+  alter_source: {
+    label: 'Alter the source',
+    help: 'Sets replica identities in PostgreSQL, which a table without a key needs.',
+  },
+  drop_in_target: {
+    label: 'Drop in the target',
+    help: 'Drops, renames and retypes tables and columns as the source does. Otherwise it only adds and widens them.',
+  },
+};
 
 const PRIVATE_HELP =
   'Much faster, but other programs cannot read the topics, and their format may change between releases. Turn this ' +
-  'off to read the change events too. Only for a managed copy.';
+  'off to read the change events too.';
 
 interface FieldProps<T> {
   label: string;
@@ -61,7 +71,7 @@ export function Input({ label, help, kind, wide, value, onInput }: InputProps) {
   );
 }
 
-export function Checkbox({ label, help, value, disabled, onInput }: FieldProps<boolean> & { disabled?: boolean }) {
+export function Checkbox({ label, help, value, onInput }: FieldProps<boolean>) {
   const id = useId();
   return (
     <div class="check-row wide">
@@ -70,7 +80,6 @@ export function Checkbox({ label, help, value, disabled, onInput }: FieldProps<b
         type="checkbox"
         aria-describedby={`${id}-help`}
         checked={value}
-        disabled={disabled}
         onChange={(event) => onInput(event.currentTarget.checked)}
       />
       <div>
@@ -88,39 +97,41 @@ interface OptionProps {
   onChange(changes: Partial<OptionValues>): void;
 }
 
+function ruleHelp(rule: Rule, stored?: CopyOptions): string {
+  if (stored && stored[rule] === undefined) return CUSTOM_HELP;
+
+  return rule === 'tables' && stored?.tables ? WHOLE_LIST_HELP : RULE_FIELDS[rule].help;
+}
+
 export function RuleFields({ values, stored, onChange }: OptionProps & { stored?: CopyOptions }) {
   return RULES.map((rule) => (
     <Input
       key={rule}
       label={RULE_FIELDS[rule].label}
-      help={stored && stored[rule] === undefined ? CUSTOM_HELP : RULE_FIELDS[rule].help}
+      help={ruleHelp(rule, stored)}
       value={values[rule]}
       onInput={(value) => onChange({ [rule]: value })}
     />
   ));
 }
 
-export function ManagedField({ values, isSupported, onChange }: OptionProps & { isSupported: boolean }) {
-  return (
+export function PermissionFields({ values, stored, onChange }: OptionProps & { stored?: CopyOptions }) {
+  return PERMISSIONS.filter((permission) => !stored || stored[permission] !== undefined).map((permission) => (
     <Checkbox
-      label="Managed"
-      help={isSupported ? MANAGED_HELP : 'A copy between these databases cannot be managed.'}
-      value={values.managed && isSupported}
-      disabled={!isSupported}
-      onInput={(managed) => onChange({ managed })}
+      key={permission}
+      {...PERMISSION_FIELDS[permission]}
+      value={values[permission]}
+      onInput={(value) => onChange({ [permission]: value })}
     />
-  );
+  ));
 }
 
-export function PrivateTopicsField({ values, isSupported, onChange }: OptionProps & { isSupported: boolean }) {
-  const isAvailable = isSupported && values.managed;
-
+export function PrivateTopicsField({ values, onChange }: OptionProps) {
   return (
     <Checkbox
       label="Private topics"
       help={PRIVATE_HELP}
-      value={values.private_topics && isAvailable}
-      disabled={!isAvailable}
+      value={values.private_topics}
       onInput={(private_topics) => onChange({ private_topics })}
     />
   );

@@ -1,48 +1,50 @@
 // Converts between a copy's options and the fields of its forms.
 
-import type { CopyOptions, CopyPlugin, CopyPlugins } from '../api/types';
+import type { CopyOptions } from '../api/types';
 
-export const RULES = ['tables', 'exclude_tables', 'exclude_columns', 'mask_columns', 'target_schema'] as const;
+export const RULES = [
+  'tables',
+  'exclude_tables',
+  'exclude_columns',
+  'mask_columns',
+  'target_schema',
+  'take_over',
+] as const;
 export type Rule = (typeof RULES)[number];
 
-export type OptionValues = Record<Rule, string> & { managed: boolean; private_topics: boolean };
+export const PERMISSIONS = ['alter_source', 'drop_in_target'] as const;
+export type Permission = (typeof PERMISSIONS)[number];
+
+export type OptionValues = Record<Rule, string> & Record<Permission | 'private_topics', boolean>;
 
 export function toValues(options: CopyOptions): OptionValues {
   const rules = Object.fromEntries(RULES.map((rule) => [rule, options[rule] ?? ''])) as Record<Rule, string>;
+  const { alter_source = true, drop_in_target = true, private_topics = false } = options;
 
-  return { ...rules, managed: options.managed ?? false, private_topics: options.private_topics ?? false };
+  return { ...rules, alter_source, drop_in_target, private_topics };
 }
 
-/** Returns only what the user has changed, so that a request keeps what others have changed meanwhile. */
+/**
+ * Returns what the user has changed, so that a request keeps what others have changed meanwhile. It always states a
+ * withheld permission, which the worker would otherwise grant to a copy from an earlier release.
+ */
 export function changedOptions(original: OptionValues, values: OptionValues): CopyOptions {
-  const changed: CopyOptions = values.managed === original.managed ? {} : { managed: values.managed };
-  if (values.managed && values.private_topics && !original.private_topics) changed.private_topics = true;
+  const changed: CopyOptions = values.private_topics && !original.private_topics ? { private_topics: true } : {};
 
+  for (const permission of PERMISSIONS) {
+    if (!values[permission] || !original[permission]) changed[permission] = values[permission];
+  }
   for (const rule of RULES) {
     if (values[rule].trim() !== original[rule].trim()) changed[rule] = values[rule].trim();
   }
   return changed;
 }
 
-/** Until a URL names a product, any plugin may be meant. */
-function candidates(plugins: CopyPlugin[], url: string): CopyPlugin[] {
-  const address = url
-    .trim()
-    .toLowerCase()
-    .replace(/^jdbc:/, '');
-  // A prefix also matches `postgresql:`.
-  const isMeant = (form: string) => address.startsWith(form.replace(/:.*/, ''));
-  const named = plugins.filter((plugin) => plugin.url_forms.some(isMeant));
+/** An empty list stands for all tables, so it already has the added ones. */
+export function withAddedTables(values: OptionValues, added: string): OptionValues {
+  const isListed = values.tables.trim() !== '' && added.trim() !== '';
 
-  return named.length > 0 ? named : plugins;
-}
-
-type Ends = Pick<CopyPlugins, 'sources' | 'targets'>;
-
-export function canBeManaged({ sources, targets }: Ends, sourceUrl: string, targetUrl: string): boolean {
-  const ends = [candidates(sources, sourceUrl), candidates(targets, targetUrl)];
-
-  return ends.every((plugins) => plugins.some((plugin) => plugin.can_be_managed));
+  return isListed ? { ...values, tables: `${values.tables.trim()},${added.trim()}` } : values;
 }
 
 export function passwordHelp(url: string): string {

@@ -1,6 +1,6 @@
 // Describes the health, the age and the verification of a copy.
 
-import type { CopyAge, CopyState, DifferingRow, Health, Verification, VerifiedTable } from '../api/types';
+import type { CopySummary, CopyAge, CopyState, DifferingRow, Health, Verification, VerifiedTable } from '../api/types';
 import { HEALTH, type Tone } from '../components/Tag';
 import { formatCount, formatDuration, plural } from '../format';
 
@@ -81,4 +81,8 @@ export function describeTable(table: VerifiedTable): string[] {
     busy > 0 && `${plural(busy, 'row')} kept changing, so only the constant columns were compared`,
   ];
   return lines.flatMap((line) => line || []);
+}
+
+export function describeTopics({ has_private_topics }: CopySummary): string {
+  return has_private_topics ? 'Private topics' : 'Change events';
 }

@@ -103,7 +103,7 @@ copyTest('a new user creates a copy, adds a table, excludes a column, verifies i
   await inspect(tab, 'form');
 
   await button(page, 'Start the copy').click();
-  await shows(page.getByRole('main'), 'Database copy · managed');
+  await shows(page.getByRole('main'), 'Database copy · Private topics');
   await targetHas(postgres, 'TABLE users ORDER BY id', '1|Ada|a\n2|Bo|b');
   await targetHas(postgres, 'TABLE log', 'first');
   await targetHas(postgres, "SELECT to_regclass('orders') IS NULL", 't');
@@ -111,7 +111,7 @@ copyTest('a new user creates a copy, adds a table, excludes a column, verifies i
 
   const traffic = tab.recordTraffic();
   await button(page, 'Change…').click();
-  await propose(page, 'Tables', `${await input(page, 'Tables').inputValue()}, orders`);
+  await propose(page, 'Add tables', 'orders');
   await shows(region(page, 'Plan'), /Difference.*orders/);
   await confirm(page, 'Apply');
   await targetHas(postgres, 'TABLE orders', '7');
@@ -122,7 +122,7 @@ copyTest('a new user creates a copy, adds a table, excludes a column, verifies i
   assert.ok(await button(page, 'Apply').isDisabled());
 
   await propose(page, 'Excluded columns', 'users.secret');
-  await shows(region(page, 'Plan'), /Review the plan.*Difference.*secret/);
+  await shows(region(page, 'Plan'), /Review the plan.*Removes or reveals data.*secret/);
   await inspect(tab, 'change');
   await confirm(page, 'Apply');
   await targetHas(postgres, 'TABLE users ORDER BY id', '1|Ada\n2|Bo');
@@ -220,18 +220,18 @@ async function checkManyTables({ tab, page, api }: CopyFixture): Promise<void> {
   await shows(region(page, 'Verification'), 'was cancelled');
 }
 
-copyTest('a prepared copy is repaired, paused and made managed on its page', async (fixture) => {
+copyTest('a prepared copy is repaired, paused and given a permission on its page', async (fixture) => {
   const { tab, page, api, postgres } = fixture;
 
   await postgres.sql('shop', 'DROP TABLE log');
   await openForm(fixture);
-  await page.getByLabel('Managed').uncheck();
+  await page.getByLabel('Drop in the target').uncheck();
+  await page.getByLabel('Private topics').uncheck();
   await page.getByLabel('Prepare the schema').check();
   await input(page, 'Name').fill('shop');
   await page.keyboard.press('Enter');
   await button(page, 'Start the copy').click();
-  await shows(page.getByRole('main'), 'not managed');
-  await targetHas(postgres, "SELECT to_regclass('users_by_name')", 'users_by_name');
+  await shows(page.getByRole('main'), 'Change events');
 
   for (const end of ['Source', 'Target']) {
     await region(page, end).getByRole('link').click();
@@ -269,11 +269,10 @@ copyTest('a prepared copy is repaired, paused and made managed on its page', asy
   await button(page, 'Resume').click();
 
   await button(page, 'Change…').click();
-  await page.getByLabel('Managed').check();
+  await page.getByLabel('Drop in the target').check();
   await propose(page, 'Masked columns', 'users.secret');
   await shows(region(page, 'Plan'), 'Permits');
   await confirm(page, 'Apply');
-  await shows(page.getByRole('main'), 'Database copy · managed');
   await targetHas(postgres, "SELECT count(*) FROM users WHERE secret LIKE '*%'", '2');
 
   await postgres.sql('shop', 'SET ROLE ann', 'CREATE UNLOGGED TABLE cache (id int PRIMARY KEY)');

@@ -58,21 +58,29 @@ impl CopyDescription {
     }
 
     fn options(&self) -> Table {
-        let CopyDetails { summary, source_database, target_database, options, is_promoted } = &self.details;
+        let CopyDetails { summary, source_database, target_database, options, is_hiding_pending, is_promoted } =
+            &self.details;
 
         let if_absent = if summary.missing_connector.is_some() { "" } else { "see the connectors' settings" };
         let tables = options.tables.as_deref().map(|list| if list.is_empty() { "all" } else { list });
 
+        let yes_or_no = |is_granted| if is_granted { "yes" } else { "no" };
         let rows = [
             ("Source:", Some(source_database.as_str())),
             ("Target:", Some(target_database.as_str())),
-            ("Managed:", Some(if summary.is_managed { "yes" } else { "no" })),
+            ("May alter the source:", Some(options.alter_source.map_or("", yes_or_no))),
+            ("May drop in the target:", Some(options.drop_in_target.map_or("", yes_or_no))),
+            ("Taken over:", Some(options.take_over.as_deref().unwrap_or_default())),
             ("Topics:", Some(if summary.has_private_topics { "private, with blocks of rows" } else { "" })),
-            ("Promoted:", Some(if *is_promoted { "yes; end the copy with `delete --drop-resources`" } else { "" })),
+            ("Promoted:", Some(if *is_promoted { "yes; end the copy with `delete`" } else { "" })),
             ("Tables:", tables),
             ("Excluded tables:", options.exclude_tables.as_deref()),
             ("Excluded columns:", options.exclude_columns.as_deref()),
             ("Masked columns:", options.mask_columns.as_deref()),
+            (
+                "Pending:",
+                Some(if *is_hiding_pending { "the target may still have values that are now hidden" } else { "" }),
+            ),
             ("Target schema:", options.target_schema.as_deref()),
         ];
 

@@ -1,18 +1,12 @@
 //! Reads the health and the tables of one connector of a copy.
 
 use anyhow::Result;
-use connect_api::{MarkCause, TableState};
+use connect_api::TableState;
 use connect_client::{Client, Request};
-use connect_copy::marks::cause_of;
-use connect_rest_model::{
-    ConditionSeverity, ConnectorHealth, ConnectorSummary, Health, MissingWorker, TableList, TableMark, TableView,
-};
+use connect_rest_model::{ConnectorHealth, ConnectorSummary, Health, MissingWorker, TableList, TableView};
 
 use crate::cluster::fetch_patiently;
 use crate::{Console, Line, Style};
-
-/// The setting that a sink's warning about row security names. The policies may hide no copied row.
-const ROW_SECURITY_SETTING: &str = "connection.user";
 
 const UNREADABLE_REMEDY: &str =
     "Let the source's user read every row of such a table, or omit the table with --update --exclude-tables.";
@@ -88,30 +82,6 @@ impl Report {
         format!("{name} is {}{reason}", health.as_str().replace('_', " "))
     }
 
-    /// Returns whether its only problem is that some tables have rows from elsewhere.
-    pub fn only_has_other_rows(&self) -> bool {
-        let has_other_rows = |table: &TableView| {
-            table.problem.is_none() && !table.marks.is_empty() && table.marks.iter().all(is_for_other_rows)
-        };
-        let mut tables = self.tables.iter().filter(|table| table.needs_attention()).peekable();
-
-        let writes_all_records =
-            matches!(self.summary.health, Health::AtRisk | Health::Behind | Health::Quiet | Health::Healthy);
-
-        writes_all_records && tables.peek().is_some() && tables.all(has_other_rows)
-    }
-
-    /// Returns whether it is at risk only because of conditions that the user may intend.
-    pub fn only_has_acceptable_warnings(&self) -> bool {
-        let mut warnings =
-            self.summary.conditions.iter().filter(|it| it.severity != ConditionSeverity::Info).peekable();
-
-        self.summary.health == Health::AtRisk
-            && !self.tables.iter().any(TableView::needs_attention)
-            && warnings.peek().is_some()
-            && warnings.all(|it| it.setting.as_deref() == Some(ROW_SECURITY_SETTING))
-    }
-
     /// Describes each table that is not copied correctly, and the connector's own problem.
     pub fn problems(&self) -> Vec<Line> {
         let mut lines = Vec::new();
@@ -134,53 +104,5 @@ impl Report {
             lines.push(self.health_text().into());
         }
         lines
-    }
-}
-
-/// Returns whether a mark only says that a table has rows from elsewhere, which may be intended.
-fn is_for_other_rows(mark: &TableMark) -> bool {
-    let cause = cause_of(mark.cause.as_deref(), &mark.message);
-
-    matches!(cause, MarkCause::EarlierRows | MarkCause::OtherSink | MarkCause::OtherSource)
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::{Value, json};
-
-    use super::*;
-
-    const LEGACY_MESSAGE: &str = "it had rows before this copy began, which the next repeated copy removes. If they \
-        are intended, set delete.stale.rows=false and dismiss this mark";
-
-    fn is_tolerated(mark: Value) -> bool {
-        is_for_other_rows(&serde_json::from_value(mark).unwrap())
-    }
-
-    #[test]
-    fn cause_decides_whether_a_mark_is_tolerated() {
-        for (cause, expected) in [
-            ("earlier_rows", true),
-            ("other_sink", true),
-            ("other_source", true),
-            ("verification", false),
-            ("backfill_scheduled", false),
-            ("other", false),
-            ("from_a_later_release", false),
-        ] {
-            for message in [LEGACY_MESSAGE, "reworded"] {
-                let mark = json!({"difference": "extra_rows", "cause": cause, "message": message, "since_ms": 1});
-
-                assert_eq!(is_tolerated(mark), expected, "{cause}: {message}");
-            }
-        }
-    }
-
-    #[test]
-    fn mark_from_a_0_5_0_worker_is_judged_by_its_message() {
-        let mark = |message: &str| json!({"difference": "extra_rows", "message": message, "since_ms": 1});
-
-        assert!(is_tolerated(mark(LEGACY_MESSAGE)));
-        assert!(!is_tolerated(mark("a verification found extra rows. Run `connect-node verify sink --repair`")));
     }
 }

@@ -13,23 +13,19 @@ pub(super) fn run(
     arguments: &Arguments,
     request: &ReplicationRequest,
 ) -> Result<()> {
-    let patch = |name: &str, is_dry_run: bool| -> Result<ReplicationPlan> {
+    // A change applies only to the version that the user has reviewed.
+    let patch = |name: &str, is_dry_run: bool, version: Option<i64>| -> Result<ReplicationPlan> {
         let _progress = console.progress(if is_dry_run { "Testing the change" } else { "Changing the connectors" });
         let patch = Request::patch(&["replications", name]).json(&request.options());
+        let patch = version.iter().fold(patch, |patch, version| patch.header("If-Match", &format!("\"{version}\"")));
 
         fetch_plan(client, patch, request, is_dry_run)
     };
 
     let mut plan = match &arguments.copy {
-        Some(name) => patch(name, true)?,
+        Some(name) => patch(name, true, None)?,
         None => send(client, console, request, true)?,
     };
-
-    // The user is asked for the permissions only once.
-    if !request.is_managed() {
-        plan.source.permits.clear();
-        plan.sink.permits.clear();
-    }
 
     if arguments.print {
         return print_configs(&plan, console);
@@ -41,7 +37,7 @@ pub(super) fn run(
     if !plan.source.changes.is_empty() || !plan.sink.changes.is_empty() {
         console.confirm(&format!("Change the copy {}?", plan.name), arguments.yes)?;
 
-        plan = patch(&plan.name, false)?;
+        plan = patch(&plan.name, false, plan.version)?;
         if plan.has_failure() {
             console.lines(&plan_lines(&plan))?;
         }

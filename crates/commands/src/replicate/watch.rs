@@ -6,8 +6,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 use connect_api::TableState;
 use connect_client::{Client, Error, Request};
-use connect_copy::settings::is_enabled;
-use connect_copy::sink_settings::FOLLOW_SCHEMA;
 use connect_rest_model::{ConnectorSummary, CopyAge, CopyState, Health, ReplicationPlan};
 
 use super::report::Report;
@@ -198,12 +196,7 @@ fn conclude(console: &Console, plan: &ReplicationPlan, phase: Phase, source: &Re
     console.lines(&source_problems)?;
     console.lines(&sink_problems)?;
 
-    // Scripts merge databases, or copy into filled tables, on purpose. Only a managed copy owns its tables.
-    let is_managed = is_enabled(&plan.sink.config, FOLLOW_SCHEMA);
-    let may_be_intended = sink.only_has_other_rows() || sink.only_has_acceptable_warnings();
-    let is_sink_right = sink_problems.is_empty() || (!is_managed && may_be_intended);
-
-    if phase == Phase::Done && source_problems.is_empty() && is_sink_right {
+    if phase == Phase::Done && source_problems.is_empty() && sink_problems.is_empty() {
         let tables = match source.missing.is_empty() || sink.missing.is_empty() {
             true => plural(source.count_copied_tables().max(sink.count_copied_tables()), "table"),
             false => "the tables".to_owned(),
@@ -260,21 +253,6 @@ mod tests {
         // An attempt that fails at the same row as the one before has not advanced.
         let blocks = [500, 0, 500, 900].map(|it| tables.block_the_copy(&source(it, "streaming"), &report("streaming")));
         assert_eq!(blocks, [false, true, true, false]);
-    }
-
-    #[test]
-    fn only_a_warning_that_a_setting_accepts_may_be_intended() {
-        let is_acceptable = |settings: &[Option<&str>]| {
-            let mut sink = report("streaming");
-            let warning = |setting| json!({"severity": "warning", "message": "", "since_ms": 0, "setting": setting});
-
-            sink.summary.conditions = serde_json::from_value(settings.iter().map(warning).collect()).unwrap();
-            sink.only_has_acceptable_warnings()
-        };
-
-        assert!(is_acceptable(&[Some("connection.user")]));
-        assert!(!is_acceptable(&[Some("connection.user"), None]));
-        assert!(!is_acceptable(&[]));
     }
 
     #[test]

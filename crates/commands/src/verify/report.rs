@@ -75,10 +75,6 @@ fn example(row: &DifferingRow) -> String {
 pub(super) fn conclusion(result: &Verification, name: &str, was_repaired: bool) -> String {
     let tables = |outcome: &str| result.tables.iter().filter(|table| table.outcome == outcome).count();
 
-    if let (differing @ 1.., Some(obstacle)) = (tables(VerifiedTable::DIFFERS), &result.repair_obstacle) {
-        return format!("The copy of {} differs, and {obstacle}.", plural(differing, "table"));
-    }
-
     match (tables(VerifiedTable::DIFFERS), tables(VerifiedTable::SKIPPED)) {
         (0, 0) => format!("The copy of {} is equal.", plural(result.tables.len(), "table")),
         (0, skipped) => format!("{} could not be compared.", plural(skipped, "table")),

@@ -210,10 +210,10 @@ impl<S: Store> Replica<S> {
                 self.progress(name).accept_other_rows(index);
             }
 
-            self.expire_earlier_rows(name, index);
             self.require_key_if_silent(name);
 
             let progress = self.progress(name);
+            progress.stop_matching_keys(index);
             progress.check_facts(index, facts);
             progress.check_other_writers(index, offsets);
         }

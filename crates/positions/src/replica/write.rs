@@ -10,9 +10,9 @@ use tokio::time::Instant;
 use super::cascades::leading_cascades;
 use super::{Groups, OPEN, Replica, unordered_block};
 use crate::claim::{Claim, SourceDatabase};
-use crate::progress::Found;
+use crate::progress::{Found, TAKEN_OVER};
 use crate::row_offset::RowOffset;
-use crate::state::{Table, TargetName};
+use crate::state::{History, Table, TargetName};
 use crate::step::{Planner, Step, Treatment};
 use crate::store::{Failure, FailureKind, Marker, Store};
 
@@ -81,8 +81,7 @@ impl<S: Store> Replica<S> {
     }
 
     async fn write_together(&mut self, pending: &mut [Pending<'_>]) -> Result<(), Failure> {
-        let may_join = |name: &TopicPartition| !self.partitions[name].is_waiting() && !self.has_unmatched_rows(name);
-        let mut members: Vec<_> = pending.iter_mut().filter(|one| may_join(one.name)).collect();
+        let mut members: Vec<_> = pending.iter_mut().filter(|one| !self.partitions[one.name].is_waiting()).collect();
         members.retain(|one| leading_cascades(one.records) == 0);
 
         let mut attempts = 0..ATTEMPTS_MAX;
@@ -115,7 +114,6 @@ impl<S: Store> Replica<S> {
         let mut treatment = Treatment::Write;
 
         Box::pin(self.apply_new_names(name)).await?;
-        self.match_earlier_rows(name, pending.records).await?;
 
         loop {
             if self.progress(name).is_key_due() {
@@ -162,13 +160,12 @@ impl<S: Store> Replica<S> {
             }
             if count == 0 && !records.is_empty() {
                 self.add_table(name, &records[0]).await?;
-                self.match_earlier_rows(name, pending.records).await?;
                 continue;
             }
 
             let alters = step.work.alteration.is_some();
             let writes_rows = treatment == Treatment::Write && !step.is_alone;
-            let may_discard = writes_rows && self.is_managed(name, &step);
+            let may_discard = writes_rows && self.owns_tables(name, &step);
             let ends_recopy = matches!(step.work.marker, Some(Marker::End(_)));
             let may_have_conflicts = self.progress(name).first_unwritten().is_some();
 
@@ -269,7 +266,7 @@ impl<S: Store> Replica<S> {
     fn request_lost_values(&mut self, name: &TopicPartition, tables: &[Table]) {
         for table in tables {
             // A copy would delete the earlier rows, which only a user may decide.
-            let may_copy = self.settings.repairs_missing_rows() && table.earlier_rows.is_none();
+            let may_copy = self.settings.deletes_stale_rows && table.earlier_rows.is_none();
 
             if self.store.take_lost_value(&table.target) && may_copy {
                 let source = table.source.as_table().to_string();
@@ -334,15 +331,28 @@ impl<S: Store> Replica<S> {
             recalled = self.recall_shape(name, source, facts).await?;
         }
 
+        let state = &self.progress(name).state;
+        let is_new = state.history == History::New && state.tables.iter().all(|table| table.target != target);
+        let is_taken_over = has_rows && is_new && predecessor.is_none();
+        if is_taken_over && !self.settings.take_over.includes(&target) {
+            return Err(self.settings.take_over.refusal(&target));
+        }
+
         let inherited_offsets = predecessor.as_ref().map(|predecessor| predecessor.other_offsets);
         let shape_precedes = recalled.as_ref().map(|known| known.precedes);
         let shape = recalled.map(|known| known.shape).or_else(|| predecessor?.table.shape);
 
-        // A managed copy must not come to own, and later drop, a table because its keys happen to match.
-        let matches_keys = self.store.matches_keys() && !self.settings.follows_shapes;
-
-        let found =
-            Found { target, facts, has_rows, is_merged, inherited_offsets, shape, shape_precedes, matches_keys };
+        let found = Found {
+            has_lost_backfill: self.store.has_lost_backfill(&target),
+            target,
+            facts,
+            has_rows,
+            is_merged,
+            is_taken_over,
+            inherited_offsets,
+            shape,
+            shape_precedes,
+        };
         self.progress(name).add_table(record, source, found);
         Ok(())
     }
@@ -370,18 +380,27 @@ impl<S: Store> Replica<S> {
     /// The settings may have changed while the name was unused, or a user may have taken it.
     async fn locate_again(&mut self, name: &TopicPartition, index: usize) -> Result<(), Failure> {
         let mut table = self.progress(name).state.tables[index].clone();
+        let was_dropped = self.planner(name, Treatment::Write).owns(&table);
 
         table.target = self.store.locate(&name.topic, &table.route, table.source.as_table())?;
         table.exists = self.exists(&table.target).await?;
-        table.is_foreign = table.exists && self.has_rows(name, &table.target, SourceDatabase::from(&table)).await?;
 
-        if table.is_foreign {
+        let has_rows = table.exists && self.has_rows(name, &table.target, SourceDatabase::from(&table)).await?;
+        let is_taken_over = has_rows && self.settings.take_over.includes(&table.target);
+        table.is_foreign = has_rows && !is_taken_over;
+
+        if has_rows {
             self.confirm_position(name).await?;
+        }
+        if table.is_foreign && was_dropped {
+            return Err(self.settings.take_over.refusal(&table.target));
         }
 
         let progress = self.progress(name);
         progress.state.tables[index] = table;
-        if progress.state.tables[index].is_foreign {
+        if is_taken_over {
+            progress.doubt(index, TAKEN_OVER);
+        } else if has_rows {
             progress.mark_earlier_rows(index);
         }
         Ok(())
@@ -400,7 +419,7 @@ impl<S: Store> Replica<S> {
     }
 
     /// Returns whether the sink owns the step's tables, and their stamps show that the source can copy them again.
-    fn is_managed(&self, name: &TopicPartition, step: &Step<'_>) -> bool {
+    fn owns_tables(&self, name: &TopicPartition, step: &Step<'_>) -> bool {
         let planner = self.planner(name, Treatment::Write);
         let tables = &step.progress.state.tables;
 

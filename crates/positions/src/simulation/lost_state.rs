@@ -1,6 +1,5 @@
 //! Takes away the embedded store, the sink's stored state, or a row of the target.
 
-use connect_api::tables::Difference;
 use connect_change_events::shape::ColumnShape;
 use connect_change_events::{PartialTables, Phase, ShapeEvent, SourceId, Stamper, TableShape};
 
@@ -119,7 +118,7 @@ async fn copy_ends_equal_after_its_store_is_lost() {
 const NEW_STORE: u128 = 2 << 64 | 1;
 
 impl World {
-    /// Deletes the source's rows, starts over, and returns whether the target keeps and marks them.
+    /// Deletes the source's rows, starts over, and returns whether the target keeps them and waits.
     async fn keeps_rows(&mut self, topic_id: u128) -> bool {
         let rows = self.rows(KEYED);
         assert!(!rows.is_empty());
@@ -131,9 +130,9 @@ impl World {
         self.start_over(topic_id).await;
         self.exchange(100).await;
 
-        let is_marked = self.health.tables().marks().iter().any(|it| it.0 == KEYED && it.1 == Difference::ExtraRows);
-        assert_eq!(self.rows(KEYED), if is_marked { rows } else { Vec::new() });
-        is_marked
+        let is_waiting = self.health.tables().status(KEYED).is_some_and(|it| it.state == TableState::Waiting);
+        assert_eq!(self.rows(KEYED), if is_waiting { rows } else { Vec::new() });
+        is_waiting
     }
 }
 
@@ -145,56 +144,39 @@ async fn rows_of_an_earlier_copy_are_removed_only_if_it_is_known_to_precede_this
     let other = Some(SourceId::new(ADDRESS, [SERVER + 1]));
     let same_store = EMBEDDED_TOPIC_ID + 1;
 
-    // The last pair says whether an unmanaged and a managed copy keep the rows.
-    for (topic_id, source_id, expected) in [
-        (NEW_STORE, same, [false, false]),
-        (NEW_STORE, promoted, [false, false]),
-        (NEW_STORE, moved, [true, false]),
-        (NEW_STORE, None, [true, false]),
-        (NEW_STORE, other, [true, true]),
-        (same_store, same, [true, false]),
-        (same_store, other, [true, false]),
-        (u128::MAX, same, [true, false]),
+    for (topic_id, source_id, keeps_rows) in [
+        (NEW_STORE, same, false),
+        (NEW_STORE, promoted, false),
+        (NEW_STORE, moved, false),
+        (NEW_STORE, None, false),
+        (NEW_STORE, other, true),
+        (same_store, same, false),
+        (same_store, other, false),
+        (u128::MAX, same, false),
     ] {
-        for (is_managed, expected) in [false, true].into_iter().zip(expected) {
+        for follows_shapes in [false, true] {
             let mut world = World::copied(0).await;
-            world.settings.follows_shapes = is_managed;
+            world.settings.follows_shapes = follows_shapes;
             world.database.source_id = source_id;
 
-            assert_eq!(world.keeps_rows(topic_id).await, expected, "{topic_id:x} {source_id:?} {is_managed}");
+            assert_eq!(world.keeps_rows(topic_id).await, keeps_rows, "{topic_id:x} {source_id:?} {follows_shapes}");
         }
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn unmanaged_copy_keeps_its_stale_rows_if_the_source_would_not_copy_again() {
-    let mut world = World::copied(0).await;
-    world.database.is_manual = true;
-
-    assert!(world.keeps_rows(NEW_STORE).await);
-}
-
-#[tokio::test(start_paused = true)]
-async fn unmanaged_copy_keeps_its_stale_rows_by_default() {
-    let mut world = World::copied(0).await;
-    world.settings.repairs_automatically = false;
-
-    assert!(world.keeps_rows(NEW_STORE).await);
-}
-
-#[tokio::test(start_paused = true)]
 async fn rows_from_before_a_copy_outlast_the_loss_of_its_store() {
     let mut world = World::copied(0).await;
+    world.add_earlier_row().await;
 
-    assert!(world.keeps_rows(EMBEDDED_TOPIC_ID + 1).await);
     assert!(world.keeps_rows(NEW_STORE).await);
 }
 
 #[tokio::test(start_paused = true)]
 async fn rows_stay_if_another_sink_has_written_since_the_store_was_lost() {
-    for is_managed in [false, true] {
+    for follows_shapes in [false, true] {
         let mut world = World::copied(0).await;
-        world.settings.follows_shapes = is_managed;
+        world.settings.follows_shapes = follows_shapes;
 
         let rows = world.target.lock().positions.clone();
         for mut row in rows.into_values() {
@@ -203,7 +185,7 @@ async fn rows_stay_if_another_sink_has_written_since_the_store_was_lost() {
             world.target.lock().positions.insert(row.id.clone(), row);
         }
 
-        assert!(world.keeps_rows(NEW_STORE).await, "{is_managed}");
+        assert!(world.keeps_rows(NEW_STORE).await, "{follows_shapes}");
     }
 }
 
@@ -312,7 +294,7 @@ async fn change_before_or_beside_the_first_copy_marks_nothing() {
         let mut topic = Topic::new(KEYLESS);
         records.into_iter().for_each(|record| topic.send(record));
 
-        let marks = topic.write(&Settings { may_miss_records, ..repairing_sink() }).await;
+        let marks = topic.write(&Settings { may_miss_records, ..Settings::new("sink") }).await;
         assert_eq!(!marks.is_empty(), is_marked, "{marks}");
     }
 }
@@ -326,13 +308,13 @@ async fn missing_row_of_a_partial_table_marks_nothing() {
         topic.send(source::event(KEYLESS, "r", None, Some([1, 1, 1])));
         topic.send(source::event(KEYLESS, "d", Some([2, 2, 2]), None));
 
-        let marks = topic.write(&repairing_sink()).await;
+        let marks = topic.write(&Settings::new("sink")).await;
         assert_eq!(!marks.is_empty(), is_marked, "{marks}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn missing_row_marks_nothing_in_an_unmanaged_copy_by_default() {
+async fn missing_row_marks_its_table_whether_or_not_the_sink_may_drop() {
     for follows_shapes in [false, true] {
         let mut topic = Topic::new(KEYLESS);
 
@@ -340,7 +322,7 @@ async fn missing_row_marks_nothing_in_an_unmanaged_copy_by_default() {
         topic.send(source::event(KEYLESS, "d", Some([2, 2, 2]), None));
 
         let marks = topic.write(&Settings { follows_shapes, ..Settings::new("sink") }).await;
-        assert_eq!(!marks.is_empty(), follows_shapes, "{marks}");
+        assert!(!marks.is_empty(), "{follows_shapes}");
     }
 }
 

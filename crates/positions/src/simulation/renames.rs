@@ -253,7 +253,7 @@ async fn table_that_had_rows_is_not_dropped() {
     world.settle(&mut sink, &NAMES).await;
 
     assert_eq!(world.target_names(), ["b"]);
-    assert_eq!(world.marked(), ["b"]);
+    assert_eq!(world.target_table("b").1.len(), 1);
 }
 
 #[tokio::test(start_paused = true)]

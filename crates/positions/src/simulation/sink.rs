@@ -8,7 +8,7 @@ use connect_api::sink::Offsets;
 use connect_api::{
     ConnectError, HealthReporter, Record, SinkRecord, SinkTaskContext, TimestampType, TopicPartition, async_trait,
 };
-use connect_change_events::{Entry, SourceTable};
+use connect_change_events::SourceTable;
 
 use crate::memory::MemoryStore;
 use crate::{Facts, Failure, FailureKind, Replica, Row, Settings, Store, TargetName, Work};
@@ -165,29 +165,5 @@ impl Store for Connection {
 
     fn keeps_reused_names(&self) -> bool {
         self.store.keeps_reused_names()
-    }
-
-    fn matches_keys(&self) -> bool {
-        self.store.matches_keys()
-    }
-
-    async fn list_keys(
-        &mut self,
-        table: &TargetName,
-        work_table: &TargetName,
-        record: &Entry<'_>,
-    ) -> Result<(), Failure> {
-        self.pass()?.list_keys(table, work_table, record).await?;
-        self.pass().map(drop)
-    }
-
-    async fn match_keys(
-        &mut self,
-        work_table: &TargetName,
-        records: &[Entry<'_>],
-        indexes: &[usize],
-    ) -> Result<bool, Failure> {
-        let is_empty = self.pass()?.match_keys(work_table, records, indexes).await?;
-        self.pass().map(|_| is_empty)
     }
 }

@@ -42,7 +42,7 @@ impl Planner<'_> {
                 table.coverage = Some(Coverage::Always);
 
                 let gets_all_rows = !table.is_partial && !self.settings.may_miss_records;
-                if gets_all_rows && self.settings.repairs_missing_rows() && !step.work.checked.contains(&table.target) {
+                if gets_all_rows && self.settings.deletes_stale_rows && !step.work.checked.contains(&table.target) {
                     step.work.checked.push(table.target.clone());
                 }
             }

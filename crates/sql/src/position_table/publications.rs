@@ -1,7 +1,6 @@
 //! Warns if the target publishes the position table, because a subscriber stops at a table that it lacks.
 
 use connect_api::Value;
-use connect_positions::ENABLE_SETTING;
 
 use super::{PositionTable, location};
 use crate::error::Result;
@@ -64,8 +63,7 @@ impl PositionTable {
             publications.join(", ")
         );
         let remedy = format!(
-            "Set {ENABLE_SETTING}=false on the sink, or run this on each subscriber: \
-             CREATE SCHEMA IF NOT EXISTS {}; {};",
+            "Run this on each subscriber: CREATE SCHEMA IF NOT EXISTS {}; {};",
             dialect.quote(schema),
             location::create_table(dialect, &self.name)
         );

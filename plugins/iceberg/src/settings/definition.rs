@@ -4,7 +4,8 @@ use connect_api::Importance::{High, Low, Medium};
 use connect_api::{ConfigDef, ConfigKey, Importance, Type, Validator, Width};
 use connect_change_events::Placeholder;
 use connect_copy::name_format;
-use connect_copy::sink_settings::{DELETE_STALE_ROWS, FOLLOW_SCHEMA, REPAIR_AUTOMATIC};
+use connect_copy::sink_settings::DELETE_STALE_ROWS;
+use connect_copy::spec::DROP_IN_TARGET;
 use connect_object_store::store::StoreFamily;
 
 use crate::names::DEFAULT_FORMAT;
@@ -33,11 +34,13 @@ pub(crate) const SIGNING_REGION: &str = "iceberg.catalog.rest.signing-region";
 pub(crate) const COMMIT_INTERVAL: &str = "iceberg.control.commit.interval-ms";
 pub(crate) const UPKEEP: &str = "iceberg.tables.upkeep-enabled";
 pub(crate) const TAKE_OVER: &str = "iceberg.tables.take-over";
-pub(crate) const SHARE_TABLES: &str = "iceberg.tables.share-with-same-source";
 pub(crate) const LOWERCASE_NAMES: &str = "iceberg.tables.lowercase-names";
 pub(crate) const PLACEHOLDER: &str = "unavailable.value.placeholder";
 pub(crate) const RETRY_BACKOFF: &str = "retry.backoff.ms";
 pub(crate) const HEALTH_CHECKS: &str = "health.checks.enabled";
+
+/// Has no effect, but is stored in the sinks that `copy` of version 0.6 has created.
+const SHARE_TABLES: &str = "iceberg.tables.share-with-same-source";
 
 pub(crate) const DEFAULT_COMMIT_INTERVAL_MS: u32 = 60_000;
 
@@ -68,7 +71,9 @@ pub(crate) fn definition() -> ConfigDef {
 }
 
 pub(crate) fn is_known(definition: &ConfigDef, name: &str) -> bool {
-    definition.key(name).is_some() || name.starts_with(HEADER_PREFIX) || name.starts_with(TABLE_PROPERTY_PREFIX)
+    let has_open_prefix = name.starts_with(HEADER_PREFIX) || name.starts_with(TABLE_PROPERTY_PREFIX);
+
+    definition.key(name).is_some() || has_open_prefix || name == SHARE_TABLES
 }
 
 fn string(name: &str, importance: Importance, documentation: &str) -> ConfigKey {
@@ -121,30 +126,24 @@ fn table_keys() -> Vec<ConfigKey> {
     let format = "TABLE or NAMESPACE.TABLE, with the placeholders ${source.db}, ${source.schema}, ${source.table} and \
                   ${topic}. The option --target-schema sets the namespace.";
     let lowercase = "Whether the names of namespaces, tables and columns are mapped to a-z, 0-9 and _, which some \
-                     catalogs and engines require. connect-node copy turns this on for a new copy.";
-    let follow = "Whether the sink alters, renames and drops its tables as a source with provide.table.shapes states.";
+                     catalogs and engines require. A new copy has it on.";
+    let follow = "Whether the sink may drop, rename and retype its tables and columns as a source with \
+                  provide.table.shapes states. Otherwise it only adds and widens them.";
     let stale_rows = "Whether a repeated copy of a table deletes the rows that it did not send. Turn this off if the \
                       tables also get rows from elsewhere.";
-    let repair = "Whether a sink without schema.follow has a table copied again after the loss of its embedded store, \
-                  or if a change finds no row in a table without a key.";
     let upkeep = "Whether the sink compacts files, expires snapshots and deletes its unused files. Turn this off if \
                   the catalog does so, as S3 Tables does.";
-    let take_over = "The existing tables, as NAMESPACE.TABLE or * for all, whose rows and columns the sink may replace. \
-                     With schema.follow or repair.automatic, any other table waits if it has rows from elsewhere, or \
-                     belongs to a copy of another source.";
-    let share = "Whether the sink needs no handover for a table that a copy with another name has filled from the same \
-                 source table. connect-node copy turns this off.";
+    let take_over = "The existing tables whose rows and columns the sink may replace, as NAMESPACE.TABLE, NAMESPACE.* or \
+                     *. Any other table waits untouched if it has rows from elsewhere, or belongs to another copy.";
     let placeholder = "What the source sends instead of a large value that an update did not change.";
 
     vec![
         duration(COMMIT_INTERVAL, DEFAULT_COMMIT_INTERVAL_MS, High, interval),
         string(name_format::SETTING, Medium, format).default_value(DEFAULT_FORMAT),
         flag(LOWERCASE_NAMES, false, Medium, lowercase),
-        flag(FOLLOW_SCHEMA, false, Medium, follow),
+        flag(DROP_IN_TARGET, false, Medium, follow),
         flag(DELETE_STALE_ROWS, true, Low, stale_rows),
-        flag(REPAIR_AUTOMATIC, false, Low, repair),
         ConfigKey::new(TAKE_OVER, Type::List, Medium, take_over).default_value(""),
-        flag(SHARE_TABLES, true, Low, share),
         flag(UPKEEP, true, Medium, upkeep),
         string(PLACEHOLDER, Low, placeholder).default_value(Placeholder::DEFAULT).validator(Validator::non_empty()),
         duration(RETRY_BACKOFF, 1000, Low, "The shortest delay before a retry, in milliseconds."),

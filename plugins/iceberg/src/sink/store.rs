@@ -19,7 +19,6 @@ use super::reports::Reports;
 use super::slot::{PATIENCE, Slot};
 use super::writer::{Job, Shared, TableSummary, Writer, memo_key};
 use crate::catalog;
-use crate::ownership::{continues, merges};
 use crate::settings::Settings;
 
 const CONCURRENT_JOBS: usize = 4;
@@ -182,9 +181,8 @@ impl Store for IcebergStore {
         let Some(Some(table)) = tables.get(name) else { return true };
 
         let has_writer = table.claims.iter().any(|other| self.slots.contains_key(&other.id));
-        let settings = &self.shared.settings;
 
-        has_writer || continues(claim, name, &table.claims, settings) || merges(name, settings)
+        has_writer || claim.is_among(&table.claims)
     }
 
     async fn commit(&mut self, works: &[Work<'_>]) -> Result<(), Failure> {

@@ -57,10 +57,6 @@ impl Claims {
         Ok(())
     }
 
-    pub fn reload_soon(&mut self) {
-        self.reload_at.get_or_insert_with(Instant::now);
-    }
-
     /// Reads the claims and the generated columns of the other tasks.
     pub async fn reload_if_due(&mut self, generated: &mut GeneratedColumns) {
         let is_due = self.reload_at.is_some_and(|time| time <= Instant::now());

@@ -3,6 +3,7 @@
 
 mod changes;
 mod columns;
+mod ownership;
 mod planned;
 mod records;
 mod replica;

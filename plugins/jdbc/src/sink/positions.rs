@@ -2,9 +2,9 @@
 
 mod alter;
 mod children;
-mod earlier_rows;
 mod indexes;
 mod late_key;
+mod lost_backfills;
 mod recopy;
 mod warnings;
 
@@ -16,14 +16,15 @@ use connect_change_events::{CascadeEvent, Entry, Operation, SourceTable};
 use connect_copy::Key;
 use connect_positions::{AlteredRows, Facts, Failure, FailureKind, Marker, Row, Store, TargetName, Work};
 use connect_sql::position_table::PositionTable;
+use connect_sql::table::TableFacts;
 use connect_sql::write::{MISSING_ROW, Prelude, missing_row_error};
 use connect_sql::{Database, ErrorReason, SqlError, TableName};
 
 use self::children::search_failure;
-use self::earlier_rows::match_failure;
 use self::indexes::ForeignKeyIndexes;
 pub(super) use self::indexes::INDEX_PREFIX;
 use self::late_key::KeyBuilds;
+pub(super) use self::lost_backfills::LostBackfills;
 use self::recopy::{CopiedRows, recopy_failure};
 use self::warnings::TargetWarnings;
 use super::batch::{Batch, BatchRows};
@@ -43,6 +44,7 @@ pub(super) struct SqlStore {
     claims: Claims,
     /// The topics that had claims when the task started.
     written_topics: BTreeSet<String>,
+    lost_backfills: LostBackfills,
     positions: Option<PositionTable>,
     /// The token that this task has last stored in each row. With any other, its tables may have other columns.
     tokens: HashMap<String, i64>,
@@ -74,7 +76,7 @@ impl From<Failure> for Stop {
 }
 
 impl SqlStore {
-    pub fn new(settings: &SinkSettings, writer: BatchWriter, claims: Claims) -> Self {
+    pub fn new(settings: &SinkSettings, writer: BatchWriter, claims: Claims, lost_backfills: LostBackfills) -> Self {
         SqlStore {
             connector: settings.name.clone(),
             follows_shapes: settings.follows_shapes,
@@ -83,6 +85,7 @@ impl SqlStore {
             writer,
             written_topics: claims.topics().map(|(_, topic)| topic.to_owned()).collect(),
             claims,
+            lost_backfills,
             positions: None,
             tokens: HashMap::new(),
             sweeps: HashMap::new(),
@@ -286,10 +289,7 @@ impl Store for SqlStore {
             Box::pin(self.warnings.check_publications(&self.writer.database, positions)).await;
         }
 
-        Ok(found
-            .into_iter()
-            .map(|facts| facts.map(|it| Facts { name: it.name.to_string(), identity: it.identity }))
-            .collect())
+        Ok(found.into_iter().map(|table| table.map(facts_of)).collect())
     }
 
     async fn has_rows(&mut self, table: &TargetName) -> Result<bool, Failure> {
@@ -341,6 +341,7 @@ impl Store for SqlStore {
         }
 
         self.tokens.extend(works.iter().map(|work| (work.row.id.clone(), work.row.token)));
+        works.iter().for_each(|work| self.lost_backfills.forget(&work.existing));
         Ok(())
     }
 
@@ -353,32 +354,6 @@ impl Store for SqlStore {
             result => result?,
         }
         Ok(())
-    }
-
-    fn matches_keys(&self) -> bool {
-        true
-    }
-
-    fn own_schema(&self) -> Option<String> {
-        self.positions.as_ref()?.schema()
-    }
-
-    async fn list_keys(
-        &mut self,
-        table: &TargetName,
-        work_table: &TargetName,
-        record: &Entry<'_>,
-    ) -> Result<(), Failure> {
-        self.fill_keys(&table_name(table), &table_name(work_table), record).await.map_err(match_failure)
-    }
-
-    async fn match_keys(
-        &mut self,
-        work_table: &TargetName,
-        records: &[Entry<'_>],
-        indexes: &[usize],
-    ) -> Result<bool, Failure> {
-        self.delete_keys(&table_name(work_table), records, indexes).await.map_err(match_failure)
     }
 
     async fn find_children(
@@ -394,6 +369,10 @@ impl Store for SqlStore {
 
     fn has_written(&self, topic: &str) -> bool {
         self.written_topics.contains(topic)
+    }
+
+    fn has_lost_backfill(&self, table: &TargetName) -> bool {
+        self.lost_backfills.contains(table)
     }
 
     fn is_busy(&self, id: &str) -> bool {
@@ -424,6 +403,10 @@ fn in_work(mut failure: Failure, index: Option<usize>) -> Failure {
     failure
 }
 
+pub(super) fn facts_of(table: TableFacts) -> Facts {
+    Facts { name: table.name.to_string(), identity: table.identity }
+}
+
 fn table_name(name: &TargetName) -> TableName {
     TableName::new(name.schema.as_deref(), &*name.name)
 }
@@ -433,7 +416,7 @@ pub(super) async fn invalidate(
     props: &Props,
     offsets: &BTreeMap<TopicPartition, Option<i64>>,
 ) -> connect_api::Result<()> {
-    let settings = SinkSettings::parse(props).ok().filter(|it| it.replicates() && it.stores_positions);
+    let settings = SinkSettings::parse(props).ok().filter(|it| it.replicates());
     let Some(settings) = settings else { return Ok(()) };
 
     let database = Database::new(settings.database);

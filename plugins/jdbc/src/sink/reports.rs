@@ -7,7 +7,7 @@ use std::time::SystemTime;
 
 use connect_api::tables::{Difference, TableReporter, TableState};
 use connect_api::{Condition, HealthReporter, SchemaType};
-use connect_change_events::{Entry, FieldType, InvalidDate, ShapeEvent, new_column_loss};
+use connect_change_events::{Entry, FieldType, InvalidDate, new_column_loss};
 use connect_sql::dialect::{Alteration, Origin};
 use connect_sql::table::TableDetails;
 use connect_sql::target_settings::INSERT_MODE;
@@ -18,7 +18,7 @@ use super::capacity::{Capacity, is_numeric_code};
 use super::generated::GeneratedColumns;
 use super::json_numbers::has_rounded_number;
 use super::layout::ColumnField;
-use super::settings::{EVOLVE_EXISTING, POSITIONS_ENABLE, SinkSettings};
+use super::settings::{EVOLVE_EXISTING, SinkSettings};
 use super::statement::StatementRows;
 use super::targets::SinkTarget;
 use super::type_drift::TypeDrift;
@@ -112,29 +112,6 @@ impl Reports {
         self.generated.remove(table, new_name);
         self.types.forget(table);
         self.tables.remove(&table.to_string());
-    }
-
-    /// Reports what a sink without positions misses, because the source expects it to follow an event.
-    pub fn ignored_shape(&mut self, table: &TableName, event: &ShapeEvent) {
-        let message = "the source states table shapes, so it sends no rows again after a rename or a dropped \
-                       partition. Let the sink store positions, or set provide.table.shapes=false on the source";
-        self.health.set("shapes", Condition::warning(message).with_setting(POSITIONS_ENABLE));
-
-        match event {
-            ShapeEvent::Stated { shape, .. } if !shape.truncated_partitions.is_empty() => {
-                let message = "the source has truncated one of its partitions. Copy it again";
-                self.mark(table, Difference::ExtraRows, message.to_owned());
-            }
-            ShapeEvent::Stated { renamed: None, .. } => {}
-            ShapeEvent::Stated { renamed: Some(rename), .. } => {
-                let message = format!("it lacks the rows that it had as {}. Copy it again", rename.from.name);
-                self.mark(table, Difference::MissingRows, message);
-            }
-            _ => {
-                let message = "the source has dropped, renamed or deselected it. Drop it, and dismiss this mark";
-                self.mark(table, Difference::ExtraRows, message.to_owned());
-            }
-        }
     }
 
     /// Reports that a table has been written, up to this record.

@@ -8,9 +8,10 @@ use connect_api::{
 use connect_change_events::Placeholder;
 use connect_converters::nulls::{NullPolicy, REPLACE_NULL};
 use connect_copy::sink_settings;
+use connect_positions::TakeOver;
 use connect_sql::health::HEALTH_CHECKS_ENABLED;
 use connect_sql::target_settings::{self, INSERT_MODE, TABLE_NAME_FORMAT, TABLE_NAME_NORMALIZE, URL, replicates};
-use connect_sql::{Product, Settings, WriteAction, grouped};
+use connect_sql::{Settings, WriteAction, grouped};
 
 use super::layout::{KeyMode, RecordMapping};
 use super::names::TableNameMapper;
@@ -19,7 +20,7 @@ use super::tables::DdlPolicy;
 const BATCH_SIZE: &str = "batch.size";
 pub(super) const DELETE_ENABLED: &str = "delete.enabled";
 pub(super) const DELETE_STALE_ROWS: &str = "delete.stale.rows";
-pub(super) const POSITIONS_ENABLE: &str = connect_positions::ENABLE_SETTING;
+pub(crate) const TAKE_OVER: &str = "tables.take.over";
 const PK_MODE: &str = "pk.mode";
 const PK_FIELDS: &str = "pk.fields";
 const FIELDS_WHITELIST: &str = "fields.whitelist";
@@ -28,8 +29,7 @@ const TIMESTAMP_FIELDS: &str = "timestamp.fields.list";
 pub(super) const AUTO_CREATE: &str = "auto.create";
 pub(super) const AUTO_EVOLVE: &str = "auto.evolve";
 pub(super) const EVOLVE_EXISTING: &str = "auto.evolve.existing.columns";
-pub(super) const SCHEMA_FOLLOW: &str = "schema.follow";
-const KEY_AFTER_SNAPSHOT: &str = "key.after.snapshot";
+pub(super) const SCHEMA_FOLLOW: &str = connect_copy::spec::DROP_IN_TARGET;
 const MAX_RETRIES: &str = "max.retries";
 const RETRY_BACKOFF_MS: &str = "retry.backoff.ms";
 const PLACEHOLDER: &str = "unavailable.value.placeholder";
@@ -69,13 +69,9 @@ pub(super) struct SinkSettings {
     pub null_replacing_setting: Option<&'static str>,
     /// `delete.stale.rows`, unless deletes are disabled.
     pub deletes_stale_rows: bool,
-    pub repairs_automatically: bool,
-    /// `positions.enable`, which only applies in replicate mode.
-    pub stores_positions: bool,
+    pub take_over: TakeOver,
     /// `schema.follow`, if the other settings allow it.
     pub follows_shapes: bool,
-    /// `key.after.snapshot`, if the target is PostgreSQL.
-    pub defers_keys: bool,
     /// The setting that `schema.follow` lacks.
     pub unmet_for_shapes: Option<&'static str>,
     /// The name of the connector.
@@ -135,7 +131,6 @@ impl SinkSettings {
         let follows_shapes = config.bool(SCHEMA_FOLLOW) && unmet_for_shapes.is_none();
 
         Ok(SinkSettings {
-            defers_keys: config.bool(KEY_AFTER_SNAPSHOT) && database.dialect().product == Product::Postgres,
             database: Settings { owns_tables: follows_shapes, ..database },
             action: action(&config),
             mapping,
@@ -147,12 +142,11 @@ impl SinkSettings {
             placeholder: Placeholder::new(config.string(PLACEHOLDER)),
             null_replacing_setting: null_replacing_setting(&config, props),
             deletes_stale_rows: config.bool(DELETE_ENABLED) && config.bool(DELETE_STALE_ROWS),
-            repairs_automatically: config.bool(sink_settings::REPAIR_AUTOMATIC),
+            take_over: TakeOver { setting: TAKE_OVER, entries: config.list(TAKE_OVER).to_vec() },
             name: props.get("name").cloned().unwrap_or_default(),
             checks_health: props
                 .get(HEALTH_CHECKS_ENABLED)
                 .is_none_or(|value| !value.trim().eq_ignore_ascii_case("false")),
-            stores_positions: config.bool(POSITIONS_ENABLE),
             follows_shapes,
             unmet_for_shapes,
             columns_fixed_by,
@@ -176,7 +170,6 @@ pub(super) fn validate(props: &Props) -> Vec<ConfigValue> {
 fn unmet_for_shapes(config: &ParsedConfig, database: &Settings) -> Option<&'static str> {
     let requirements = [
         (database.is_replica, "insert.mode=replicate"),
-        (config.bool(POSITIONS_ENABLE), "positions.enable=true"),
         (config.bool(AUTO_CREATE) && config.bool(AUTO_EVOLVE), "auto.create=true and auto.evolve=true"),
         (
             config.bool(DELETE_ENABLED) && config.bool(DELETE_STALE_ROWS),
@@ -316,20 +309,10 @@ fn write_keys() -> Vec<ConfigKey> {
             "With insert.mode=replicate, whether a repeated copy of a table deletes the rows that it did not send. \
              Turn this off if the tables also get rows from elsewhere.",
         ),
-        bool_key(
-            sink_settings::REPAIR_AUTOMATIC,
-            false,
-            Medium,
-            "Whether a sink without schema.follow has a table copied again after the loss of its embedded store, if \
-             a change finds no row in a table without a key, or a changed key has lost a large value. Requires \
-             positions.enable.",
-        ),
-        bool_key(
-            POSITIONS_ENABLE,
-            false,
-            Medium,
-            "With insert.mode=replicate, whether the target stores its position with the rows, so that each change is \
-             applied once. The sink creates a table for that.",
+        list_key(
+            TAKE_OVER,
+            "With insert.mode=replicate, the tables of the target whose existing rows the sink may replace, as \
+             SCHEMA.TABLE, SCHEMA.* or *. Any other table waits untouched if it has rows from elsewhere.",
         ),
         bool_key(
             connect_copy::moving::PROMOTED_SETTING,
@@ -410,16 +393,8 @@ fn table_keys() -> Vec<ConfigKey> {
             SCHEMA_FOLLOW,
             false,
             Importance::Medium,
-            "With insert.mode=replicate and positions.enable, whether the sink alters, renames and drops its tables as a \
-             source with provide.table.shapes states.",
-        ),
-        bool_key(
-            KEY_AFTER_SNAPSHOT,
-            false,
-            Importance::Low,
-            "With schema.follow, whether a large PostgreSQL table that the sink has created gets its primary key after \
-             the rows of the initial snapshot, which is faster. It needs a source with record.format=blocks, and has no \
-             effect on other databases.",
+            "With insert.mode=replicate, whether the sink may drop, rename and retype its tables and columns as a source \
+             with provide.table.shapes states. Otherwise it only adds and widens them.",
         ),
     ]
 }

@@ -224,10 +224,6 @@ impl TargetCache {
         Ok(alias.unwrap_or(table))
     }
 
-    pub fn placeholder(&self) -> &Placeholder {
-        &self.placeholder
-    }
-
     /// Returns the target of a record, or an error if the record cannot be mapped to a table.
     pub fn target_for(&mut self, record: &SinkRecord) -> Result<Arc<SinkTarget>> {
         let schemas = self.mapping.schemas(record)?;
@@ -324,11 +320,6 @@ impl TargetCache {
             targets[index] = Some(self.find(record, lookup)?);
         }
         Ok(targets)
-    }
-
-    /// Returns the table of a record in replicate mode, if it has one.
-    pub fn table_of_event(&self, record: &SinkRecord) -> Option<TableName> {
-        self.table_for_source(&record.topic, ChangeEvent::read(record).ok()??.table).ok()
     }
 
     fn find(&mut self, record: &SinkRecord, lookup: Lookup<'_>) -> Result<Arc<SinkTarget>> {

@@ -73,8 +73,8 @@ impl TypeDrift {
 
         let named: Vec<&str> = drifts.iter().take(NAMED_COLUMNS_MAX).map(|drift| &*drift.description).collect();
         let message = format!(
-            "queries can have other results than in the source, because {}. Run connect-node replicate --update \
-             --managed, or change the types in a session with the time zone UTC and restart the sink",
+            "queries can have other results than in the source, because {}. Run connect-node copy --update \
+             --drop-in-target=true, or change the types in a session with the time zone UTC and restart the sink",
             named.join(", ")
         );
 

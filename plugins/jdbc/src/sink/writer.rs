@@ -365,8 +365,8 @@ impl BatchWriter {
             return error.with_statement(removal);
         }
         if error.is_missing_partition() && !self.tables.has_shapes {
-            let remedy = ". Create the partition as in the source. After connect-node replicate --update --managed, the \
-                          sink creates later ones";
+            let remedy = ". Create the partition as in the source. After connect-node copy --update \
+                          --drop-in-target=true, the sink creates later ones";
             let summary = format!("{}{remedy}", error.summary());
 
             return error.with_suffix(remedy).with_summary(summary);

@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use connect_api::{Props, Result, async_trait};
 use connect_copy::ConnectionCheck;
-use connect_copy::moving::{Activity, Comparison, Finding, Mover, SchemaBuilder, SchemaStage};
+use connect_copy::moving::{Activity, Comparison, Finding, Mover, SchemaBuilder};
 use connect_sql::url::ServerConfig;
 use connect_sql::{JdbcUrl, MoveTarget};
 use tokio::try_join;
@@ -125,11 +125,6 @@ impl PostgresMover {
         Ok(comparison)
     }
 
-    /// Scripts rely on a copy from `replicate` being promoted whatever settings its databases have.
-    fn copies_settings(&self) -> bool {
-        self.settings.writes_blocks
-    }
-
     fn heartbeat_statement(&self) -> Option<&str> {
         self.settings.heartbeat.as_ref()?.statement.as_deref()
     }
@@ -138,11 +133,7 @@ impl PostgresMover {
 #[async_trait]
 impl Mover for PostgresMover {
     async fn prepare_schema(&self, is_dry_run: bool) -> Result<Vec<ConnectionCheck>> {
-        self.prepare_stage(SchemaStage::Move, is_dry_run).await
-    }
-
-    async fn prepare_stage(&self, stage: SchemaStage, is_dry_run: bool) -> Result<Vec<ConnectionCheck>> {
-        self.prepare(stage, is_dry_run).await
+        self.prepare(is_dry_run).await
     }
 
     fn can_build_schema(&self) -> bool {
@@ -173,10 +164,7 @@ impl Mover for PostgresMover {
         }
 
         let rows = relations::compare(&source, &target, &copied).await?;
-        let settings = match self.copies_settings() {
-            true => parameters::copy(&source, &target).await?,
-            false => parameters::note_differences(&source, &target).await?,
-        };
+        let settings = parameters::copy(&source, &target).await?;
         source.end_check().await;
         target.end_check().await;
 
@@ -217,10 +205,6 @@ impl Mover for PostgresMover {
     }
 
     async fn copy_settings(&self) -> Result<Vec<Finding>> {
-        if !self.copies_settings() {
-            return Ok(Vec::new());
-        }
-
         let (source, target) = try_join!(self.open_source(), self.open_target())?;
 
         let Comparison { findings, .. } = parameters::copy(&source, &target).await?;

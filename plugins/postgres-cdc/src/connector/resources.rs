@@ -45,6 +45,18 @@ pub(super) fn describe(props: &Props) -> Vec<String> {
     resources
 }
 
+pub(crate) fn drop_statements(props: &Props) -> Vec<String> {
+    let Some(slot) = props.get(SLOT_NAME) else { return Vec::new() };
+    let mut statements = vec![format!("SELECT pg_drop_replication_slot('{}')", slot.replace('\'', "''"))];
+
+    if props.get(PUBLICATION_NAME) == Some(slot) {
+        let [roots, parts] = split::publications::split_publication_names(slot);
+        let names = [slot, &roots, &parts].map(|name| identifier(name));
+        statements.push(format!("DROP PUBLICATION IF EXISTS {}", names.join(", ")));
+    }
+    statements
+}
+
 fn sets_identities(props: &Props) -> bool {
     connect_copy::settings::is_enabled(props, REPLICA_IDENTITY_AUTOMATIC)
 }

@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 use tracing::Instrument;
 
 use super::warning::FailureWarning;
-use super::{CopyRole, FAILURE_TOLERANCE, LocalTask, RETRY_INTERVAL, SCAN_INTERVAL, STEP_INTERVAL};
+use super::{FAILURE_TOLERANCE, LocalTask, RETRY_INTERVAL, SCAN_INTERVAL, STEP_INTERVAL};
 use crate::runtime::wall_clock::wall_clock_ms;
 use crate::service::ConnectService;
 use crate::service::copies::CopyContext;
@@ -131,7 +131,8 @@ impl Checker {
         let permit = timeout(duration(schedule.tolerance_ms()), self.permits.0.acquire()).await;
         let _permit = permit.context("the worker is busy verifying other copies")?;
 
-        let may_repair = may_repair(&context, &source);
+        // A difference may be a row that someone has written to the target.
+        let may_repair = false;
         let round = Round::new(source, self.task.key.0.clone(), Purpose::Scheduled(schedule), may_repair);
 
         require_compared(&self.execute(context, round.clone()).await?)?;
@@ -170,10 +171,6 @@ impl Checker {
             sleep(STEP_INTERVAL).await;
         }
     }
-}
-
-pub(super) fn may_repair(context: &CopyContext, source: &str) -> bool {
-    matches!(context.copy_role(source), Some(CopyRole::Source { copies_automatically: true, .. }))
 }
 
 fn failure(error: &anyhow::Error) -> Condition {

@@ -14,7 +14,6 @@ use connect_storage::copy_requests::{self, StoredRequest};
 use connect_storage::table_notes::{self, Notes};
 
 use super::LocalTask;
-use super::checker::may_repair;
 use super::checkpoints::Checkpoints;
 use super::store::TaskKey;
 use crate::runtime::wall_clock::wall_clock_ms;
@@ -87,7 +86,7 @@ impl Repairs {
         let sources: BTreeSet<&str> = sources.iter().map(|(name, _)| name.as_str()).collect();
         self.remove_finished(context, task, &sources).await?;
 
-        if sources.iter().all(|source| context.may_load(&task.key.0, source) && may_repair(context, source)) {
+        if sources.iter().all(|source| context.may_load(&task.key.0, source) && context.repairs_from(source)) {
             self.forward(context, &sources).await?;
         } else {
             self.give_up(task);

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use connect_api::Props;
 use connect_config::WorkerConfig;
 use connect_copy::{CopyConnector, CopySource, CopyTarget, UrlForm};
-use connect_rest_model::{CopyPlugin, CopyPlugins, ReplicationDatabase, ReplicationRequest};
+use connect_rest_model::{CopyPlugin, CopyPlugins};
 
-use super::plan::forbidden_override;
+use super::plan::{forbidden_override, suits_brokers};
 use crate::plugins::Registry;
 use crate::runtime::connector_plugin;
 use crate::service::copies::CopyContext;
@@ -28,39 +28,25 @@ impl CopyContext {
     }
 }
 
-/// Returns the source of a new copy. A JAR gives way to another source if it is missing or cannot serve the request.
-pub(super) fn source_for(registry: &Registry, request: &ReplicationRequest) -> Result<&'static dyn CopySource, String> {
-    let ReplicationDatabase { url, settings, .. } = &request.source;
-    if settings.contains_key("connector.class") {
-        return source_of_class(registry, url, settings);
-    }
-
-    let can_serve = |source: &&dyn CopySource| {
-        let is_installed = registry.installed().any(|plugin| source.classes().contains(&&*plugin.class));
-        let has_options = !request.is_managed() || source.managed_settings(false).is_some();
-
-        source.jar().is_none() || (is_installed && has_options)
-    };
-
-    sources_for(registry, url).find(can_serve).map_or_else(|| first_source(registry, url), Ok)
-}
-
-/// Returns the source that plans a connector of this class. The first one for the URL stands for all other classes.
-pub(super) fn source_of_class(
+/// Fails if the settings choose another connector than `plugin`, or its implementation in a JAR.
+pub(super) fn check_implementation(
     registry: &Registry,
-    url: &str,
+    plugin: &dyn CopyConnector,
     config: &Props,
-) -> Result<&'static dyn CopySource, String> {
-    let source = connector_plugin::find(registry, config).ok().and_then(|plugin| registry.copy_source(plugin));
+) -> Result<(), String> {
+    let is_built_in = connector_plugin::find(registry, config).is_ok_and(|found| {
+        let chosen = connector_plugin::choose(registry, found, config);
 
-    source.filter(|source| source.product_of(url).is_some()).map_or_else(|| first_source(registry, url), Ok)
+        chosen.java.is_none() && plugin.classes().contains(&&*chosen.class)
+    });
+
+    match is_built_in {
+        true => Ok(()),
+        false => Err(format!("a copy needs {}, and no JAR; configure other connectors by hand", plugin.title())),
+    }
 }
 
-pub(super) fn sources_for(registry: &Registry, url: &str) -> impl Iterator<Item = &'static dyn CopySource> {
-    registry.copy_sources.iter().copied().filter(move |source| source.product_of(url).is_some())
-}
-
-fn first_source(registry: &Registry, url: &str) -> Result<&'static dyn CopySource, String> {
+pub(super) fn source_for(registry: &Registry, url: &str) -> Result<&'static dyn CopySource, String> {
     for_url(&registry.copy_sources, url).map_err(|error| {
         let Some(product) = registry.copy_targets.iter().find_map(|target| target.product_of(url)) else {
             return format!("the source URL {error}");
@@ -117,13 +103,15 @@ pub(in crate::service) fn describe_all(registry: &Registry, worker: &WorkerConfi
     });
     let targets = registry.copy_targets.iter().map(|target| describe(*target, worker));
 
-    CopyPlugins { sources: sources.collect(), targets: targets.collect(), supports_private_topics: true }
+    CopyPlugins { sources: sources.collect(), targets: targets.collect() }
 }
 
 fn describe(connector: &dyn CopyConnector, worker: &WorkerConfig) -> CopyPlugin {
     let forms = connector.url_forms();
     let recommended = connector.recommended();
-    let allowed = |settings: Props| settings.into_iter().filter(|(name, _)| forbidden_override(worker, name).is_none());
+    let is_usable =
+        |name: &str| forbidden_override(worker, name).is_none() && suits_brokers(&worker.bootstrap_servers, name);
+    let allowed = |settings: Props| settings.into_iter().filter(|(name, _)| is_usable(name));
 
     CopyPlugin {
         classes: connector.classes().iter().map(ToString::to_string).collect(),
@@ -133,6 +121,5 @@ fn describe(connector: &dyn CopyConnector, worker: &WorkerConfig) -> CopyPlugin 
         copy_settings: allowed(recommended.copy_only).collect(),
         copy_effects: recommended.copy_effects.iter().map(ToString::to_string).collect(),
         namespace_field: None,
-        can_be_managed: connector.managed_settings(false).is_some(),
     }
 }

@@ -1,4 +1,4 @@
-//! Checks the group before a source writes its first block of rows.
+//! Checks the topics and the sink before a source writes its first block of rows.
 
 use std::time::Duration;
 
@@ -6,14 +6,12 @@ use connect_access::Role;
 use connect_copy::check;
 use connect_copy::preset::reads_blocks;
 use connect_health::checks::list;
-use connect_rest_model::{CheckOutcome, PlannedConnector, ReplicationPlan};
+use connect_rest_model::{CheckOutcome, PlannedConnector};
 use connect_storage::config_records::TargetState;
 use futures_util::FutureExt;
 use futures_util::future::try_join_all;
 
-use super::older_workers::supports_blocks;
-use super::options::OptionMapper;
-use super::private_topics::{check_implementation, check_topic};
+use super::private_topics::check_topic;
 use super::retention::REQUESTS_MAX;
 use super::stored::StoredCopy;
 use crate::runtime::limits::{TopicLimits, TopicUse};
@@ -25,22 +23,6 @@ use crate::service::{HerderError, HerderResult};
 const SINK_RESTART_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl CopyContext {
-    /// Fails unless both planned connectors can use blocks, on whichever worker they run.
-    pub(super) fn require_block_support(&self, mapper: &OptionMapper<'_>, plan: &ReplicationPlan) -> HerderResult<()> {
-        let registry = self.deps.registry();
-        check_implementation(&registry, mapper.source, &plan.source.config).map_err(HerderError::BadRequest)?;
-        check_implementation(&registry, mapper.target, &plan.sink.config).map_err(HerderError::BadRequest)?;
-
-        if self.state.members().all(|(_, member)| supports_blocks(&member.record.node_version)) {
-            return Ok(());
-        }
-        Err(HerderError::Conflict(
-            "`copy` sends rows in blocks, which a worker before 0.6.0 cannot read; upgrade the older ones that \
-             `connect-node workers` lists, or use `connect-node replicate` until then"
-                .to_owned(),
-        ))
-    }
-
     /// Fails if one of the copy's existing topics cannot take blocks.
     pub(super) async fn require_topics_for_blocks(&self, copy: &StoredCopy) -> HerderResult<()> {
         let topics = self.read_topic("the list of topics", self.deps.backend.admin().list_topics()).await?;

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::own_topics::{CopyTopics, login_of};
 use super::stored::StoredCopy;
 use crate::actors::queries::AreTasksStopped;
+use crate::runtime::connector_plugin;
 use crate::runtime::sink_groups::consumer_group;
 use crate::service::context::WRITE_TIMEOUT;
 use crate::service::copies::CopyContext;
@@ -25,6 +26,9 @@ use crate::service::{HerderError, HerderResult, Precondition};
 /// How long to wait for a sink to publish, for old tasks to stop, and for deleted topics to disappear.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+const HIDING_PENDING: &str =
+    "The last change of the copy has not reached the target, which may still have the values that it hides.";
 
 impl CopyContext {
     /// The connectors are deleted last, so that a request that fails can be repeated.
@@ -40,17 +44,21 @@ impl CopyContext {
 
         let existing = copy.connectors().into_iter().filter(|it| self.state.connector(it).is_some());
         let connectors: Vec<String> = existing.cloned().collect();
+        let mut warnings = Vec::from_iter(self.is_hiding_pending(&copy).then(|| HIDING_PENDING.to_owned()));
+        if source_config.is_none() {
+            warnings.extend(self.left_by_deleted_source(&copy.source).boxed().await);
+        }
 
         if is_dry_run {
-            return Ok(response(&copy, connectors, resources, self.topics_of_copy(&copy).boxed().await?));
+            let topics = self.topics_of_copy(&copy).boxed().await?;
+            return Ok(response(&copy, connectors, resources, topics, warnings));
         }
 
         // This needs the source's memos.
         if drops_resources && source_config.is_some() {
-            self.drop_resources(&copy.source).boxed().await?;
+            self.drop_resources(&copy.source).boxed().await.map_err(with_way_out)?;
         }
 
-        let mut warnings = Vec::new();
         for connector in &connectors {
             // A copy whose target is gone must still be able to end.
             if timeout(WAIT_TIMEOUT, self.await_published(connector).boxed()).await.is_err() {
@@ -68,9 +76,26 @@ impl CopyContext {
             self.delete(connector.clone(), Precondition::default()).boxed().await?;
         }
 
-        let mut ended = response(&copy, connectors, resources, topics);
-        ended.warnings.extend(warnings);
-        Ok(ended)
+        Ok(response(&copy, connectors, resources, topics, warnings))
+    }
+
+    /// Nothing can be dropped without the connector's login.
+    async fn left_by_deleted_source(&self, source: &str) -> Option<String> {
+        let config = self.deleted_settings(source).await?;
+        let registry = self.deps.registry();
+        let statements =
+            registry.copy_source(connector_plugin::find(&registry, &config).ok()?)?.drop_statements(&config);
+        if statements.is_empty() {
+            return None;
+        }
+
+        let has_changed_tables = table_notes::has_any(&*self.stores.offsets, source, |key| self.is_undo_memo(key));
+        let identities = if has_changed_tables { " Its tables keep the replica identities that it set." } else { "" };
+
+        Some(format!(
+            "{source} was deleted before. Unless that was done with --drop-resources, run in its database: {};{identities}",
+            statements.join("; ")
+        ))
     }
 
     /// Deletes a copy's topics and stored state. Its other connector must have been stopped or deleted before
@@ -169,6 +194,23 @@ impl CopyContext {
     }
 }
 
+fn with_way_out(error: HerderError) -> HerderError {
+    let extend = |message: String| {
+        format!(
+            "{}. To end the copy and leave its source as it is, pass --keep-resources",
+            message.trim_end_matches('.')
+        )
+    };
+
+    match error {
+        HerderError::BadRequest(message) => HerderError::BadRequest(extend(message)),
+        HerderError::Conflict(message) => HerderError::Conflict(extend(message)),
+        HerderError::Unavailable(message) => HerderError::Unavailable(extend(message)),
+        HerderError::Internal(message) => HerderError::Internal(extend(message)),
+        error => error,
+    }
+}
+
 /// Also fences the commits of old tasks that are still in flight.
 async fn reset_offsets(store: &dyn OffsetStore, connector: &str) -> Result<(), OffsetError> {
     let removals: Vec<_> = store.all(connector).await?.into_iter().map(|(partition, _)| (partition, None)).collect();
@@ -185,9 +227,15 @@ async fn pause_until_retry(deadline: Instant, problem: &str) -> HerderResult<()>
     Ok(())
 }
 
-fn response(copy: &StoredCopy, connectors: Vec<String>, resources: Vec<String>, topics: CopyTopics) -> EndedCopy {
+fn response(
+    copy: &StoredCopy,
+    connectors: Vec<String>,
+    resources: Vec<String>,
+    topics: CopyTopics,
+    mut warnings: Vec<String>,
+) -> EndedCopy {
     let warning = |cause: &String| format!("Topics remain and keep the name {} taken: {cause}.", copy.name);
-    let warnings = topics.obstacles.iter().map(warning).collect();
+    warnings.extend(topics.obstacles.iter().map(warning));
 
     EndedCopy { connectors, topics: topics.deletable, resources, warnings }
 }

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use connect_api::{CapturedTables, Props};
-use connect_copy::preset::writes_blocks;
+use connect_copy::spec::{CopyConfigs, CopySpec, Format};
 use connect_copy::{ChainStep, check, may_leave_stale_rows};
 use connect_pipeline::StepSettings;
 use connect_rest_model::{CheckOutcome, PlannedConnector, ReplicationPlan};
 
-use super::options::{CopyConfigs, LISTS, OptionMapper, TABLE_LIST};
+use super::options::{LISTS, OptionMapper, TABLE_LIST};
 use super::private_topics::PRIVATE_TOPICS;
 use super::retention;
 
@@ -26,36 +26,32 @@ pub(super) fn configs_of(plan: &ReplicationPlan) -> CopyConfigs {
     CopyConfigs { source: plan.source.config.clone(), sink: plan.sink.config.clone() }
 }
 
-impl OptionMapper<'_> {
+impl OptionMapper {
     /// Adds what follows from the plan's configurations.
     pub fn explain(&self, plan: &mut ReplicationPlan, creates_topics: bool) {
+        let format = CopySpec::of(&configs_of(plan)).format;
         let ReplicationPlan { source, sink, .. } = plan;
 
-        if self.source.is_managed(&source.config) {
-            source.permits = self.source.permits(&source.config);
-            source.permits.extend(retention::permit(self.topics, &source.config).filter(|_| creates_topics));
-        }
-        if self.target.is_managed(&sink.config) {
-            if let Some(setting) = self.target.merging_setting(&sink.config) {
-                let message = format!("with {setting}, the copy neither checks itself nor follows the schema");
-                let remedy = "Remove the setting, unless the tables also get rows from elsewhere.";
-                sink.checks.push(check(CheckOutcome::Warning, "managed", &message, remedy));
-            } else {
-                sink.permits = self.target.permits(&sink.config);
-            }
+        source.permits = self.source.permits(&source.config);
+        source.permits.extend(retention::permit(self.topics, &source.config).filter(|_| creates_topics));
+
+        if let Some(setting) = self.target.merging_setting(&sink.config) {
+            let message = format!("with {setting}, the copy neither checks itself nor follows the schema");
+            let remedy = "Remove the setting, unless the tables also get rows from elsewhere.";
+            sink.checks.push(check(CheckOutcome::Warning, "merging", &message, remedy));
+        } else {
+            sink.permits = self.target.permits(&sink.config);
         }
 
         warn_about_filters(source);
         warn_about_filters(sink);
 
-        plan.notes.extend(self.source.limitations().map(str::to_owned));
-        if writes_blocks(&plan.source.config) {
+        if format == Format::Blocks {
             plan.notes.push(PRIVATE_TOPICS.to_owned());
         }
         if retention::fills_store(self.topics, &plan.source.config) {
             plan.notes.push(GROWING_STORE.to_owned());
         }
-        plan.suggests_managed = self.can_be_managed() && !self.is_managed(&configs_of(plan));
     }
 
     /// Lists the options that an update changes.
@@ -70,14 +66,17 @@ impl OptionMapper<'_> {
             plan.source.changes.push(format!("Changes the {} from {from} to {to}.", list.title));
         }
 
+        if old.take_over != new.take_over {
+            let [from, to] = [&old, &new].map(|options| shown(options.take_over.as_deref(), "none"));
+
+            plan.sink.changes.push(format!("Changes the tables to take over from {from} to {to}."));
+        }
+
         if old.target_schema != new.target_schema {
             let [from, to] = [&old, &new].map(|options| shown(options.target_schema.as_deref(), "the default"));
-            let effect = match self.is_managed(stored) {
+            let effect = match CopySpec::of(&planned).may_drop_in_target {
                 true => "The tables move there.",
-                false if self.source.states_positions(&stored.source) => {
-                    "The tables are copied again, and the old ones stay."
-                }
-                false => "The old tables stay, and the new ones lack the existing rows until you copy them again.",
+                false => "The tables are copied again, and the old ones stay.",
             };
 
             plan.sink.changes.push(format!("Changes the schema from {from} to {to}. {effect}"));
@@ -104,19 +103,24 @@ impl OptionMapper<'_> {
 
         // The connectors can only follow a change from a shape that both have seen.
         let moves_tables = self.target.schema(&stored.sink) != self.target.schema(&plan.sink.config);
-        let becomes_managed = !self.is_managed(stored) && self.is_managed(&configs_of(plan));
-        if becomes_managed && (moves_tables || !removed.is_empty() || !excluded.is_empty()) {
-            let message = "the update that makes a copy managed cannot also remove or move tables or columns";
-            let remedy = "Make it managed first, and change the rest once it has caught up.";
+        let may_drop = CopySpec::of(&configs_of(plan)).may_drop_in_target;
+        let begins_to_drop = may_drop && !CopySpec::of(stored).may_drop_in_target;
+        if begins_to_drop && (moves_tables || !removed.is_empty() || !excluded.is_empty()) {
+            let message = "the update that lets a copy drop things cannot also remove or move tables or columns";
+            let remedy = "Run the update without other options first, and change the rest once the copy has caught up. \
+                          To keep them in the target instead, add --drop-in-target=false.";
             return plan.sink.checks.push(check(CheckOutcome::Failure, "options", message, remedy));
         }
 
         let rows = if self.source.copies_automatically(&plan.source.config) { "with" } else { "without" };
         let addition = format!("Adds these tables, {rows} their existing rows");
         plan.source.changes.extend(sentence(&addition, &added));
-        plan.source.changes.extend(sentence("Stops hiding the values of these columns", &revealed));
 
-        let effects = match self.is_managed(stored) {
+        let revelation = sentence("Stops hiding the values of these columns", &revealed);
+        plan.source.changes.extend(revelation.clone());
+        plan.source.destructive_changes.extend(revelation);
+
+        let effects = match may_drop {
             true => [
                 "Drops these tables, if the copy owns them",
                 "Drops these columns",
@@ -128,9 +132,11 @@ impl OptionMapper<'_> {
                 "May keep the earlier values of these columns until you copy their tables again",
             ],
         };
-        for (effect, names) in effects.into_iter().zip([&removed, &excluded, &(&masked | &revealed)]) {
-            plan.sink.changes.extend(sentence(effect, names));
-        }
+        let [for_tables, for_columns, for_values] = effects;
+        let removals = [sentence(for_tables, &removed), sentence(for_columns, &excluded)].into_iter().flatten();
+
+        plan.sink.destructive_changes.extend(removals.clone().filter(|_| may_drop));
+        plan.sink.changes.extend(removals.chain(sentence(for_values, &(&masked | &revealed))));
 
         if [removed, excluded, masked].iter().any(|names| !names.is_empty()) {
             plan.notes.push(RETAINED_VALUES.to_owned());
@@ -138,11 +144,11 @@ impl OptionMapper<'_> {
     }
 }
 
-/// Lists the settings that make a connector managed, if it lacks any.
-pub(super) fn managed_change(stored: &Props, managed: &Props) -> Option<String> {
-    let added = managed.iter().filter(|(name, value)| stored.get(*name) != Some(*value));
+/// Lists the settings that a connector gains or changes, if any.
+pub(super) fn new_settings(stored: &Props, planned: &Props) -> Option<String> {
+    let added = planned.iter().filter(|(name, value)| stored.get(*name) != Some(*value));
 
-    sentence("Becomes managed, with these settings", &added.map(|(name, value)| format!("{name}={value}")).collect())
+    sentence("Gets these settings", &added.map(|(name, value)| format!("{name}={value}")).collect())
 }
 
 fn warn_about_filters(connector: &mut PlannedConnector) {

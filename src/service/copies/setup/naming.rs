@@ -24,8 +24,8 @@ use crate::service::{HerderError, HerderResult, Precondition};
 const EARLIER_COPY: &str = "earlier copy";
 
 impl CopyContext {
-    /// Returns the plan for a new copy. Taking over a name deletes data, so only a managed copy does it, and only if it
-    /// may have no other name.
+    /// Returns the plan for a new copy. Taking over a name deletes data, so a copy only does that if it may
+    /// have no other name.
     pub(super) async fn choose_name(&self, planner: &Planner<'_>) -> HerderResult<ReplicationPlan> {
         let copies: Vec<StoredCopy> = planner.names().iter().map(|name| StoredCopy::named(name)).collect();
         let preferred = copies.first().ok_or(HerderError::Lost)?;
@@ -33,19 +33,17 @@ impl CopyContext {
 
         let is_only_name = copies[1..].iter().all(|copy| self.require_on_copy(Role::Edit, copy).is_err());
 
-        match (self.first_unused(planner, &copies).await?, planner.request.is_managed()) {
-            (Some(copy), false) => Ok(planner.plan(&copy.name)),
-            (Some(copy), true) => self.plan_with_removals(planner, copy, &[]).await,
-            (None, true) if is_only_name => {
+        match self.first_unused(planner, &copies).await? {
+            Some(copy) => self.plan_with_removals(planner, copy, &[]).await,
+            None if is_only_name => {
                 let topics = self.topics_to_replace(preferred).await?;
                 self.plan_with_removals(planner, preferred, &topics).await
             }
-            (None, _) => Err(HerderError::Conflict(format!(
+            None => Err(HerderError::Conflict(format!(
                 "the name {name} is taken by other connectors, or by the topics or offsets of an earlier copy; choose \
                  another name. To reuse it, end that copy with `delete {name}`. If its connectors are gone, \
-                 `{managed}--name {name}` deletes its topics and offsets",
+                 `--name {name}` deletes its topics and offsets",
                 name = preferred.name,
-                managed = if planner.request.private_topics { "" } else { "--managed " }
             ))),
         }
     }

@@ -1,9 +1,9 @@
 //! Turns the options of a copy into the settings of its connectors, and reads them back. It does no I/O.
 
 use connect_api::Props;
-use connect_copy::settings::ManagedSettings;
+use connect_copy::spec::{CopyConfigs, CopySpec};
 use connect_copy::table_list::ListKind;
-use connect_copy::{CopyConnector, CopySource, CopyTarget, TopicStorage};
+use connect_copy::{CopySource, CopyTarget, TopicStorage};
 use connect_rest_model::{CheckOutcome, ConnectionCheck, CopyOptions, PlannedConnector};
 
 use super::retention;
@@ -41,32 +41,49 @@ pub(super) const LISTS: [ListOption; 4] = [
     },
 ];
 
-/// The settings of a copy's two connectors.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub(super) struct CopyConfigs {
-    pub source: Props,
-    pub sink: Props,
-}
-
 /// What decides the settings for the options of one copy.
-pub(super) struct OptionMapper<'a> {
+pub(super) struct OptionMapper {
     pub source: &'static dyn CopySource,
     pub target: &'static dyn CopyTarget,
     /// The schema or database of a table whose name is not qualified.
     pub default_schema: String,
     pub is_same_product: bool,
-    pub topics: TopicStorage<'a>,
+    pub topics: TopicStorage,
 }
 
-impl OptionMapper<'_> {
-    /// Changes the settings of the options that are given, and no others.
+impl OptionMapper {
+    /// Adds the settings of every copy, and the permissions that the options or the settings do not withhold.
+    pub fn complete(&self, options: &CopyOptions, configs: &mut CopyConfigs, is_new: bool) {
+        let proposed = CopySpec::proposed_for(configs);
+        let spec = CopySpec {
+            may_alter_source: options.alter_source.unwrap_or(proposed.may_alter_source),
+            may_drop_in_target: options.drop_in_target.unwrap_or(proposed.may_drop_in_target),
+            ..proposed
+        };
+
+        let source = self.source.copy_settings(self.is_same_product);
+        let settings = [retention::add_limits(source, self.topics), self.target.copy_settings(self.is_same_product)];
+
+        spec.apply(settings.map(|it| if is_new { it.for_new_connector() } else { it }), configs);
+    }
+
+    /// Returns whether a copy has all that [`OptionMapper::complete`] would add.
+    pub fn is_complete(&self, configs: &CopyConfigs) -> bool {
+        let mut completed = configs.clone();
+        self.complete(&CopyOptions::default(), &mut completed, false);
+
+        completed == *configs
+    }
+
+    /// Changes the settings of the lists and names that are given, and no others.
     pub fn apply(&self, options: &CopyOptions, configs: &mut CopyConfigs) -> Result<(), String> {
-        match options.managed {
-            Some(true) => self.manage(configs)?,
-            Some(false) if self.is_managed(configs) => {
-                return Err("a managed copy stays managed; end it, and create another".to_owned());
-            }
-            _ => {}
+        if let Some(tables) = &options.take_over {
+            let setting = self.target.take_over_setting().ok_or("this target cannot take tables over")?;
+
+            match tables.trim() {
+                "" => configs.sink.remove(setting),
+                tables => configs.sink.insert(setting.to_owned(), tables.to_owned()),
+            };
         }
 
         for list in LISTS {
@@ -83,29 +100,32 @@ impl OptionMapper<'_> {
 
     pub fn read(&self, configs: &CopyConfigs) -> CopyOptions {
         let [tables, exclude_tables, exclude_columns, mask_columns] = LISTS.map(|it| self.names(it, &configs.source));
-        let target_schema = self.target.schema(&configs.sink);
-        let managed = Some(self.is_managed(configs));
+        let spec = CopySpec::of(configs);
+        let taken_over = |setting| configs.sink.get(setting).cloned().unwrap_or_default();
 
-        // Clients before 0.6.0 reject an unknown option in a response.
-        let private_topics = None;
-
-        CopyOptions { managed, private_topics, tables, exclude_tables, exclude_columns, mask_columns, target_schema }
-    }
-
-    pub fn is_managed(&self, configs: &CopyConfigs) -> bool {
-        self.source.is_managed(&configs.source) && self.target.is_managed(&configs.sink)
-    }
-
-    pub fn can_be_managed(&self) -> bool {
-        self.managed_settings(self.source).is_ok() && self.managed_settings(self.target).is_ok()
+        CopyOptions {
+            alter_source: self.source.copy_settings(false).needs_permission().then_some(spec.may_alter_source),
+            drop_in_target: Some(spec.may_drop_in_target),
+            take_over: self.target.take_over_setting().map(taken_over),
+            private_topics: None,
+            tables,
+            exclude_tables,
+            exclude_columns,
+            mask_columns,
+            target_schema: self.target.schema(&configs.sink),
+        }
     }
 
     /// Names the first of the `given` options in which two copies differ.
     pub fn difference(&self, given: &CopyOptions, copies: [&CopyConfigs; 2]) -> Option<&'static str> {
         let [one, other] = copies.map(|configs| self.read(configs));
 
-        if given.managed.is_some() && one.managed != other.managed {
-            return Some("managed settings");
+        let differs_in_source = given.alter_source.is_some() && one.alter_source != other.alter_source;
+        if differs_in_source || (given.drop_in_target.is_some() && one.drop_in_target != other.drop_in_target) {
+            return Some("permissions");
+        }
+        if given.take_over.is_some() && one.take_over != other.take_over {
+            return Some("tables to take over");
         }
         if given.target_schema.is_some() && one.target_schema != other.target_schema {
             return Some("table names in the target");
@@ -135,28 +155,6 @@ impl OptionMapper<'_> {
         }
     }
 
-    pub fn manage(&self, configs: &mut CopyConfigs) -> Result<(), String> {
-        let mut of_source = self.managed_settings(self.source).map_err(|error| self.with_limitations(error))?;
-        of_source.defaults.extend(retention::source_settings(self.topics));
-
-        of_source.apply(&mut configs.source);
-        self.managed_settings(self.target)?.apply(&mut configs.sink);
-        Ok(())
-    }
-
-    fn managed_settings(&self, plugin: &dyn CopyConnector) -> Result<ManagedSettings, String> {
-        plugin.managed_settings(self.is_same_product).ok_or_else(|| {
-            format!("this copy cannot be managed, because {} does not support that; omit the option", plugin.title())
-        })
-    }
-
-    fn with_limitations(&self, error: String) -> String {
-        match self.source.limitations() {
-            Some(limitations) => format!("{error}. {limitations}"),
-            None => error,
-        }
-    }
-
     fn set_list(&self, list: ListOption, names: &str, config: &mut Props) -> Result<(), String> {
         let ListOption { title, setting, .. } = list;
         let expressions = self.to_expressions(list, names)?;
@@ -175,8 +173,7 @@ impl OptionMapper<'_> {
             config.insert(setting.to_owned(), expressions);
         } else {
             let plugin = self.source.title();
-            let error = format!("{plugin} cannot check the {title}; use the source setting {setting} instead");
-            return Err(self.with_limitations(error));
+            return Err(format!("{plugin} cannot check the {title}; use the source setting {setting} instead"));
         }
         Ok(())
     }

@@ -4,16 +4,15 @@ use connect_api::Props;
 use connect_config::WorkerConfig;
 use connect_config::override_policy::OverridePolicy;
 use connect_config::worker::brokers;
-use connect_copy::settings::{DEFINITIONS, POSITIONS, is_enabled, set};
+use connect_copy::settings::set;
+use connect_copy::spec::CopyConfigs;
 use connect_copy::table_list::ListKind;
-use connect_copy::{
-    CopyConnector, CopySource, CopyTarget, Endpoint, NewCopy, TopicStorage, URL_CHECK, check, topic_name,
-};
+use connect_copy::{CopyConnector, CopySource, CopyTarget, Endpoint, NewCopy, TopicStorage, URL_CHECK, check};
 use connect_rest_model::{CheckOutcome, PlannedConnector, ReplicationPlan, ReplicationRequest};
 use twox_hash::XxHash3_64;
 
 use super::connectors::target_for;
-use super::options::{CopyConfigs, LISTS, OptionMapper, TABLE_LIST};
+use super::options::{LISTS, OptionMapper, TABLE_LIST};
 use super::private_topics;
 use crate::plugins::Registry;
 
@@ -28,7 +27,7 @@ const DEFAULT_NAMES_MAX: usize = 100;
 
 /// librdkafka sends a request for each table's batch. With the default of 5 ms, a backlog of small transactions over
 /// 100 tables costs the broker more than twice the CPU time.
-pub(super) const MANAGED_LINGER: (&str, &str) = ("producer.override.linger.ms", "50");
+pub(super) const EVENTS_LINGER: (&str, &str) = ("producer.override.linger.ms", "50");
 
 /// A valid request.
 pub(super) struct Planner<'a> {
@@ -70,14 +69,6 @@ impl<'a> Planner<'a> {
         Ok(Planner { request, worker, source, target, source_endpoint, target_endpoint, chosen })
     }
 
-    /// Returns the planner that finds a copy which an earlier release has created for the same request.
-    pub(super) fn with_former_locations(&self) -> Self {
-        let [source_endpoint, target_endpoint] =
-            [&self.source_endpoint, &self.target_endpoint].map(|it| it.former.as_deref().unwrap_or(it).clone());
-
-        Planner { source_endpoint, target_endpoint, chosen: CopyConfigs::default(), ..*self }
-    }
-
     pub(super) fn with_options(self) -> Result<Self, String> {
         let request = self.request;
         let mapper = self.mapper();
@@ -99,6 +90,7 @@ impl<'a> Planner<'a> {
 
         let mut chosen = CopyConfigs { source: Props::new(), sink: self.target_endpoint.settings.clone() };
         chosen.sink.extend(request.target.settings.clone());
+        mapper.complete(&options, &mut chosen, true);
         mapper.apply(&options, &mut chosen)?;
 
         let is_chosen = |setting: &str| setting != TABLE_LIST && chosen.source.contains_key(setting);
@@ -113,7 +105,7 @@ impl<'a> Planner<'a> {
         Ok(Planner { chosen, ..self })
     }
 
-    pub(super) fn mapper(&self) -> OptionMapper<'a> {
+    pub(super) fn mapper(&self) -> OptionMapper {
         let Planner { request, source, target, .. } = *self;
 
         OptionMapper {
@@ -153,22 +145,10 @@ impl<'a> Planner<'a> {
         set(&mut source.config, &[(TOPIC_PREFIX, name)]);
         source.config.extend(self.chosen.source.clone());
 
-        let requested = &self.request.source.settings;
-        let omits_definitions = requested.contains_key(DEFINITIONS) && !is_enabled(requested, DEFINITIONS);
-        if omits_definitions && !self.request.is_managed() && source.config.remove(POSITIONS).is_some() {
-            let message =
-                format!("without {DEFINITIONS}, the source sends no positions, so a change can be applied twice");
-            source.checks.push(check(CheckOutcome::Warning, "positions", &message, "Omit that source setting."));
-        }
-
-        if self.target.requires_topic_per_table() && self.source.jar().is_none() {
-            set(&mut source.config, &[(topic_name::HASH_SETTING, "true")]);
-        }
-
         if self.request.private_topics {
             private_topics::apply_preset(self.source, self.source.preset_for(self.target), &mut source.config);
-        } else if self.request.managed {
-            set(&mut source.config, &[MANAGED_LINGER]);
+        } else {
+            set(&mut source.config, &[EVENTS_LINGER]);
         }
 
         let identity = [&self.worker.group_id, name, &self.source_endpoint.location, &self.target_endpoint.location];
@@ -177,8 +157,7 @@ impl<'a> Planner<'a> {
             id: XxHash3_64::oneshot(identity.join(" ").as_bytes()) as u32,
             source: &self.source_endpoint,
             target: &self.target_endpoint,
-            requested,
-            topics: topic_storage(self.worker),
+            requested: &self.request.source.settings,
         };
         self.source.plan(&copy, &mut source);
 
@@ -222,6 +201,7 @@ impl<'a> Planner<'a> {
 
     /// Removes the client overrides that the worker forbids, and applies the user's settings.
     fn finish(&self, mut connector: PlannedConnector, settings: &Props) -> PlannedConnector {
+        connector.config.retain(|setting, _| suits_brokers(&self.worker.bootstrap_servers, setting));
         connector.config.retain(|setting, value| match forbidden_override(self.worker, setting) {
             Some((client, name)) => {
                 let (verb, remedy) = match self.worker.client_override_policy {
@@ -265,15 +245,18 @@ pub(super) fn forbidden_override<'a>(worker: &WorkerConfig, setting: &'a str) ->
         .filter(|(_, name)| matches!(policy, OverridePolicy::Jar(_)) || !policy.allows(name))
 }
 
-pub(super) fn topic_storage(worker: &WorkerConfig) -> TopicStorage<'_> {
-    let servers = &worker.bootstrap_servers;
-    let protocol = worker.client.get("security.protocol");
-    let is_secured = protocol.is_some_and(|protocol| !protocol.trim().eq_ignore_ascii_case("plaintext"));
+/// Returns false for a recommended setting that these brokers cannot serve. Event Hubs has no lz4, and small messages.
+pub(super) fn suits_brokers(bootstrap_servers: &str, setting: &str) -> bool {
+    let is_event_hubs = bootstrap_servers.to_ascii_lowercase().contains(".servicebus.");
 
-    match servers.strip_prefix("embedded:") {
-        Some(directory) => TopicStorage::Directory(directory),
-        None if connect_backend::is_single_process(servers) => TopicStorage::Memory,
-        None => TopicStorage::Kafka { servers, is_secured },
+    !(is_event_hubs && matches!(setting, "producer.override.compression.type" | "producer.override.max.request.size"))
+}
+
+pub(super) fn topic_storage(worker: &WorkerConfig) -> TopicStorage {
+    match &worker.bootstrap_servers {
+        servers if servers.starts_with("embedded:") => TopicStorage::Directory,
+        servers if connect_backend::is_single_process(servers) => TopicStorage::Memory,
+        _ => TopicStorage::Kafka,
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use connect_api::Props;
 use connect_config::providers::hide;
-use connect_copy::moving::{Mover, SCHEMA_CHECK, SchemaStage};
+use connect_copy::moving::{Mover, SCHEMA_CHECK};
 use connect_copy::{CopySource, check};
 use connect_rest_model::{CheckOutcome, ConnectionCheck, ReplicationPlan};
 use tokio::sync::Semaphore;
@@ -23,7 +23,6 @@ impl CopyContext {
         &self,
         plugin: &dyn CopySource,
         plan: &mut ReplicationPlan,
-        stage: SchemaStage,
         is_dry_run: bool,
         slots: &Semaphore,
     ) -> HerderResult<()> {
@@ -42,7 +41,7 @@ impl CopyContext {
 
         let preparing = async {
             let _slot = slots.acquire().await;
-            mover.prepare_stage(stage, is_dry_run).await
+            mover.prepare_schema(is_dry_run).await
         };
 
         let remedy = "Try again, or create the schema with the database's own tools and copy without preparing it.";

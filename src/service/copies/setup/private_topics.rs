@@ -1,4 +1,4 @@
-//! Gives a copy the preset of `connect-node copy`, with which its topics have blocks of rows. It does no I/O.
+//! Gives a copy the settings with which its topics have blocks of rows. It does no I/O.
 
 use connect_api::Props;
 use connect_backend::TopicDescription;
@@ -10,24 +10,22 @@ use connect_copy::preset::{
 use connect_copy::settings::set;
 use connect_rest_model::ReplicationPlan;
 
-use super::options::{CopyConfigs, OptionMapper};
-use super::plan::{MANAGED_LINGER, forbidden_override};
-use crate::plugins::Registry;
-use crate::runtime::connector_plugin;
+use super::options::OptionMapper;
+use super::plan::{EVENTS_LINGER, forbidden_override, suits_brokers};
 
 pub(super) const PRIVATE_TOPICS: &str = "The copy's topics are private: their format and the settings that produce it may \
     change between releases. A program that reads change events needs a copy from `connect-node replicate`.";
 
 const CONSUMERS_LOSE: &str = "Writes blocks of rows to its topics from now on, without reading the tables again. Other \
     consumers of these topics lose the change events: they cannot read blocks, which have no record keys and no old \
-    rows of tables with a key. Transformations and workers before 0.6.0 cannot be used either.";
+    rows of tables with a key. Transformations cannot be used either.";
 
 /// Says why a copy cannot have private topics.
-pub(super) fn rejection(reason: &str) -> String {
+fn rejection(reason: &str) -> String {
     format!("`copy` sends rows in blocks, but {reason}; use `connect-node replicate` instead")
 }
 
-pub(super) fn preset_of(plugin: &dyn CopyConnector) -> Result<Preset, String> {
+fn preset_of(plugin: &dyn CopyConnector) -> Result<Preset, String> {
     plugin.preset().ok_or_else(|| rejection(&format!("{} does not support them", plugin.title())))
 }
 
@@ -70,25 +68,10 @@ fn reject_setting(setting: Option<&str>) -> Result<(), String> {
     }
 }
 
-/// Fails if the settings choose another connector than `plugin`, or its implementation in a JAR.
-pub(super) fn check_implementation(
-    registry: &Registry,
-    plugin: &dyn CopyConnector,
-    config: &Props,
-) -> Result<(), String> {
-    let is_built_in = connector_plugin::find(registry, config).is_ok_and(|found| {
-        let chosen = connector_plugin::choose(registry, found, config);
-
-        chosen.java.is_none() && plugin.classes().contains(&&*chosen.class)
-    });
-
-    if is_built_in { Ok(()) } else { Err(rejection(&format!("that needs {}, and no JAR", plugin.title()))) }
-}
-
 /// Applies the preset to the settings of a new connector.
 pub(super) fn apply_preset(plugin: &dyn CopyConnector, preset: Option<Preset>, config: &mut Props) {
     if let Some(preset) = preset {
-        apply(preset.for_new_connector(), plugin, config);
+        apply(preset, plugin, config);
     }
 }
 
@@ -96,43 +79,13 @@ fn apply(preset: Preset, plugin: &dyn CopyConnector, config: &mut Props) {
     let recommended = plugin.recommended();
     let mut standard = recommended.general;
     standard.extend(recommended.copy_only);
-    set(&mut standard, &[MANAGED_LINGER]);
+    set(&mut standard, &[EVENTS_LINGER]);
 
     preset.apply(config, &standard);
 }
 
-impl OptionMapper<'_> {
-    pub fn has_private_topics(&self, configs: &CopyConfigs) -> bool {
-        self.source.preset().is_some_and(|preset| preset.is_applied(&configs.source))
-            && self.target.preset().is_some_and(|preset| preset.is_applied(&configs.sink))
-    }
-
-    /// Makes an existing copy managed, except for the settings that would copy its tables again. Returns a note on
-    /// each of those.
-    pub fn manage_in_place(&self, source_name: &str, configs: &mut CopyConfigs) -> Result<Vec<String>, String> {
-        preset_of(self.source)?;
-        preset_of(self.target)?;
-        if self.is_managed(configs) {
-            return Ok(Vec::new());
-        }
-
-        let mut new_settings = self.source.settings_that_copy_again().to_vec();
-        new_settings.retain(|setting| !configs.source.contains_key(*setting));
-        self.manage(configs)?;
-
-        let mut notes = Vec::new();
-        for setting in new_settings {
-            let Some(value) = configs.source.remove(setting) else { continue };
-
-            notes.push(format!(
-                "Unlike a new copy, this one does not get {setting}={value}, which would copy tables again. To add it, \
-                 run `connect-node set {source_name} {setting}={value}`."
-            ));
-        }
-        Ok(notes)
-    }
-
-    /// Adds the preset to the plan of an update, and says what that changes.
+impl OptionMapper {
+    /// Adds the preset to the plan of an update.
     pub fn convert(&self, plan: &mut ReplicationPlan, worker: &WorkerConfig) -> Result<(), String> {
         let begins_blocks = !writes_blocks(&plan.source.config);
         let source: &dyn CopyConnector = self.source;
@@ -154,19 +107,13 @@ impl OptionMapper<'_> {
 
             let earlier = connector.config.clone();
             apply(preset, plugin, &mut connector.config);
-            connector.config.retain(|name, _| earlier.contains_key(name) || forbidden_override(worker, name).is_none());
-
-            connector.changes.extend(describe_change(&earlier, &connector.config));
+            connector.config.retain(|name, _| {
+                earlier.contains_key(name)
+                    || (forbidden_override(worker, name).is_none() && suits_brokers(&worker.bootstrap_servers, name))
+            });
         }
 
         plan.source.changes.extend(begins_blocks.then(|| CONSUMERS_LOSE.to_owned()));
         Ok(())
     }
-}
-
-fn describe_change(old: &Props, new: &Props) -> Option<String> {
-    let changed = new.iter().filter(|(name, value)| old.get(*name) != Some(*value));
-    let parts: Vec<String> = changed.map(|(name, value)| format!("{name}={value}")).collect();
-
-    (!parts.is_empty()).then(|| format!("Gets the settings of `copy`: {}.", parts.join(", ")))
 }

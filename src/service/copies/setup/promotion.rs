@@ -79,8 +79,7 @@ impl CopyContext {
         let copy = self.stored_copy(name, Role::Edit)?;
         let mover = self.mover_of(&copy).await?;
 
-        let has_private_topics = self.stored_configs(&copy).is_some_and(|(mapper, it)| mapper.has_private_topics(&it));
-        let builds_schema = request.complete_schema && has_private_topics && mover.can_build_schema();
+        let builds_schema = request.complete_schema && mover.can_build_schema();
         let scope = if builds_schema { Scope::Data } else { Scope::SchemaAndData };
         let promoter = Promoter { context: self.clone(), copy: &copy, mover: &*mover, scope };
 

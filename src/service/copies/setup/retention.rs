@@ -1,11 +1,11 @@
-//! Bounds the topics of a managed copy.
+//! Bounds the topics of a copy.
 //!
 //! A sink that misses a record has its table copied again. A size limit would therefore repeat the copy of a large
 //! table for ever, so only the age of records is limited.
 
 use connect_api::Props;
 use connect_backend::TopicDescription;
-use connect_copy::settings::Settings;
+use connect_copy::settings::{CopySettings, Settings};
 use connect_copy::{CheckOutcome, PlannedConnector, TopicStorage, check};
 use futures_util::FutureExt;
 use futures_util::future::try_join_all;
@@ -30,16 +30,20 @@ const HOUR_MS: &str = "3600000";
 /// The number of topics that are described or changed at once.
 pub(super) const REQUESTS_MAX: usize = 32;
 
-fn limits(topics: TopicStorage<'_>) -> Settings<'static> {
+fn limits(topics: TopicStorage) -> Settings<'static> {
     match topics {
-        TopicStorage::Directory(_) => &[(RETENTION, WEEK_MS), (CONSUMED_RETENTION, HOUR_MS)],
+        TopicStorage::Directory => &[(RETENTION, WEEK_MS), (CONSUMED_RETENTION, HOUR_MS)],
         _ => &[(RETENTION, WEEK_MS), (SIZE_RETENTION, UNLIMITED)],
     }
 }
 
-/// Returns the settings with which a source creates bounded topics.
-pub(super) fn source_settings(topics: TopicStorage<'_>) -> Props {
-    limits(topics).iter().map(|(name, value)| (format!("{CREATION_PREFIX}{name}"), (*value).to_owned())).collect()
+/// Adds the settings with which a source creates bounded topics.
+pub(super) fn add_limits(source: CopySettings, topics: TopicStorage) -> CopySettings {
+    let add = |source: CopySettings, (name, value): &(&str, &str)| {
+        source.with_defaults(&[(&format!("{CREATION_PREFIX}{name}"), value)])
+    };
+
+    limits(topics).iter().fold(source, add)
 }
 
 fn created_with<'a>(source: &'a Props, setting: &str) -> Option<&'a str> {
@@ -47,9 +51,9 @@ fn created_with<'a>(source: &'a Props, setting: &str) -> Option<&'a str> {
 }
 
 /// Explains the limits, unless the user has chosen others.
-pub(super) fn permit(topics: TopicStorage<'_>, source: &Props) -> Option<String> {
+pub(super) fn permit(topics: TopicStorage, source: &Props) -> Option<String> {
     let when = match topics {
-        TopicStorage::Directory(_) => "after an hour if the sink has written them, and otherwise after 7 days",
+        TopicStorage::Directory => "after an hour if the sink has written them, and otherwise after 7 days",
         _ => "after 7 days, whatever their size",
     };
 
@@ -58,17 +62,17 @@ pub(super) fn permit(topics: TopicStorage<'_>, source: &Props) -> Option<String>
 }
 
 /// Returns whether the source fills an embedded store without limit.
-pub(super) fn fills_store(topics: TopicStorage<'_>, source: &Props) -> bool {
+pub(super) fn fills_store(topics: TopicStorage, source: &Props) -> bool {
     let is_unlimited = |setting: &str| created_with(source, setting).is_none_or(|value| value == UNLIMITED);
 
-    matches!(topics, TopicStorage::Directory(_))
+    matches!(topics, TopicStorage::Directory)
         && [RETENTION, SIZE_RETENTION, CONSUMED_RETENTION].into_iter().all(is_unlimited)
 }
 
 /// Returns the limits that an existing topic lacks. It gets none if a user has chosen any part of its retention.
-fn missing_limits(topics: TopicStorage<'_>, source: &Props, topic: &TopicDescription) -> Props {
+fn missing_limits(topics: TopicStorage, source: &Props, topic: &TopicDescription) -> Props {
     // Kafka has a limit by default, so its absence is a choice too.
-    let is_chosen = matches!(topics, TopicStorage::Kafka { .. })
+    let is_chosen = matches!(topics, TopicStorage::Kafka)
         || limits(topics).iter().any(|(name, value)| created_with(source, name) != Some(*value))
         || [RETENTION, SIZE_RETENTION].into_iter().any(|name| topic.setting(name) != Some(UNLIMITED))
         || topic.setting(CONSUMED_RETENTION).is_some();
@@ -110,7 +114,7 @@ impl CopyContext {
 
                 try_join_all(requests).await.map_err(|error| {
                     HerderError::Conflict(format!(
-                        "the copy is managed, but its existing topics cannot be bounded: {error}; repeat the update, \
+                        "the copy was changed, but its existing topics cannot be bounded: {error}; repeat the update, \
                          or set {RETENTION} on them"
                     ))
                 })?;
@@ -128,8 +132,8 @@ mod tests {
 
     #[test]
     fn topic_with_a_chosen_retention_gets_no_limits() {
-        let store = TopicStorage::Directory("data");
-        let kafka = TopicStorage::Kafka { servers: "broker", is_secured: false };
+        let store = TopicStorage::Directory;
+        let kafka = TopicStorage::Kafka;
 
         for (topics, time, size, count) in
             [(store, "-1", "-1", 2), (store, "9", "-1", 0), (store, "-1", "9", 0), (kafka, "-1", "-1", 0)]
@@ -137,8 +141,9 @@ mod tests {
             let settings =
                 [(RETENTION, time), (SIZE_RETENTION, size)].map(|(name, it)| (name.to_owned(), it.to_owned()));
             let topic = TopicDescription { name: "orders".to_owned(), partitions: 1, settings: Some(settings.into()) };
+            let source = limits(topics).iter().map(|(name, it)| (format!("{CREATION_PREFIX}{name}"), (*it).to_owned()));
 
-            assert_eq!(missing_limits(topics, &source_settings(topics), &topic).len(), count, "{topic:?}");
+            assert_eq!(missing_limits(topics, &source.collect(), &topic).len(), count, "{topic:?}");
         }
     }
 }

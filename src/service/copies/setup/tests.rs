@@ -6,7 +6,7 @@ use connect_copy::table_list::ListKind::{Columns, Tables};
 use connect_jdbc::JdbcTarget;
 use connect_rest_model::{ReplicationPlan, ReplicationRequest};
 
-use super::connectors::source_of_class;
+use super::connectors::source_for;
 use super::plan::{Planner, is_same_connector};
 use crate::plugins::Registry;
 
@@ -41,24 +41,11 @@ fn worker(worker_settings: &[(&str, &str)]) -> WorkerConfig {
 fn plan_request(request: &ReplicationRequest, worker_settings: &[(&str, &str)]) -> Result<ReplicationPlan, String> {
     let worker = worker(worker_settings);
 
-    // For MySQL, this is Debezium's connector.
     let registry = Registry::built_in();
-    let source = source_of_class(&registry, &request.source.url, &request.source.settings)?;
+    let source = source_for(&registry, &request.source.url)?;
 
     let planner = Planner::new(request, source, &registry, &worker)?.with_options()?;
     Ok(planner.plan(&planner.names()[0]))
-}
-
-#[test]
-fn source_without_definitions_gets_no_positions() {
-    for has_definitions in [false, true] {
-        let mut request = request(SHOP, FILE);
-        request.source.settings.insert("provide.table.definitions".to_owned(), has_definitions.to_string());
-        let source = plan_request(&request, &[]).unwrap().source;
-
-        assert_eq!(source.config.contains_key("provide.positions"), has_definitions);
-        assert_eq!(source.checks.iter().any(|check| check.name == "positions"), !has_definitions);
-    }
 }
 
 #[test]
@@ -73,14 +60,14 @@ fn sink_must_read_the_brokers_of_its_source() {
 }
 
 #[test]
-fn only_a_managed_source_lingers() {
-    for managed in [false, true] {
-        let mut request = request(SHOP, FILE);
-        request.managed = managed;
-        let source = plan_request(&request, &[]).unwrap().source;
+fn event_hubs_gets_neither_lz4_nor_large_requests() {
+    let overrides = |servers: &str| {
+        let config = plan(SHOP, FILE, &[("bootstrap.servers", servers)]).unwrap().source.config;
+        ["compression.type", "max.request.size"].map(|name| config.contains_key(&format!("producer.override.{name}")))
+    };
 
-        assert_eq!(source.config.contains_key("producer.override.linger.ms"), managed);
-    }
+    assert_eq!(overrides("kafka:9092"), [true, true]);
+    assert_eq!(overrides("shop.servicebus.windows.net:9093"), [false, false]);
 }
 
 #[test]
@@ -161,19 +148,6 @@ fn each_target_has_its_own_slot() {
 }
 
 #[test]
-fn schema_history_is_stored_with_the_topics() {
-    let mysql = |setting: &str, value: &str| plan("mysql://app@db/shop", FILE, &[(setting, value)]).unwrap();
-
-    let embedded = mysql("bootstrap.servers", "embedded:/data").source.config;
-    assert_eq!(embedded["schema.history.internal.file.filename"], "/data/shop.schema-history");
-
-    let kafka = mysql("bootstrap.servers", "kafka:9092").source.config;
-    assert_eq!(kafka["schema.history.internal.kafka.bootstrap.servers"], "kafka:9092");
-
-    assert!(mysql("security.protocol", "SSL").has_failure());
-}
-
-#[test]
 fn forbidden_client_overrides_become_warnings() {
     let plan = plan(SHOP, FILE, &[("connector.client.config.override.policy", "None")]).unwrap();
 
@@ -191,18 +165,4 @@ fn schema_of_the_target_is_quoted_and_public_keeps_the_names() {
     assert_eq!(format("schema=a.%22B").unwrap(), r#""a.""B".${source.table}"#);
     assert_eq!(format("currentSchema=reports").unwrap(), r#""reports".${source.table}"#);
     assert_eq!(format("schema=public"), None);
-}
-
-#[test]
-fn mysql_source_uses_utc_unless_it_has_its_own_zone() {
-    let config = |query: &str| plan(&format!("mysql://app@db/shop?{query}"), FILE, &[]).unwrap().source.config;
-
-    let default = config("ssl=true");
-    assert_eq!(default["database.ssl.mode"], "required");
-    assert_eq!(default["driver.connectionTimeZone"], "+00:00");
-    assert_eq!(default["driver.forceConnectionTimeZoneToSession"], "true");
-
-    let chosen = config("connectionTimeZone=Asia/Tokyo");
-    assert_eq!(chosen["driver.connectionTimeZone"], "Asia/Tokyo");
-    assert!(!chosen.contains_key("driver.forceConnectionTimeZoneToSession"));
 }

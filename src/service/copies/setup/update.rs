@@ -4,14 +4,15 @@ use connect_access::Role;
 use connect_api::{CapturedTables, ConnectionTest, Props};
 use connect_config::WorkerConfig;
 use connect_copy::CopyConnector;
-use connect_copy::preset::writes_blocks;
+use connect_copy::sink_settings::OTHER_COPY_CHECK;
+use connect_copy::spec::{CopyConfigs, CopySpec, Format};
 use connect_rest_model::{CopyOptions, PlannedConnector, ReplicationPlan};
 use connect_storage::records::RawConfig;
 use futures_util::FutureExt;
 use tokio::sync::Semaphore;
 
-use super::explain::managed_change;
-use super::options::{CopyConfigs, OptionMapper};
+use super::explain::{configs_of, new_settings};
+use super::options::OptionMapper;
 use super::plan::{Planner, topic_storage};
 use super::stored::StoredCopy;
 use crate::service::copies::CopyContext;
@@ -29,18 +30,26 @@ impl CopyContext {
         &self,
         name: &str,
         options: &CopyOptions,
+        precondition: &Precondition,
         is_dry_run: bool,
         test_slots: &Semaphore,
     ) -> HerderResult<ReplicationPlan> {
         let copy = self.stored_copy(name, Role::Edit)?;
         let (mapper, stored) = self.stored_configs(&copy).ok_or_else(|| no_copy(&format!("named {name}")))?;
 
+        // Both connectors are in one topic, so a change of either raises this.
+        let version = copy.connectors().iter().filter_map(|it| self.state.connector(it)).map(|it| it.offset).max();
+        precondition.check(name, version).map_err(|_| {
+            HerderError::PreconditionFailed(format!("the copy {name} has changed since this plan; review it again"))
+        })?;
+
         let worker = &self.deps.config;
         let mut plan = plan_update(&copy, &mapper, &stored, options, worker).map_err(HerderError::BadRequest)?;
+        plan.version = version;
 
-        let begins_blocks = writes_blocks(&plan.source.config) && !writes_blocks(&stored.source);
+        let [old, new] = [&stored, &configs_of(&plan)].map(CopySpec::of);
+        let begins_blocks = old.format != new.format;
         if begins_blocks {
-            self.require_block_support(&mapper, &plan)?;
             self.require_topics_for_blocks(&copy).boxed().await?;
         }
 
@@ -53,8 +62,9 @@ impl CopyContext {
         mapper.explain(&mut plan, worker.topic_creation_enable);
 
         // The user is asked for the permissions only once.
-        let is_private = options.private_topics == Some(true);
-        if is_private && mapper.is_managed(&stored) {
+        if mapper.is_complete(&stored)
+            && (old.may_alter_source, old.may_drop_in_target) == (new.may_alter_source, new.may_drop_in_target)
+        {
             plan.source.permits.clear();
             plan.sink.permits.clear();
         }
@@ -68,7 +78,7 @@ impl CopyContext {
             self.reconfigure(&plan.source, &stored.source).boxed().await?;
         }
 
-        if (is_private || options.managed == Some(true)) && !plan.has_failure() {
+        if !plan.has_failure() {
             self.bound_topics(&copy, &mut plan.source, is_dry_run).boxed().await?;
         }
 
@@ -89,13 +99,15 @@ impl CopyContext {
         let mut found = found.ok_or_else(|| no_copy("of these databases; check the URLs, and give the copy's name"))?;
         self.adopt_both(planner, &mut found)?;
 
-        let mut plan = self.update_copy(&found.name, &planner.request.options(), is_dry_run, test_slots).await?;
+        let options = planner.request.options();
+        let mut plan =
+            self.update_copy(&found.name, &options, &Precondition::default(), is_dry_run, test_slots).await?;
         plan.source.checks.extend(found.source.checks);
         plan.sink.checks.extend(found.sink.checks);
         Ok(plan)
     }
 
-    pub(super) fn stored_configs(&self, copy: &StoredCopy) -> Option<(OptionMapper<'_>, CopyConfigs)> {
+    pub(super) fn stored_configs(&self, copy: &StoredCopy) -> Option<(OptionMapper, CopyConfigs)> {
         let configs =
             CopyConfigs { source: self.stored_settings(&copy.source)?, sink: self.stored_settings(&copy.sink)? };
         let source = self.copy_source(&copy.source)?;
@@ -117,7 +129,7 @@ impl CopyContext {
 
     async fn test_update(
         &self,
-        mapper: &OptionMapper<'_>,
+        mapper: &OptionMapper,
         stored: &CopyConfigs,
         plan: &mut ReplicationPlan,
         slots: &Semaphore,
@@ -144,12 +156,23 @@ impl CopyContext {
         mapper.explain_tables(plan, stored, [&old, &new]);
 
         let keeps_names = mapper.target.schema(&stored.sink) == mapper.target.schema(&plan.sink.config);
-        let needed = if keeps_names { skipping_copied(new, &old) } else { new };
+        let needed = if keeps_names { skipping_copied(new.clone(), &old) } else { new.clone() };
 
         // A problem in the target must not prevent the removal of its table.
         if plan.sink.config != stored.sink || needed.tables.iter().any(|it| !needed.skipped_tables.contains(it)) {
             sink_test.set_captured_tables(needed);
-            self.test_sink(&mut plan.sink, mapper.target, &sink_test, slots).await?;
+            self.test_sink(&mut plan.sink, mapper.target, sink_test, slots).await?;
+        }
+
+        // A table that is waiting to be taken over counts as copied above.
+        if mapper.read(stored).take_over != mapper.read(&configs_of(plan)).take_over {
+            let mut sink = PlannedConnector { checks: Vec::new(), ..plan.sink.clone() };
+            let test = ConnectionTest::default();
+            test.set_captured_tables(new);
+
+            self.test_sink(&mut sink, mapper.target, test, slots).await?;
+            sink.checks.retain(|it| it.name == OTHER_COPY_CHECK && !plan.sink.checks.contains(it));
+            plan.sink.checks.append(&mut sink.checks);
         }
         Ok(())
     }
@@ -181,52 +204,47 @@ impl CopyContext {
 
 pub(super) fn plan_update(
     copy: &StoredCopy,
-    mapper: &OptionMapper<'_>,
+    mapper: &OptionMapper,
     stored: &CopyConfigs,
     options: &CopyOptions,
     worker: &WorkerConfig,
 ) -> Result<ReplicationPlan, String> {
-    let mut configs = stored.clone();
-    let mut notes = Vec::new();
-
-    match (options.private_topics, options.managed) {
-        (Some(true), Some(false)) => return Err("a copy with private topics is always managed".to_owned()),
-        (Some(true), _) => notes = mapper.manage_in_place(&copy.source, &mut configs)?,
-        (Some(false), _) if mapper.has_private_topics(stored) => {
-            return Err("private topics stay private; end the copy, and create another".to_owned());
-        }
-        (None, Some(true)) if mapper.has_private_topics(stored) => {
-            notes = mapper.manage_in_place(&copy.source, &mut configs)?;
-        }
-        (_, managed) => mapper.apply(&CopyOptions { managed, ..CopyOptions::default() }, &mut configs)?,
+    let has_blocks = CopySpec::of(stored).format == Format::Blocks;
+    if has_blocks && options.private_topics == Some(false) {
+        return Err("private topics stay private; end the copy, and create another".to_owned());
     }
 
-    let source_change = managed_change(&stored.source, &configs.source);
-    let sink_change = managed_change(&stored.sink, &configs.sink);
-    mapper.apply(&CopyOptions { managed: None, ..options.clone() }, &mut configs)?;
+    let mut configs = stored.clone();
+    mapper.complete(options, &mut configs, false);
 
     let mut plan = ReplicationPlan {
         name: copy.name.clone(),
-        source: existing(&copy.source, mapper.source, configs.source, source_change),
-        sink: existing(&copy.sink, mapper.target, configs.sink, sink_change),
-        notes,
+        source: existing(&copy.source, mapper.source, configs.source),
+        sink: existing(&copy.sink, mapper.target, configs.sink),
         ..ReplicationPlan::default()
     };
-
-    if options.private_topics == Some(true) {
+    if has_blocks || options.private_topics == Some(true) {
         mapper.convert(&mut plan, worker)?;
     }
+
+    plan.source.changes.extend(new_settings(&stored.source, &plan.source.config));
+    plan.sink.changes.extend(new_settings(&stored.sink, &plan.sink.config));
+
+    let mut configs = configs_of(&plan);
+    mapper.apply(options, &mut configs)?;
+    plan.source.config = configs.source;
+    plan.sink.config = configs.sink;
+
     mapper.explain_options(&mut plan, stored);
     Ok(plan)
 }
 
-fn existing(name: &str, plugin: &dyn CopyConnector, config: Props, change: Option<String>) -> PlannedConnector {
+fn existing(name: &str, plugin: &dyn CopyConnector, config: Props) -> PlannedConnector {
     PlannedConnector {
         name: name.to_owned(),
         database: plugin.location(&config),
         config,
         exists: true,
-        changes: Vec::from_iter(change),
         ..PlannedConnector::default()
     }
 }

@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use connect_access::Role;
 use connect_copy::CopyConnector;
+use connect_copy::spec::{CopySpec, Format};
 use connect_rest_model::{CopyDetails, CopySummary, DismissMarksRequest, DismissMarksResponse, TableList};
 use futures_util::FutureExt;
 
 use super::merged_tables::{merge, source_names};
+use super::options::has_rules;
 use super::stored::StoredCopy;
 use crate::service::copies::CopyContext;
 use crate::service::{HerderError, HerderResult};
@@ -28,24 +30,26 @@ impl CopyContext {
             source_database: self.copy_source(&copy.source).map(|it| location(it, &copy.source)).unwrap_or_default(),
             target_database: self.copy_target(&copy.sink).map(|it| location(it, &copy.sink)).unwrap_or_default(),
             options: self.copy_options(&copy),
+            is_hiding_pending: self.is_hiding_pending(&copy),
             is_promoted: self.is_promoted(&copy),
             summary: self.copy_summary(copy),
         })
     }
 
+    /// Returns whether the source hides something, and the target is not known to have followed its last change.
+    pub(super) fn is_hiding_pending(&self, copy: &StoredCopy) -> bool {
+        let Some(change) = self.state.connector(&copy.source).map(|entry| &entry.change) else { return false };
+        let complete_ms = self.age_of_sink(&self.copy_progress(), &copy.sink).complete_through_ms;
+
+        change.version > 1 && complete_ms < Some(change.time) && has_rules(&self.copy_options(copy))
+    }
+
     fn copy_summary(&self, copy: StoredCopy) -> CopySummary {
-        let is_managed = self.copy_options(&copy).managed == Some(true);
-        let has_private_topics = self.stored_configs(&copy).is_some_and(|(mapper, it)| mapper.has_private_topics(&it));
+        let has_private_topics =
+            self.stored_configs(&copy).is_some_and(|(_, it)| CopySpec::of(&it).format == Format::Blocks);
         let missing_connector = self.missing_connector(&copy);
 
-        CopySummary {
-            name: copy.name,
-            source: copy.source,
-            sink: copy.sink,
-            is_managed,
-            has_private_topics,
-            missing_connector,
-        }
+        CopySummary { name: copy.name, source: copy.source, sink: copy.sink, has_private_topics, missing_connector }
     }
 
     pub(in crate::service) async fn tables_of_copy(&self, name: &str) -> HerderResult<TableList> {

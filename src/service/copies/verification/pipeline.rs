@@ -11,7 +11,6 @@ use connect_api::{ConnectError, Props, Result, TableState, async_trait};
 use connect_backend::Backend;
 use connect_copy::cascades::follows_cascade;
 use connect_copy::memo_keys::REPAIR_PREFIX;
-use connect_copy::schedule::inherit_repairs;
 use connect_copy::{Pipeline, Repair, Source};
 use connect_rest_model::{LastVerification, TableView, VerifiedTable};
 use connect_storage::copy_requests;
@@ -132,7 +131,7 @@ impl RunningPipeline {
     }
 
     fn new_result(&self, table: &VerifiedTable) -> LastVerification {
-        let mut result = LastVerification {
+        LastVerification {
             outcome: table.outcome.clone(),
             time_ms: wall_clock_ms(),
             rows: table.rows,
@@ -141,13 +140,7 @@ impl RunningPipeline {
             changed: table.changed,
             undecided: table.busy,
             is_scheduled: self.round.is_some(),
-            ..LastVerification::default()
-        };
-
-        if let Some(last) = self.last_result(table) {
-            inherit_repairs(&mut result, last);
         }
-        result
     }
 
     fn record_wait(&self, started: Instant) {
@@ -329,16 +322,16 @@ impl Pipeline for RunningPipeline {
             return Ok(());
         }
 
-        // Scripts for older sinks rely on a verification that leaves the health alone.
+        // A sink in another mode may not be meant as an exact copy.
         if !faults.is_empty() && (self.round.is_some() || !self.context.positioned_partitions(&self.sink).is_empty()) {
             marks::add(store, &self.sink, table, faults).await.map_err(to_connect_error)?;
         }
 
         // The request precedes the result, so a crash can repeat a repair but cannot lose it.
-        let mut result = self.new_result(table);
+        let result = self.new_result(table);
         if let (Some(round), Some(target)) = (&self.round, &table.target) {
             if let Some(repair) = repair.filter(|_| !marks::may_have_foreign_rows(&**store, &self.sink, target)) {
-                round.repair(&self.context, table, repair, &mut result).await.map_err(to_connect_error)?;
+                round.repair(&self.context, table, repair, result.time_ms).await.map_err(to_connect_error)?;
             }
             round.plan_next(Some(&result));
         }

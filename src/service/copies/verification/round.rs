@@ -1,4 +1,4 @@
-//! Verifies the tables of a sink that are due, and requests their repairs. Its job is not among the worker's jobs, so
+//! Verifies the tables of a sink in the background. Its job is not among the worker's jobs, so
 //! it neither conflicts with a user's verification nor replaces that result.
 
 use std::collections::BTreeSet;
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use connect_config::providers::hide;
-use connect_copy::schedule::{Schedule, count_repair};
+use connect_copy::schedule::Schedule;
 use connect_copy::{Job, Repair};
 use connect_health::checks::list;
 use connect_rest_model::{LastVerification, Verification, VerifiedTable};
@@ -21,8 +21,9 @@ use crate::service::copies::CopyContext;
 
 /// Selects the tables of a round.
 pub(in crate::service) enum Purpose {
+    /// The due tables. Someone may have changed their rows in the target on purpose, so they are not repaired.
     Scheduled(Schedule),
-    /// The source wants these tables checked. Their differences are expected, so their repairs are not counted.
+    /// The source wants these tables checked.
     Wanted(BTreeSet<String>),
 }
 
@@ -95,22 +96,21 @@ impl Round {
         }
     }
 
-    /// Requests a repair if the table may have one, and counts it in `result`.
+    /// Requests a repair if the round may.
     pub(super) async fn repair(
         &self,
         context: &CopyContext,
         table: &VerifiedTable,
         repair: &Repair,
-        result: &mut LastVerification,
+        time_ms: i64,
     ) -> HerderResult<()> {
-        let is_counted = matches!(self.purpose, Purpose::Scheduled(_));
-        if !self.may_repair || (is_counted && !count_repair(result)) {
+        if !self.may_repair {
             return Ok(());
         }
 
         self.repaired.lock().insert(table.name.clone());
 
-        let request = |keys| StoredRequest::new(Some(table.name.clone()), keys, result.time_ms);
+        let request = |keys| StoredRequest::new(Some(table.name.clone()), keys, time_ms);
         let requests: Vec<StoredRequest> = repair.selections().map(request).collect();
 
         let VerifiedTable { name, missing, extra, changed, mismatched_columns, .. } = table;

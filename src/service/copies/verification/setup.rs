@@ -24,10 +24,6 @@ use crate::service::errors::{connector_not_found, redact_secrets};
 use crate::service::reads::connector_type;
 use crate::service::{HerderError, HerderResult};
 
-const JAR_OBSTACLE: &str = "a source from a JAR cannot send rows again. Correct the rows in the target yourself, or \
-    replace the copy with one that repairs itself: run `connect-node replicate SOURCE TARGET --managed --name NEW` \
-    with an empty target, and then end this copy";
-
 /// The topics that a sink subscribes to and may read.
 pub(in crate::service) struct SinkTopics {
     subscription: TopicSubscription,
@@ -120,9 +116,8 @@ impl CopyContext {
     ) -> std::result::Result<(), String> {
         let worker_id = self.stores.worker_id.to_string();
         let started_ms = wall_clock_ms();
-        let repair_obstacle = self.copy_source(&source).and_then(|it| it.jar()).map(|_| JAR_OBSTACLE.to_owned());
 
-        let status = Verification { id, source, sink, worker_id, started_ms, repair_obstacle, ..Default::default() };
+        let status = Verification { id, source, sink, worker_id, started_ms, ..Default::default() };
         let job = self.deps.verifications.add(status, Box::new(|text| hide(text).into_owned()))?;
 
         let context = self.clone();

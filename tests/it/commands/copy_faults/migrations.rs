@@ -70,7 +70,7 @@ async fn follow_migrations(stops_worker: bool) {
     worker.ready().await;
 
     let (source_url, target_url) = (source.url(), target.url());
-    let options = ["--name=shop", "--yes", "--managed", "--exclude-columns=secret.a"];
+    let options = ["--name=shop", "--yes", "--exclude-columns=secret.a"];
     let replicate = [&["replicate", &source_url, &target_url], &options[..]].concat();
     run(worker.url(), &replicate).await.expect(0, &[]);
 

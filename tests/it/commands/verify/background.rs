@@ -8,6 +8,7 @@ use crate::support::node::{Setup, TestNode};
 use crate::support::postgres::postgres;
 
 const ORDERS: &str = "CREATE TABLE orders (id int PRIMARY KEY, total int); INSERT INTO orders VALUES (1, 1), (2, 2)";
+const ROWS: &str = "SELECT * FROM orders ORDER BY id";
 
 async fn copy(node: &TestNode, tables: &str) -> [Database<'static>; 2] {
     let [source, target] = [tables, "SELECT"].map(|statements| Database::create(postgres(), statements));
@@ -28,26 +29,13 @@ async fn await_check(node: &TestNode, outcome: &str) {
     node.until(&format!("a check ends as {outcome}"), async || is_met(&table(node).await["verification"])).await;
 }
 
-async fn await_repair(node: &TestNode, target: &Database<'_>) {
-    node.until("the rows are repaired", async || target.run("SELECT * FROM orders ORDER BY id") == "1|1\n2|2").await;
-
-    await_check(node, "equal").await;
-    node.until("the marks are gone", async || table(node).await["marks"][0].is_null()).await;
-}
-
-async fn repairs(node: &TestNode) -> usize {
-    let history = node.get("/connectors/shop-source/history").await;
-
-    history.body.json().to_string().matches("public.orders to repair").count()
-}
-
 async fn has_warning(node: &TestNode, text: &str) -> bool {
     run(&node.url, &["describe", "shop-sink"]).await.stdout.contains(text)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn rows_changed_by_hand_are_repaired_in_the_background() {
+async fn rows_changed_by_hand_are_reported_and_stay_until_a_repair() {
     let node = Setup::memory().start().await;
     let [_source, target] = copy(&node, ORDERS).await;
     await_check(&node, "equal").await;
@@ -59,40 +47,18 @@ async fn rows_changed_by_hand_are_repaired_in_the_background() {
         "TRUNCATE orders",
     ] {
         target.run(edit);
-        await_repair(&node, &target).await;
-        verify(&node.url, &[]).await.expect(0, &[]);
+        let edited = target.run(ROWS);
+
+        for _ in 0..2 {
+            await_check(&node, "differs").await;
+        }
+        assert!(has_warning(&node, "a verification found").await);
+        assert_eq!(target.run(ROWS), edited);
+
+        verify(&node.url, &["--repair"]).await.expect(0, &[]);
+        assert_eq!(target.run(ROWS), "1|1\n2|2");
     }
 
-    assert_eq!(repairs(&node).await, 4);
-    delete_connectors(&node.url).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: runs in .ci/full"]
-async fn table_that_keeps_differing_stays_marked_without_further_repairs() {
-    let setup = Setup::memory();
-    let node = setup.start().await;
-    let [_source, target] = copy(&node, ORDERS).await;
-    await_check(&node, "equal").await;
-
-    let trigger = "\
-        CREATE FUNCTION zero() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.total = 0; RETURN NEW; END'; \
-        CREATE TRIGGER zero BEFORE UPDATE ON orders FOR EACH ROW EXECUTE PROCEDURE zero(); \
-        ALTER TABLE orders ENABLE ALWAYS TRIGGER zero; UPDATE orders SET total = 0";
-    target.server.run_script(&target.name, trigger).unwrap();
-
-    for _ in 0..3 {
-        await_check(&node, "differs").await;
-    }
-
-    node.stop().await;
-    let node = setup.start().await;
-    for _ in 0..2 {
-        await_check(&node, "differs").await;
-    }
-
-    assert_eq!(repairs(&node).await, 2);
-    assert!(has_warning(&node, "found wrong values").await);
     delete_connectors(&node.url).await;
 }
 
@@ -131,13 +97,12 @@ async fn scan_of_a_large_table_yields_to_a_migration() {
     run(&node.url, &["set", "shop-sink", "rate.limit.records.per.second=0", "--yes"]).await.expect(0, &[]);
 
     await_check(&node, "equal").await;
-    assert_eq!(repairs(&node).await, 0);
     delete_connectors(&node.url).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn repairs_continue_after_a_failover() {
+async fn checks_continue_after_a_failover() {
     // Another test has a copy named `shop` on the shared broker.
     let broker = Broker::start().await;
     let setup = Setup::on(broker.bootstrap()).with("scheduled.rebalance.max.delay.ms", 0);
@@ -150,6 +115,6 @@ async fn repairs_continue_after_a_failover() {
     nodes.remove(owner.unwrap()).stop().await;
 
     target.run("UPDATE orders SET total = 0");
-    await_repair(&nodes[0], &target).await;
+    await_check(&nodes[0], "differs").await;
     delete_connectors(&nodes[0].url).await;
 }

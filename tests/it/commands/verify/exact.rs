@@ -130,8 +130,8 @@ async fn values_arrive_unchanged_without_shapes_or_reselection() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn managed_copy_has_equal_values_and_a_repair_restores_its_types() {
-    let (node, [source, target]) = copy_and_change(&["--managed"]).await;
+async fn copy_has_equal_values_and_a_repair_restores_its_types() {
+    let (node, [source, target]) = copy_and_change(&[]).await;
 
     source.run("ALTER TABLE keyed ADD twice int GENERATED ALWAYS AS (n * 2) STORED");
     verify(&node.url, &[]).await.expect(0, &[]);

@@ -10,7 +10,6 @@ const PRICES: &str = "\
     hidden int GENERATED ALWAYS AS (with_tax(net)) STORED)";
 
 const VERIFY_GENERATED: &str = "--source-setting=verify.generated.columns=true";
-const PROVIDE_COLLATIONS: &str = "--source-setting=provide.collations=true";
 
 const COLLATIONS: &str = "\
     SELECT string_agg(attname || ' ' || collname, ',' ORDER BY attname) FROM pg_attribute \
@@ -94,7 +93,7 @@ async fn columns_get_their_collations_unless_the_target_prevents_it() {
     );
 
     let node = Setup::memory().start().await;
-    source.replicate(&node.url, &target.url(), &["--managed", PROVIDE_COLLATIONS, VERIFY_GENERATED]).await;
+    source.replicate(&node.url, &target.url(), &[]).await;
     node.wait_until_running("shop-sink", 1).await;
     verify(&node.url, &[]).await.expect(0, &["The copy of 3 tables is equal"]);
 
@@ -109,23 +108,6 @@ async fn columns_get_their_collations_unless_the_target_prevents_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn replicate_states_no_collation_by_default() {
-    let source = Database::create(
-        postgres(),
-        r#"CREATE TABLE words (id int PRIMARY KEY, word text COLLATE "C"); INSERT INTO words VALUES (1, 'a')"#,
-    );
-    let target = Database::create(postgres(), "CREATE TABLE words (id int PRIMARY KEY, word text)");
-
-    let node = Setup::memory().start().await;
-    source.replicate(&node.url, &target.url(), &["--managed"]).await;
-    node.until("the row has arrived", async || target.run("SELECT count(*) FROM words") == "1").await;
-
-    assert_eq!(target.run(COLLATIONS), "word default");
-    delete_connectors(&node.url).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: runs in .ci/full"]
 async fn key_that_stops_ignoring_case_keeps_its_rows_apart_from_postgres_12() {
     let source = Database::create(
         postgres(),
@@ -135,7 +117,7 @@ async fn key_that_stops_ignoring_case_keeps_its_rows_apart_from_postgres_12() {
     let target = Database::create(postgres(), "SELECT");
 
     let node = Setup::memory().start().await;
-    source.replicate(&node.url, &target.url(), &["--managed", PROVIDE_COLLATIONS]).await;
+    source.replicate(&node.url, &target.url(), &[]).await;
     node.wait_until_running("shop-sink", 1).await;
     verify(&node.url, &[]).await.expect(0, &[]);
     assert_eq!(target.run(COLLATIONS), "word loose");
@@ -162,7 +144,7 @@ async fn collation_stays_if_the_source_has_never_stated_one_from_postgres_12() {
     );
 
     let node = Setup::memory().start().await;
-    source.replicate(&node.url, &target.url(), &["--managed", PROVIDE_COLLATIONS]).await;
+    source.replicate(&node.url, &target.url(), &[]).await;
     node.until("the row has arrived", async || target.run("SELECT count(*) FROM words") == "1").await;
 
     assert_eq!(target.run(COLLATIONS), "word loose");

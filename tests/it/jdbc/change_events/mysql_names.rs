@@ -17,7 +17,7 @@ async fn mapped_names_are_planned_followed_verified_and_promoted() {
     ));
 
     let source = pipeline.shop.url("copier");
-    let command = ["replicate", &source, &pipeline.target_url(), "--managed", "--yes", "--wait=0s", "--name=copy"];
+    let command = ["replicate", &source, &pipeline.target_url(), "--yes", "--wait=0s", "--name=copy"];
     pipeline.copy.run(&command).await.expect(0, &["boxes.xmin becomes xmin_", "if it arrives first"]);
 
     pipeline.shop.run("DELETE FROM boxes WHERE xmin = 2");

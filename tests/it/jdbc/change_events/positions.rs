@@ -4,11 +4,9 @@ mod checks;
 mod histories;
 mod keyless;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use connect_api::sink::Offsets;
-use connect_api::{Condition, ConnectionTest, Severity, SinkConnector};
+use connect_api::{Condition, ConnectionTest, SinkConnector};
 use connect_change_events::{Phase, Position, Stamper};
 use connect_jdbc::JdbcSinkConnector;
 use connect_sql::TableName;
@@ -17,17 +15,9 @@ use super::*;
 use crate::jdbc::connection_test::Shop;
 use crate::jdbc::reports::{administrator_sql, problems, summarize};
 use crate::support::node::until;
-use crate::support::process::{WAIT_TIMEOUT, holds_within};
 use crate::support::round_trips::RoundTripProxy;
 
-const SETTINGS: [(&str, &str); 3] = [("name", "copy"), ("insert.mode", "replicate"), ("positions.enable", "true")];
-
-async fn repairing_replica(product: Product) -> Replica {
-    let mut replica = Replica::with(product, SETTINGS).await;
-
-    replica.config.insert("repair.automatic".to_owned(), "true".to_owned());
-    replica
-}
+const SETTINGS: [(&str, &str); 2] = [("name", "copy"), ("insert.mode", "replicate")];
 
 /// The topics of a source that provides positions.
 struct Topics {
@@ -215,12 +205,16 @@ async fn dropped_table_is_marked(product: Product, later_events: &[SinkRecord]) 
     assert!(holds_within(WAIT_TIMEOUT, is_marked).await, "{:?}", replica.tables().report());
 }
 
-async fn turning_positions_on_marks_nothing(product: Product) {
-    let mut replica = Replica::with(product, [("name", "copy"), ("insert.mode", "replicate")]).await;
+async fn sink_that_had_no_positions_marks_nothing(product: Product) {
+    let replica = Replica::with(product, SETTINGS).await;
     let mut topics = Topics::of([1, 2].map(|id| event("c", id, &[])));
     Consumer::caught_up(&replica, &topics).await;
 
-    replica.config.extend(props(SETTINGS));
+    // Version 0.6 has left only the rows, and the claim to their table.
+    let positions = if product == Product::Postgres { "__connect.__connect_positions" } else { "__connect_positions" };
+    replica.run(&format!("DROP TABLE {positions}")).await;
+    replica.tables().set_memo("__position:t:0", None);
+
     topics.append([event("d", 1, &[]), event("c", 3, &[])]);
     Consumer::start(&replica.config, &replica.context, &topics, 2).await.catch_up(&topics).await;
     replica.assert_equal("id", &["2", "3"]).await;
@@ -267,35 +261,34 @@ async fn rejected_row_holds_up_only_its_table(product: Product) {
     replica.assert_equal("n", &["1", "2"]).await;
 }
 
-/// Each record gets a new task, and the source repeats a row, as both do after a kill.
-async fn earlier_rows_are_marked_until_the_source_has_sent_them(product: Product) {
-    let replica = Replica::with(product, SETTINGS).await;
+async fn table_with_rows_from_elsewhere_waits_until_it_is_taken_over(product: Product) {
+    let mut replica = Replica::with(product, SETTINGS).await;
     replica.run("CREATE TABLE t (id int PRIMARY KEY, n int)").await;
-    replica.run("INSERT INTO t VALUES (1, 0), (2, 0), (3, 0)").await;
+    replica.run("INSERT INTO t VALUES (1, 0), (2, 0)").await;
 
-    let mut topics = Topics::of([]);
-    for (op, id) in [("r", 1), ("r", 1), ("r", 4), ("d", 3)] {
-        topics.append([event(op, id, &[int("n", 7)])]);
-        Consumer::caught_up(&replica, &topics).await;
+    let read = event("r", 1, &[int("n", 7)]);
+    replica.put(std::slice::from_ref(&read)).await;
 
-        assert_eq!(replica.tables().marks()[0].1, Difference::ExtraRows, "{product:?}");
-    }
-    replica.assert_rows("id, n", &["1|7", "2|0", "4|7"]).await;
+    let status = replica.tables().report().into_values().next().unwrap().status;
+    assert_eq!((status.state, status.setting.as_deref()), (TableState::Waiting, Some("tables.take.over")));
+    replica.task.close(&[TopicPartition::new("t", 0)]).await.unwrap();
+    replica.assert_rows("id, n", &["1|0", "2|0"]).await;
 
-    topics.append([event("r", 2, &[int("n", 7)])]);
-    Consumer::caught_up(&replica, &topics).await;
+    replica.config.extend(props([("tables.take.over", "t")]));
+    replica.restart().await;
 
-    replica.assert_equal("id, n", &["1|7", "2|7", "4|7"]).await;
-    assert_eq!(replica.work_tables().await, []);
+    let [begin, end] = recopy::markers_of("a", r#"["id"]"#, &[int("id", 0), int("n", 0)]);
+    replica.put(&[begin, read, end]).await;
+    replica.assert_equal("id, n", &["1|7"]).await;
 }
 
 async fn check_positions(product: Product) {
-    Box::pin(earlier_rows_are_marked_until_the_source_has_sent_them(product)).await;
+    Box::pin(table_with_rows_from_elsewhere_waits_until_it_is_taken_over(product)).await;
     Box::pin(two_tasks_write_each_row_once(product)).await;
     Box::pin(target_that_goes_back_is_replayed(product)).await;
     Box::pin(dropped_table_is_marked(product, &[])).await;
     Box::pin(dropped_table_is_marked(product, &[event("c", 2, &[])])).await;
-    Box::pin(turning_positions_on_marks_nothing(product)).await;
+    Box::pin(sink_that_had_no_positions_marks_nothing(product)).await;
 }
 
 #[tokio::test]
@@ -317,15 +310,14 @@ async fn mariadb_stores_positions() {
     rejected_row_holds_up_only_its_table(Product::MySql).await;
 }
 
-/// A `CHAR` is compared twice. The sink sends literals with positions, and parameters without.
+/// A `CHAR` is compared twice.
 #[tokio::test]
 async fn mariadb_delete_without_a_key_prefers_the_exact_row_to_a_similar_one() {
     let row = |op, n, name| event_of("t", op, &[], &[int("n", n), text("name", name)]);
     let inserts = [row("c", 1, "a"), row("c", 1, "A"), row("c", 2, "b"), row("c", 3, "c")];
 
-    for (stores_positions, column_type) in [("true", "varchar(9)"), ("true", "char(9)"), ("false", "varchar(9)")] {
-        let settings = [("name", "copy"), ("insert.mode", "replicate"), ("positions.enable", stores_positions)];
-        let replica = Replica::with(Product::MySql, settings).await;
+    for column_type in ["varchar(9)", "char(9)"] {
+        let replica = Replica::with(Product::MySql, SETTINGS).await;
 
         replica.run(&format!("CREATE TABLE t (n int, name {column_type} COLLATE utf8mb4_general_ci)")).await;
         replica
@@ -433,16 +425,15 @@ async fn check_missing_privilege(product: Product, grant: &str) {
     let config = shop.props(&SETTINGS);
     let test = async || problems(JdbcSinkConnector::default(), &config, ConnectionTest::default()).await;
     let findings = test().await;
-    assert_eq!(summarize(&findings), ["Warning positions.enable"]);
+    assert_eq!(summarize(&findings), ["Failed connection.user"]);
 
     let topics = Topics::of([event("c", 1, &[])]);
     let mut consumer = Consumer::start(&config, &SinkTaskContext::default(), &topics, 0).await;
-    consumer.catch_up(&topics).await;
-    assert_eq!(shop.run("SELECT id FROM t"), "1");
+    assert!(!consumer.poll(&topics).await);
+    assert_eq!(shop.run("SELECT count(*) FROM t"), "0");
 
-    let conditions = consumer.conditions();
-    let is_notice = |condition: &Condition| condition.severity == Severity::Info && condition.message.contains("GRANT");
-    assert!(conditions.len() == 1 && is_notice(&conditions[0]), "{conditions:?}");
+    let statement = consumer.context.health().tables().report().into_values().find_map(|it| it.status.statement);
+    assert!(statement.is_some_and(|statement| statement.contains("GRANT")));
 
     shop.run(&administrator_sql(&findings));
     assert_eq!(test().await, []);
@@ -451,18 +442,18 @@ async fn check_missing_privilege(product: Product, grant: &str) {
     let url = JdbcUrl::parse(&config["connection.url"], Some(&config["connection.user"]), None).unwrap();
     assert_eq!(Database::new(Settings::new(url)).table(&positions).await, Ok(None), "the test creates nothing");
 
-    Consumer::start(&config, &consumer.context, &topics, 1).await.catch_up(&topics).await;
+    consumer.catch_up(&topics).await;
     assert_eq!(shop.run(&format!("SELECT next_offset FROM {positions}")), "1");
 }
 
 #[tokio::test]
-async fn postgres_user_without_privileges_gets_a_notice() {
+async fn postgres_user_who_cannot_store_positions_writes_nothing() {
     check_missing_privilege(Product::Postgres, "ALTER TABLE t OWNER TO USER_NAME").await;
 }
 
 #[tokio::test]
 #[ignore = "slow: runs in .ci/full"]
-async fn mariadb_user_without_privileges_gets_a_notice() {
+async fn mariadb_user_who_cannot_store_positions_writes_nothing() {
     check_missing_privilege(Product::MySql, "GRANT ALL ON t TO USER_NAME").await;
 }
 
@@ -488,6 +479,7 @@ async fn postgres_connection_test_warns_about_row_security() {
     let shop = Shop::new(Product::Postgres).await;
     shop.run("CREATE TABLE t (id int PRIMARY KEY); ALTER TABLE t OWNER TO USER_NAME");
     shop.run("ALTER TABLE t ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY");
+    shop.run("GRANT CREATE ON SCHEMA public TO USER_NAME");
 
     let config = shop.props(&[("insert.mode", "replicate")]);
     let test =

@@ -1,7 +1,7 @@
 //! Tests for the removal of stale rows after a repeated copy.
 
-use std::time::Duration;
-
+use connect_api::tables::WANTED_COPY_PREFIX;
+use connect_copy::memo_keys::BACKFILL_PREFIX;
 use connect_sql::{TableFilter, TableName};
 
 use super::*;
@@ -32,29 +32,9 @@ fn topic() -> Vec<SinkRecord> {
 }
 
 impl Replica {
-    /// Delivers records as if the worker had sought to `offset`.
-    async fn put_at(&mut self, offset: usize, records: &[SinkRecord]) {
-        self.next_offset = offset as i64;
-        self.context.set_read_starts([(TopicPartition::new("t", 0), self.next_offset)]);
-        self.put(records).await;
-    }
-
-    /// Delivers a topic, and follows the task's rewinds until it has written everything.
-    async fn drain(&mut self, topic: &[SinkRecord]) {
-        self.put_at(0, topic).await;
-
-        for _ in 0..1000 {
-            if self.committable().await == topic.len() as i64 {
-                return;
-            }
-
-            tokio::time::sleep(Duration::from_millis(10)).await;
-            self.put(&[]).await;
-            if let Some((_, offset)) = self.context.take_requests().rewinds.pop_first() {
-                self.put_at(offset as usize, &topic[offset as usize..]).await;
-            }
-        }
-        panic!("the table still waits: {:?}", self.tables().report());
+    /// Leaves a gap in the topic `t`.
+    fn skip_offsets(&mut self, count: i64) {
+        *self.ends.get_mut(&TopicPartition::new("t", 0)).unwrap() += count;
     }
 
     pub(super) async fn work_tables(&self) -> Vec<TableName> {
@@ -80,30 +60,23 @@ impl Replica {
     }
 }
 
-async fn copy_survives_restarts_and_replays(product: Product) {
+async fn copy_survives_restarts(product: Product) {
     let mut replica = Replica::new(product).await;
     let topic = topic();
     let name = if product == Product::Postgres { "public.t" } else { "t" };
     replica.tables().mark(name, Difference::WrongValues, "older than the copy");
 
-    for offset in 0..topic.len() {
-        let start = offset.saturating_sub(1);
+    for (offset, record) in topic.iter().enumerate() {
         replica.restart().await;
-        replica.put_at(start, &topic[start..=offset]).await;
+        replica.put(std::slice::from_ref(record)).await;
 
         let is_copying = replica.tables().status(name).unwrap().state == TableState::Copying;
         assert_eq!(is_copying, (3..6).contains(&offset), "{offset}");
     }
-
-    // Row 4 is newer than the copy, and these replays stop before it.
-    for start in 0..7 {
-        replica.restart().await;
-        replica.put_at(start, &topic[start..7]).await;
-        replica.assert_clean("id", &["2", "3", "4"]).await;
-    }
+    replica.assert_clean("id", &["2", "3", "4"]).await;
 
     // The source repeats the end of the copy, abandons another, and finds the table empty in a third.
-    replica.put_at(topic.len(), &topic[5..]).await;
+    replica.put(&topic[5..]).await;
     replica.assert_clean("id", &["2", "3", "4"]).await;
 
     replica.put(&[markers("b")[0].clone(), row("r", 2)]).await;
@@ -132,7 +105,8 @@ async fn stale_rows_make_way_in_a_unique_index(product: Product, count: i32) {
 
     // The row before the marker is blocked too, and stale by the time of the copy.
     let blocked = event("c", -1, &[int("seat", 0)]);
-    replica.drain(&[seats(0), vec![blocked, begin], seats(100), vec![end]].concat()).await;
+    replica.put(&[seats(0), vec![blocked, begin], seats(100), vec![end]].concat()).await;
+    replica.catch_up().await;
 
     replica.assert_clean("min(id), count(*)", &[&format!("100|{count}")]).await;
 }
@@ -141,9 +115,10 @@ async fn foreign_keys_do_not_cascade(product: Product) {
     let mut replica = Replica::new(product).await;
     let foreign_key = "FOREIGN KEY (parent) REFERENCES t (id) ON DELETE CASCADE";
     replica.run(&format!("CREATE TABLE t (id int PRIMARY KEY, parent int, {foreign_key})")).await;
-    replica.run("INSERT INTO t VALUES (1, NULL), (2, 1)").await;
+    replica.put(&topic()[..3]).await;
+    replica.run("UPDATE t SET parent = 1 WHERE id = 2").await;
 
-    replica.put(&topic()).await;
+    replica.put(&topic()[3..]).await;
 
     replica.assert_clean("id", &["2", "3", "4"]).await;
 }
@@ -157,38 +132,31 @@ async fn table_without_a_key_is_replaced(product: Product) {
     replica.put(&topic[..4]).await;
     replica.assert_rows("n", &["1"]).await;
 
-    for start in [2, 0, 1] {
-        replica.restart().await;
-        replica.put_at(start, &topic[start..]).await;
-        replica.assert_rows("n", &["2", "2", "3"]).await;
-        assert_eq!(replica.work_tables().await, []);
-    }
-}
-
-async fn lost_transaction_of_the_target_is_noticed(product: Product) {
-    let mut replica = Replica::new(product).await;
-    replica.put(&topic()[..5]).await;
-
-    let tables = replica.work_tables().await;
-    replica.run(&format!("DELETE FROM {} WHERE next_offset = 5", tables[0])).await;
-    replica.run(&format!("DELETE FROM {}", tables[1])).await;
-    replica.put(&topic()[5..]).await;
-
-    replica.assert_abandoned("incomplete").await;
+    replica.restart().await;
+    replica.put(&topic[4..]).await;
+    replica.assert_rows("n", &["2", "2", "3"]).await;
+    assert_eq!(replica.work_tables().await, []);
 }
 
 async fn missing_privilege_is_named(product: Product) {
     let mut replica = Replica::new(product).await;
     let user = unique("copier").replace('-', "_");
     let account = if product == Product::MySql { format!("{user}@'127.0.0.1'") } else { user.clone() };
-    replica.run("CREATE TABLE t (id int PRIMARY KEY)").await;
+    replica.put(&topic()[..1]).await;
     replica.run(&format!("CREATE USER {account}")).await;
-    replica.run(&format!("GRANT SELECT, INSERT, UPDATE, DELETE ON t TO {account}")).await;
+
+    let positions = if product == Product::Postgres { "__connect.__connect_positions" } else { "__connect_positions" };
+    for table in ["t", positions] {
+        replica.run(&format!("GRANT SELECT, INSERT, UPDATE, DELETE ON {table} TO {account}")).await;
+    }
+    if product == Product::Postgres {
+        replica.run(&format!("GRANT USAGE ON SCHEMA __connect TO {account}")).await;
+    }
 
     let url = format!("{}={user}", replica.config["connection.url"].rsplit_once('=').unwrap().0);
     replica.config.extend(props([("connection.url", url.as_str())]));
     replica.restart().await;
-    replica.put(&topic()).await;
+    replica.put(&topic()[1..]).await;
     replica.assert_abandoned("GRANT CREATE").await;
 
     replica.run(replica.tables().marks()[0].2.split_once("run: ").unwrap().1).await;
@@ -198,32 +166,24 @@ async fn missing_privilege_is_named(product: Product) {
 }
 
 async fn large_copy_is_swept_while_its_partition_is_paused(product: Product) {
-    const END: usize = 1_000_000;
     let mut replica = Replica::new(product).await;
 
-    replica.put_at(0, &topic()[..6]).await;
-    replica.next_offset = END as i64;
+    replica.put(&topic()[..6]).await;
+    replica.skip_offsets(1_000_000);
     replica.put(&topic()[6..]).await;
-    assert_eq!(replica.committable().await, END as i64);
+    assert_eq!(replica.paused.len(), 1);
 
-    while replica.context.take_requests().resume.is_empty() {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-        replica.put(&[]).await;
-    }
-    replica.assert_rows("id", &["2", "3"]).await;
-
-    replica.put_at(END, &topic()[6..]).await;
+    replica.catch_up().await;
     replica.assert_clean("id", &["2", "3", "4"]).await;
 }
 
 async fn check_recopies(product: Product) {
-    copy_survives_restarts_and_replays(product).await;
+    copy_survives_restarts(product).await;
     keys_are_compared_as_the_target_stores_them(product).await;
     stale_rows_make_way_in_a_unique_index(product, 2).await;
     stale_rows_make_way_in_a_unique_index(product, 60).await;
     foreign_keys_do_not_cascade(product).await;
     table_without_a_key_is_replaced(product).await;
-    lost_transaction_of_the_target_is_noticed(product).await;
 
     if product != Product::Sqlite {
         large_copy_is_swept_while_its_partition_is_paused(product).await;
@@ -249,16 +209,43 @@ async fn removes_stale_rows_from_mariadb() {
 }
 
 #[tokio::test]
-async fn nothing_is_deleted_after_an_offset_was_skipped() {
-    for (skipped, cause) in [(3, "its start"), (4, "offset 4"), (6, "offset 6")] {
-        let mut replica = Replica::new(Product::Sqlite).await;
+async fn backfill_of_a_sink_without_positions_starts_again_and_doubles_no_row() {
+    let mut replica = Replica::new(Product::Sqlite).await;
+    let row = |op, n| event_of("t", op, &[], &[int("n", n)]);
+    let backfill = |id| markers_of(id, "[]", &[int("n", 0)]);
 
-        replica.put(&topic()[..skipped]).await;
-        replica.restart().await;
-        replica.put_at(skipped + 1, &topic()[skipped + 1..]).await;
+    // Version 0.6 has written the offsets before 4, and staged the last of those rows.
+    replica.put(&[row("c", 1), row("c", 2)]).await;
+    replica.run("DROP TABLE __connect_positions").await;
+    replica.tables().set_memo("__position:t:0", None);
 
-        replica.assert_abandoned(cause).await;
-    }
+    let staged = format!("__connect_copy_{}_rows", connect_sql::hash::stable_hash("t 2 a t"));
+    replica.run(&format!("CREATE TABLE {staged} AS SELECT 1 AS n")).await;
+    let memo = r#"{"id":"a","topic":"t","topic_id":"","source_database":"","schema":null,"table":"t","fields":["n"],
+                   "has_key":false,"begin":2,"end":null,"abandoned":false,"marks":[]}"#;
+    replica.tables().set_memo(&format!("{BACKFILL_PREFIX}t"), Some(memo.to_owned()));
+
+    replica.skip_offsets(2);
+    replica.offsets = replica.ends.clone();
+    replica.restart().await;
+
+    replica.put(&[row("r", 2), backfill("a")[1].clone()]).await;
+    replica.assert_rows("n", &["1", "2"]).await;
+    assert_eq!(replica.work_tables().await, []);
+
+    let memos = replica.tables().memos().await.unwrap();
+    assert!(memos.keys().any(|key| key.starts_with(WANTED_COPY_PREFIX)), "{memos:?}");
+    assert!(!memos.keys().any(|key| key.starts_with(BACKFILL_PREFIX)), "{memos:?}");
+
+    let [begin, end] = backfill("b");
+    replica.put(&[begin, row("r", 2), row("r", 3), end]).await;
+    replica.catch_up().await;
+    replica.assert_rows("n", &["2", "3"]).await;
+    assert_eq!(replica.work_tables().await, []);
+
+    // These events have no stamps, so the table keeps its mark for the missing key.
+    let marks = replica.tables().marks();
+    assert!(marks.iter().all(|(.., message)| message.contains("has no key")), "{marks:?}");
 }
 
 #[tokio::test]
@@ -266,29 +253,29 @@ async fn gap_is_a_transaction_marker_only_if_the_worker_drops_no_records() {
     for setting in [("errors.tolerance", "none"), ("errors.tolerance", "all"), ("transforms", "filter")] {
         let mut replica = Replica::with(Product::Sqlite, [("insert.mode", "replicate"), setting]).await;
 
-        replica.put_at(0, &topic()[..5]).await;
-        replica.next_offset += 1;
+        replica.put(&topic()[..5]).await;
+        replica.skip_offsets(1);
         replica.put(&topic()[5..]).await;
 
         match setting {
             (_, "none") => replica.assert_clean("id", &["2", "3", "4"]).await,
-            _ => replica.assert_abandoned("offset 5").await,
+            _ => replica.assert_abandoned("may have dropped records").await,
         }
     }
 }
 
 #[tokio::test]
 async fn nothing_is_deleted_after_the_topic_or_the_key_has_changed() {
-    for cause in ["2 partitions", "its start", "altered"] {
+    for cause in ["2 partitions", "altered"] {
         let mut replica = Replica::new(Product::Sqlite).await;
         replica.put(&topic()[..5]).await;
 
         match cause {
             "2 partitions" => replica.context.set_partition_counts([("t".to_owned(), 2)].into()),
-            "its start" => replica.context.set_topic_ids([("t".to_owned(), 7)].into()),
             _ => replica.put(&[event_of("t", "c", &[int("n", 1)], &[int("id", 4)])]).await,
         }
         replica.put(&topic()[6..]).await;
+        replica.catch_up().await;
 
         replica.assert_abandoned(cause).await;
     }
@@ -302,7 +289,14 @@ async fn rejected_record_keeps_its_row_and_its_mark() {
     let mut topic = topic();
     topic[4] = event("r", 2, &[int("n", -1)]);
 
-    replica.put(&topic[..5]).await;
+    let context = replica.context.clone();
+    let store_dead_letter = async {
+        context.copies_wanted().await;
+        assert_eq!(context.take_errant_records().len(), 1);
+        context.copies_stored(true);
+    };
+    tokio::join!(replica.put(&topic[..5]), store_dead_letter);
+
     replica.restart().await;
     replica.put(&topic[5..]).await;
 

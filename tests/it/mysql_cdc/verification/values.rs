@@ -113,13 +113,13 @@ async fn check(pipeline: &Pipeline, target_url: &str, options: &[&str]) {
 async fn every_type_in_postgres() {
     let pipeline = Pipeline::new(&["--default-time-zone=+05:30"]).await;
 
-    check(&pipeline, &pipeline.target_url(), &["--managed"]).await;
+    check(&pipeline, &pipeline.target_url(), &[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn every_type_in_mysql() {
-    for options in [&["--managed"][..], &[]] {
+    for options in [&[], crate::support::copy_worker::WITHHELD] {
         let pipeline = Pipeline::new(&["--default-time-zone=+05:30"]).await;
         pipeline.shop.run("CREATE DATABASE shop_copy");
 
@@ -143,5 +143,5 @@ async fn every_type_in_iceberg() {
     let directory = tempfile::tempdir().unwrap();
     let pipeline = Pipeline::new(&[]).await;
 
-    check(&pipeline, &format!("iceberg:{}", directory.path().display()), &["--managed"]).await;
+    check(&pipeline, &format!("iceberg:{}", directory.path().display()), &[]).await;
 }

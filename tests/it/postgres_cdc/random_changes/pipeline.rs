@@ -49,7 +49,7 @@ impl Pipeline {
 
         let slot = format!("--source-setting=slot.name={}", self.source.name);
         let mut options: Vec<&str> = options.iter().chain([&slot]).map(String::as_str).collect();
-        options.extend(self.is_managed.then_some("--managed"));
+        options.extend(if self.is_managed { &[] } else { crate::support::copy_worker::WITHHELD });
 
         self.copy.create_copy(&url(&self.source), &target_url, &options).await;
     }

@@ -60,6 +60,10 @@ function effectsOf(plan: RollbackResponse, { connector, latest }: Props): Effect
       ? '1 task restarts and continues from its current offsets.'
       : `${tasks} tasks restart and continue from their current offsets.`;
   const effects: (Effect | false)[] = [
+    plan.lifted_rules !== undefined && {
+      kind: 'bad',
+      text: visible(`Sends values that are hidden now, by ${plan.lifted_rules.join(', ')}.`),
+    },
     plan.missing_secrets.length > 0
       ? {
           kind: 'warn',

@@ -48,7 +48,6 @@ const VERIFIED: Column<TableView> = {
         <p class="muted">
           <Ago time={result.time_ms} />
           {result.is_scheduled && ' · scheduled'}
-          {result.repairs ? ` · ${plural(result.repairs, 'repair')}` : null}
         </p>
       </div>
     ),

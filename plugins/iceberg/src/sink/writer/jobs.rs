@@ -11,7 +11,7 @@ use crate::catalog::{Table, TableVersion};
 use crate::columns::{Evolution, Fit, SourceColumns, evolve};
 use crate::error::{Error, ErrorKind, Result};
 use crate::files::Files;
-use crate::ownership::{Ownership, continues, foreign_table, has_rows};
+use crate::ownership::{Ownership, foreign_table, has_rows};
 use crate::position::{self, Memo};
 use crate::settings::LOWERCASE_NAMES;
 use crate::sink::changes::Changes;
@@ -150,9 +150,7 @@ impl Writer {
     }
 
     pub(super) fn ownership(&self, table: &Table) -> Ownership {
-        let settings = &self.shared.settings;
-
-        Ownership::of(table, settings, |claims| continues(&self.claim, &table.name, claims, settings))
+        Ownership::of(table, &self.shared.settings, |claims| self.claim.is_among(claims))
     }
 
     /// Fails if another topic of this sink has taken the table first.
@@ -340,7 +338,7 @@ impl Writer {
             edit.properties.insert(LOWERCASE_PROPERTY.to_owned(), "true".to_owned());
         }
 
-        // The table changes its owner. Without its position, a managed former owner waits instead of writing here too.
+        // The table changes its owner. Without its position, the former owner waits instead of writing here too.
         if table.name.is_parked() || self.ownership(table) == Ownership::HandedOver {
             position::rows(&table.metadata).iter().for_each(|row| position::remove(&mut edit, row));
         }

@@ -84,16 +84,16 @@ async fn table_with_other_rows_or_another_position_is_foreign() {
     let props = [(WAREHOUSE.to_owned(), warehouse.path().display().to_string())];
     let plain = Settings::parse(&props.clone().into_iter().collect()).unwrap();
 
-    let repair = ("repair.automatic".to_owned(), "true".to_owned());
-    let repairing = Settings::parse(&props.into_iter().chain([repair]).collect()).unwrap();
-    let ownership = |lake: &Lake| Ownership::of(&lake.table, &repairing, |_| false);
+    let merge = ("delete.stale.rows".to_owned(), "false".to_owned());
+    let merging = Settings::parse(&props.into_iter().chain([merge]).collect()).unwrap();
+    let ownership = |lake: &Lake| Ownership::of(&lake.table, &plain, |_| false);
 
     let mut filled = Lake::new(&[]).await;
     assert_eq!(ownership(&filled), Ownership::Vacant);
 
     filled.commit(&rows(0..1), &[], false).await;
     assert_eq!(ownership(&filled), Ownership::Foreign);
-    assert_eq!(Ownership::of(&filled.table, &plain, |_| false), Ownership::Merged);
+    assert_eq!(Ownership::of(&filled.table, &merging, |_| false), Ownership::Merged);
 
     let mut claimed = Lake::new(&[]).await;
     commit_with_position(&mut claimed, &Content::new()).await;

@@ -29,7 +29,8 @@ const NAMES_MAX: usize = 20;
 
 impl SinkTest<'_> {
     pub(super) async fn check_planned(&self, source: &CapturedTables, is_new_file: bool) -> Result<()> {
-        let names = self.target_names(source)?;
+        let sources = self.target_names(source)?;
+        let names: BTreeSet<TableName> = sources.keys().cloned().collect();
         let definitions = self.definitions(source, &names)?;
 
         self.report_long_names(&names);
@@ -39,17 +40,17 @@ impl SinkTest<'_> {
                 let message = "the target is the source database itself";
                 self.test.failed(SUBJECT, JDBC_LOGIN.address, message, "Choose another database.");
             }
-            Some(database) => self.check_planned_tables(database, names, &definitions, &source.connector).await?,
+            Some(database) => self.check_planned_tables(database, &sources, &definitions, &source.connector).await?,
             None if is_new_file => self.report_tables("will be created", &names),
             None => {}
         }
         Ok(())
     }
 
-    /// Returns no names if they depend on the topics, which do not exist yet.
-    fn target_names(&self, source: &CapturedTables) -> Result<BTreeSet<TableName>> {
+    /// Returns each table's source, or nothing if the names depend on the topics, which do not exist yet.
+    fn target_names<'a>(&self, source: &'a CapturedTables) -> Result<BTreeMap<TableName, SourceTable<'a>>> {
         let mapper = &self.settings.names;
-        let mut names = BTreeSet::new();
+        let mut names = BTreeMap::new();
         if mapper.format.contains(TOPIC_PLACEHOLDER) || !mapper.topic_to_table.is_empty() {
             return Ok(names);
         }
@@ -57,9 +58,10 @@ impl SinkTest<'_> {
         let CapturedTables { connector, database, tables, .. } = source;
         for (schema, name) in tables {
             let table = SourceTable { connector, database, schema: schema.as_deref(), name };
+            let target = mapper.table_for_source("", table)?;
 
-            if let Some(shared) = names.replace(mapper.table_for_source("", table)?) {
-                let message = format!("several source tables would be written to {shared}");
+            if names.insert(target.clone(), table).is_some() {
+                let message = format!("several source tables would be written to {target}");
                 self.test.failed(SUBJECT, TABLE_NAME_FORMAT, message, "Change the format, or copy only one of them.");
             }
         }
@@ -115,7 +117,7 @@ impl SinkTest<'_> {
     async fn check_planned_tables(
         &self,
         database: &Database,
-        mut names: BTreeSet<TableName>,
+        sources: &BTreeMap<TableName, SourceTable<'_>>,
         definitions: &Definitions<'_>,
         connector: &str,
     ) -> Result<()> {
@@ -124,6 +126,7 @@ impl SinkTest<'_> {
             columns.add_names(name, definition);
         }
 
+        let mut names: BTreeSet<TableName> = sources.keys().cloned().collect();
         self.check_row_security(&Vec::from_iter(names.iter().cloned())).await?;
 
         let started = Instant::now();
@@ -168,28 +171,8 @@ impl SinkTest<'_> {
             self.test.failed(SUBJECT, JDBC_LOGIN.address, PROMOTED_TARGET, remedy);
         }
 
-        let deletion = match (self.settings.deletes_stale_rows, self.settings.follows_shapes) {
-            (false, _) => "",
-            (true, false) if !self.settings.repairs_automatically => " Copying a table again deletes them.",
-            (true, false) => {
-                " Copying a table again deletes them, which happens at once if this copy wrote it before it lost its \
-                 embedded store."
-            }
-            (true, true) => {
-                " Copying a table again deletes them, which happens at once if an ended copy of this name \
-                     wrote it."
-            }
-        };
-
-        for (state, tables) in [("already have rows", filled), ("were not checked for rows in time", names)] {
-            if !tables.is_empty() {
-                let remedy = format!(
-                    "Empty them first. Otherwise rows with the same key are overwritten, and the others stay.{deletion}"
-                );
-                self.test.warning(SUBJECT, JDBC_LOGIN.address, format!("these {state}: {}", list(&tables)), remedy);
-            }
-        }
-        Ok(())
+        connect_positions::report_unchecked(self.test, &self.settings.take_over, &names);
+        self.check_ownership(database, [&empty, &filled], sources).await
     }
 
     fn report_tables(&self, state: &str, tables: &BTreeSet<TableName>) {

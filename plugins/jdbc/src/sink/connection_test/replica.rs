@@ -1,22 +1,20 @@
-//! Warns about what keeps a sink in replicate mode from holding its target equal to the source.
+//! Reports what keeps a sink in replicate mode from holding its target equal to the source.
 
 use connect_sql::login::JDBC_LOGIN;
 use connect_sql::position_table::PositionTable;
 use connect_sql::{Product, Result, TableName, grants};
 
 use super::SinkTest;
-use crate::sink::settings::POSITIONS_ENABLE;
 
 impl SinkTest<'_> {
     pub(super) async fn check_position_table(&self) -> Result<()> {
-        let stores_positions = self.settings.replicates() && self.settings.stores_positions;
-        let Some(database) = self.database.as_ref().filter(|_| stores_positions) else { return Ok(()) };
+        let Some(database) = self.database.as_ref().filter(|_| self.settings.replicates()) else { return Ok(()) };
 
         let denial = match PositionTable::plan(database, &self.settings.name).await {
             Ok(table) => {
                 // A server that only speaks PostgreSQL's protocol may have no catalog of publications.
                 if let Ok(Some(warning)) = table.check_publications(database).await {
-                    self.test.warning("positions", POSITIONS_ENABLE, warning.message, warning.remedy);
+                    self.test.warning("positions", JDBC_LOGIN.address, warning.message, warning.remedy);
                 }
                 return Ok(());
             }
@@ -24,13 +22,13 @@ impl SinkTest<'_> {
             Err(error) => return Err(error),
         };
 
-        let message = format!("{denial}, so the sink may repeat changes, and cannot notice if the target loses some");
+        let message = format!("{denial}, so the sink cannot store its position");
         let remedy = match denial.statement() {
             Some(statement) => grants::remedy(&self.settings.database.url, statement),
             None => "Add a database to the URL.".to_owned(),
         };
 
-        self.test.warning("positions", POSITIONS_ENABLE, message, remedy);
+        self.test.failed("positions", JDBC_LOGIN.user, message, remedy);
         Ok(())
     }
 

@@ -7,7 +7,7 @@ use connect_api::{Condition, HealthReporter};
 use connect_sql::Database;
 use connect_sql::position_table::PositionTable;
 
-use crate::sink::settings::{POSITIONS_ENABLE, SinkSettings};
+use crate::sink::settings::SinkSettings;
 
 const ROW_SECURITY: &str = "row security";
 const PUBLICATIONS: &str = "publications";
@@ -62,6 +62,6 @@ impl TargetWarnings {
         if !was_published {
             tracing::warn!("{message}");
         }
-        self.health.set(PUBLICATIONS, Condition::info(message).with_setting(POSITIONS_ENABLE));
+        self.health.set(PUBLICATIONS, Condition::info(message));
     }
 }

@@ -56,12 +56,11 @@ fn blocks_around_an_event() -> [SinkRecord; 3] {
     ]
 }
 
-async fn replica(db: &TestDatabase, stores_positions: &str) -> SinkRunner<JdbcSinkTask> {
+async fn replica(db: &TestDatabase) -> SinkRunner<JdbcSinkTask> {
     db.task([
         ("name", "sink"),
         ("insert.mode", "replicate"),
         ("table.name.format", "orders"),
-        ("positions.enable", stores_positions),
         ("retry.backoff.ms", "0"),
     ])
     .await
@@ -69,14 +68,12 @@ async fn replica(db: &TestDatabase, stores_positions: &str) -> SinkRunner<JdbcSi
 
 #[tokio::test]
 async fn blocks_and_events_are_applied_in_order() {
-    for stores_positions in ["true", "false"] {
-        let db = TestDatabase::new();
-        let mut task = replica(&db, stores_positions).await;
+    let db = TestDatabase::new();
+    let mut task = replica(&db).await;
 
-        task.put(&blocks_around_an_event()).await.unwrap();
-        assert_eq!(db.names(), ["1 A", "2 b", "4 D"], "{stores_positions}");
-        assert_eq!(task.flush().await.unwrap()[&orders()], 3);
-    }
+    task.put(&blocks_around_an_event()).await.unwrap();
+    assert_eq!(db.names(), ["1 A", "2 b", "4 D"]);
+    assert_eq!(task.flush().await.unwrap()[&orders()], 3);
 }
 
 #[tokio::test]
@@ -85,37 +82,35 @@ async fn repeated_rows_are_skipped_in_a_block_that_also_has_new_ones() {
     let changes = [(Create, 1, "a"), (Create, 2, "b"), (Create, 3, "c"), (Delete, 1, "a")];
 
     let records = [block_at(0, 0, false, &changes[..2]), block_at(1, 1, false, &changes[1..])];
-    replica(&db, "true").await.put(&records).await.unwrap();
+    replica(&db).await.put(&records).await.unwrap();
 
     assert_eq!(db.names(), ["2 b", "3 c"]);
 }
 
 #[tokio::test]
 async fn rows_before_a_rejected_one_are_written_once() {
-    for stores_positions in ["true", "false"] {
-        let db = TestDatabase::new();
-        db.run("CREATE TABLE orders (id INTEGER, name TEXT CHECK (name <> 'bad'))");
+    let db = TestDatabase::new();
+    db.run("CREATE TABLE orders (id INTEGER, name TEXT CHECK (name <> 'bad'))");
 
-        let records = [block_at(0, 0, false, &[(Create, 1, "a"), (Create, 2, "bad"), (Create, 3, "c")])];
-        let mut task = replica(&db, stores_positions).await;
+    let records = [block_at(0, 0, false, &[(Create, 1, "a"), (Create, 2, "bad"), (Create, 3, "c")])];
+    let mut task = replica(&db).await;
 
-        for _ in 0..2 {
-            task.put(&records).await.unwrap();
-            assert_eq!(db.names(), ["1 a"], "{stores_positions}");
-            assert!(task.flush().await.unwrap().values().all(|offset| *offset == 0));
+    for _ in 0..2 {
+        task.put(&records).await.unwrap();
+        assert_eq!(db.names(), ["1 a"]);
+        assert!(task.flush().await.unwrap().values().all(|offset| *offset == 0));
 
-            resume(&mut task).await;
-        }
+        resume(&mut task).await;
+    }
 
-        db.run(
-            "PRAGMA writable_schema = ON;
+    db.run(
+        "PRAGMA writable_schema = ON;
              UPDATE sqlite_schema SET sql = 'CREATE TABLE orders (id INTEGER, name TEXT)' WHERE name = 'orders';
              PRAGMA writable_schema = RESET;
              CREATE TABLE other (id INTEGER)",
-        );
-        task.put(&records).await.unwrap();
-        assert_eq!(db.names(), ["1 a", "2 bad", "3 c"], "{stores_positions}");
-    }
+    );
+    task.put(&records).await.unwrap();
+    assert_eq!(db.names(), ["1 a", "2 bad", "3 c"]);
 }
 
 /// Calls a task until it asks for the records of its paused partition again.
@@ -137,15 +132,15 @@ async fn block_fails_a_task_in_another_mode_although_it_tolerates_errors() {
 }
 
 #[tokio::test]
-async fn block_in_a_topic_with_several_partitions_fails_a_task_without_positions() {
+async fn block_in_a_topic_with_several_partitions_makes_its_table_wait() {
     let db = TestDatabase::new();
-    let mut task = replica(&db, "false").await;
+    let mut task = replica(&db).await;
     task.put(&[block_at(0, 0, true, &[(Create, 1, "a")])]).await.unwrap();
 
     task.context().set_partition_counts([(orders().topic.to_string(), 2)].into());
-    let error = task.put(&[block_at(1, 1, true, &[(Create, 2, "b")])]).await.unwrap_err();
+    task.put(&[block_at(1, 1, true, &[(Create, 2, "b")])]).await.unwrap();
 
-    assert_eq!(error.kind(), ErrorKind::Config);
-    assert!(error.message().contains("has 2 partitions"), "{error}");
+    let problem = task.context().health().tables().status("orders").unwrap().problem.unwrap();
+    assert!(problem.contains("has 2 partitions"), "{problem}");
     assert_eq!(db.names(), ["1 a"]);
 }

@@ -62,20 +62,6 @@ pub(super) async fn copy(source: &SqlSession, target: &SqlSession) -> Result<Com
     Ok(result)
 }
 
-/// Returns a note for each parameter that the target lacks or has another value for. It changes nothing.
-pub(super) async fn note_differences(source: &SqlSession, target: &SqlSession) -> Result<Comparison> {
-    let (wanted, present) = try_join!(read(source), read(target))?;
-    let database = strings(target, "SELECT current_database()::text").await?.concat();
-
-    let note = |change: &Change| {
-        let obstacle = change.obstacle.as_ref().unwrap_or(&Obstacle::NotRequested);
-        as_note(describe(change, obstacle, &database))
-    };
-    let notes = plan::plan(&wanted, &present).changes.iter().map(note).collect();
-
-    Ok(Comparison { notes, ..Comparison::default() })
-}
-
 async fn read(session: &SqlSession) -> Result<Parameters> {
     let mut parameters = Parameters::default();
     let mut users = BTreeSet::new();
@@ -131,7 +117,6 @@ fn describe(change: &Change, obstacle: &Obstacle, database: &str) -> Finding {
         }
         Obstacle::LoadsLibrary => "a missing library would prevent logins; check the server, and set it".to_owned(),
         Obstacle::Rejected(cause) => format!("the target rejects the value ({cause}); correct that on either side"),
-        Obstacle::NotRequested => "missing in the target".to_owned(),
         Obstacle::Tuned => "not copied, because the target has a value of its own".to_owned(),
         Obstacle::UnknownParameter => "not copied, because the target's version does not have it".to_owned(),
         Obstacle::ReadOnly => "not copied, because it may only have served to stop the source's writes".to_owned(),

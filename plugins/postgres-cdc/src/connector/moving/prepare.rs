@@ -11,22 +11,10 @@ use tokio::try_join;
 use super::completion::{Builder, Record};
 use super::objects::{self, SchemaObject, VIEW_ROWS};
 use super::programs::{Programs, is_suitable};
-use super::{PostgresMover, relations, strings, triggers, unquoted};
-use crate::connector::session::{SqlSession, get};
+use super::{PostgresMover, relations, strings, unquoted};
+use crate::connector::session::SqlSession;
 
 const BY_HAND: &str = "create the schema yourself with `pg_dump --schema-only`, and copy without preparing it";
-
-const SCHEMAS: &str = "SELECT oid, quote_ident(nspname) FROM pg_namespace";
-
-/// Foreign keys have triggers too.
-const TRIGGER_TABLE: &str = "SELECT tgrelid::regclass::text FROM pg_trigger WHERE tgenabled = 'O' ORDER BY 1 LIMIT 1";
-const REPLICA_TRIGGER_TABLE: &str =
-    "SELECT tgrelid::regclass::text FROM pg_trigger WHERE tgenabled IN ('A', 'R') ORDER BY 1 LIMIT 1";
-const FORCED_POLICY_TABLE: &str =
-    "SELECT oid::regclass::text FROM pg_class WHERE relrowsecurity AND relforcerowsecurity ORDER BY 1 LIMIT 1";
-
-const USER_UNDER_POLICIES: &str =
-    "SELECT quote_ident(rolname) FROM pg_roles WHERE rolname = current_user AND NOT (rolsuper OR rolbypassrls)";
 
 const AVAILABLE_EXTENSIONS: &str = "SELECT quote_ident(name) FROM pg_available_extensions";
 const PERMITTED_EXTENSIONS: &str = "\
@@ -34,8 +22,8 @@ const PERMITTED_EXTENSIONS: &str = "\
     WHERE NOT superuser OR (to_jsonb(v) ->> 'trusted')::bool OR current_setting('is_superuser')::bool";
 
 impl PostgresMover {
-    /// Creates what the target should have at this stage.
-    pub(super) async fn prepare(&self, stage: SchemaStage, is_dry_run: bool) -> Result<Vec<ConnectionCheck>> {
+    /// Creates what the target needs before the rows arrive.
+    pub(super) async fn prepare(&self, is_dry_run: bool) -> Result<Vec<ConnectionCheck>> {
         if let Some(setting) = self.table_rule.or(self.sink.deviations.first().map(|finding| &*finding.name)) {
             let message = format!("only a whole and unchanged database can be prepared, but the copy has {setting}");
             let remedy = format!("Omit table lists, column rules and the target schema. Or {BY_HAND}.");
@@ -44,22 +32,17 @@ impl PostgresMover {
 
         let (source, target) = try_join!(self.open_source(), self.open_target())?;
         let (wanted, present) = try_join!(objects::list(&source), objects::list(&target))?;
-        let is_whole = stage == SchemaStage::Move;
 
         // An earlier request may have been interrupted.
-        let record = if is_whole { Record::default() } else { Record::read(&target).await? };
+        let record = Record::read(&target).await?;
         let recorded = record.names();
         if let Some(example) = present.iter().find(|it| !it.is_environment() && !recorded.contains(&*it.name)) {
             return Ok(vec![check_existing(example, &wanted, &present, &target).await?]);
         }
 
         let mut checks = self.check_extensions(&wanted, &present, &target).await?;
-        if is_whole {
-            checks.extend(check_sink_privileges(&source, &target).await?);
-        }
 
         let programs = choose_programs(source.version(), target.version()).await;
-        let existing = shared_schemas(&source, &present).await?;
         source.end_check().await;
         target.end_check().await;
 
@@ -68,27 +51,12 @@ impl PostgresMover {
             programs => return Ok(checks.into_iter().chain(programs.err()).collect()),
         };
 
-        if !is_whole {
-            if !is_dry_run {
-                checks.extend(self.create_for_rows().await?);
-            }
-
-            let message = format!(
-                "pg_dump {} copies the types and functions first, the sink creates the tables, and `promote` the rest",
-                programs.version
-            );
-            checks.push(check(CheckOutcome::Ok, SCHEMA_CHECK, &message, ""));
-            return Ok(checks);
-        }
-
-        if !is_dry_run && let Err(error) = programs.copy_schema(&self.settings.server, &self.target, &existing).await {
-            checks.push(failure(&error.to_string(), &format!("Remove the cause, or {BY_HAND}.")));
-            return Ok(checks);
+        if !is_dry_run {
+            checks.extend(self.create_for_rows().await?);
         }
 
         let message = format!(
-            "pg_dump {} copies the source's schema first, without owners, grants and tablespaces; the target's user \
-             owns every object",
+            "pg_dump {} copies the types and functions first, the sink creates the tables, and `promote` the rest",
             programs.version
         );
         checks.push(check(CheckOutcome::Ok, SCHEMA_CHECK, &message, ""));
@@ -166,37 +134,6 @@ async fn check_existing(
     Ok(failure(&message, &format!("Use a new database, or {BY_HAND}.")))
 }
 
-/// Checks that the dumped foreign keys, triggers and policies will not obstruct the sink.
-async fn check_sink_privileges(source: &SqlSession, target: &SqlSession) -> Result<Vec<ConnectionCheck>> {
-    let mut checks = Vec::new();
-
-    let can_skip_triggers = triggers::may_skip(target).await?;
-    if !can_skip_triggers && let Some(table) = strings(source, TRIGGER_TABLE).await?.pop() {
-        let user = strings(target, "SELECT quote_ident(current_user)").await?.concat();
-        let remedy = match target.version() {
-            ..15 => "Log in to the target as a superuser.".to_owned(),
-            _ => administrator_remedy(None, &format!("GRANT SET ON PARAMETER session_replication_role TO {user}")),
-        };
-
-        let message = format!("the user {user} may not skip foreign keys and triggers, such as the ones on {table}");
-        checks.push(failure(&unquoted(&message), &remedy));
-    }
-
-    if let Some(table) = strings(source, FORCED_POLICY_TABLE).await?.pop()
-        && let Some(user) = strings(target, USER_UNDER_POLICIES).await?.pop()
-    {
-        let message = unquoted(&format!("the row security of {table} would apply to the user {user}"));
-        checks.push(failure(&message, &administrator_remedy(None, &format!("ALTER ROLE {user} BYPASSRLS"))));
-    }
-
-    if let Some(table) = strings(source, REPLICA_TRIGGER_TABLE).await?.pop() {
-        let message = unquoted(&format!("ALWAYS and REPLICA triggers, such as one of {table}, fire for copied rows"));
-        checks.push(check(CheckOutcome::Warning, SCHEMA_CHECK, &message, "Disable them in the target until you move."));
-    }
-
-    Ok(checks)
-}
-
 pub(super) async fn choose_programs(source: u32, target: u32) -> std::result::Result<Programs, ConnectionCheck> {
     if !is_suitable(source, source, target) {
         let message = format!("pg_restore cannot load a schema of PostgreSQL {source} into version {target}");
@@ -214,21 +151,6 @@ pub(super) async fn choose_programs(source: u32, target: u32) -> std::result::Re
         );
         failure(&message, &remedy)
     })
-}
-
-/// Returns the OIDs and quoted names of the source's schemas that the target has too.
-async fn shared_schemas(source: &SqlSession, present: &[SchemaObject]) -> Result<Vec<(u32, String)>> {
-    let mut shared = Vec::new();
-
-    for row in &source.query(SCHEMAS, &[]).await? {
-        let name: String = get(row, 1)?;
-
-        if present.iter().any(|object| object.key() == ("schema", &*name)) {
-            shared.push((get(row, 0)?, name));
-        }
-    }
-
-    Ok(shared)
 }
 
 fn failure(message: &str, remedy: &str) -> ConnectionCheck {

@@ -30,8 +30,7 @@ const INCOMPATIBLE_VERSIONS: [u32; 2] = [12, 17];
 const VERSION_TIMEOUT: Duration = Duration::from_secs(5);
 const MESSAGE_BYTES_MAX: u64 = 16 << 10;
 
-/// `pg_restore` connects only with this option. The name comes from the environment, where it cannot be taken for a
-/// connection string.
+/// The database's name comes from the environment, where it cannot be taken for a connection string.
 const CONNECTION: [&str; 2] = ["--no-password", "--dbname=application_name=connect-node"];
 
 const DUMP_OPTIONS: [&str; 8] = [
@@ -44,8 +43,6 @@ const DUMP_OPTIONS: [&str; 8] = [
     "--exclude-table=*.__connect_*",
     "--lock-wait-timeout=20000",
 ];
-
-const RESTORE_OPTIONS: [&str; 4] = ["--single-transaction", "--no-owner", "--no-privileges", "--no-tablespaces"];
 
 /// Only a verbose script has the OIDs of its entries.
 const SCRIPT_OPTIONS: [&str; 2] = ["--verbose", "--no-tablespaces"];
@@ -75,28 +72,6 @@ impl Programs {
 
         found.sort_by_key(|programs| std::cmp::Reverse(programs.version));
         found
-    }
-
-    /// Copies the schema, except for the `CREATE SCHEMA` of those with these OIDs and names.
-    pub async fn copy_schema(
-        &self,
-        source: &ServerConfig,
-        target: &ServerConfig,
-        existing: &[(u32, String)],
-    ) -> io::Result<()> {
-        let directory = private_directory()?;
-        let [archive, list] = ["archive", "list"].map(|name| directory.path().join(name));
-
-        self.dump(source, &[], &archive).await?;
-
-        run(self.command("pg_restore").args(["--list", "--file"]).args([&list, &archive])).await?;
-        let entries = tokio::fs::read(&list).await?;
-        tokio::fs::write(&list, select_entries(&String::from_utf8_lossy(&entries), existing)).await?;
-
-        let target = Login::new(target)?;
-        let mut restore = self.command("pg_restore");
-        restore.envs(target.variables.clone()).args(CONNECTION).args(RESTORE_OPTIONS);
-        run(restore.arg("--use-list").args([&list, &archive])).await
     }
 
     /// Returns the statements that `pg_restore` would run, with a comment before each entry of the archive.
@@ -154,22 +129,6 @@ fn directories() -> Vec<PathBuf> {
 /// Reads a line such as `pg_dump (PostgreSQL) 15.4 (Debian 15.4-1)`.
 fn parse_version(line: &str) -> Option<u32> {
     line.split_once(") ")?.1.split(|character: char| !character.is_ascii_digit()).next()?.parse().ok()
-}
-
-/// Removes the entries of an archive that fail if an administrator has created an extension or a schema. An entry has
-/// the form `ID; CATALOG OID KIND SCHEMA NAME OWNER`.
-fn select_entries(list: &str, existing: &[(u32, String)]) -> String {
-    let is_needed = |line: &&str| {
-        let [_, _, oid, entry] = line.splitn(4, ' ').collect::<Vec<_>>()[..] else { return false };
-
-        let is_about = |(schema, name): &(u32, String)| {
-            (entry.starts_with("SCHEMA - ") && oid.parse() == Ok(*schema))
-                || entry.starts_with(&format!("COMMENT - SCHEMA {name} "))
-        };
-        !entry.starts_with("COMMENT - EXTENSION ") && !existing.iter().any(is_about)
-    };
-
-    list.lines().filter(is_needed).flat_map(|line| [line, "\n"]).collect()
 }
 
 async fn run(command: &mut Command) -> io::Result<()> {

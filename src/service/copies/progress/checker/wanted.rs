@@ -12,7 +12,7 @@ use futures_util::FutureExt;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use super::{Checker, may_repair};
+use super::Checker;
 use crate::runtime::wall_clock::wall_clock_ms;
 use crate::service::copies::CopyContext;
 use crate::service::copies::progress::store::{self, Coverage};
@@ -131,7 +131,7 @@ impl Checker {
         let mut waited = Duration::ZERO;
 
         for number in 1..=ROUNDS_PER_CHECK {
-            let may_repair = number < ROUNDS_PER_CHECK && may_repair(context, source);
+            let may_repair = number < ROUNDS_PER_CHECK && context.repairs_from(source);
             let round = Round::new(source.to_owned(), self.task.key.0.clone(), Purpose::Wanted(tables), may_repair);
             results.extend(self.execute(context.clone(), round.clone()).await?);
             waited += round.waited();

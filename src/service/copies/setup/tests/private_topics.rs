@@ -1,13 +1,12 @@
-use connect_api::Props;
 use connect_backend::TopicDescription;
 use connect_copy::preset::{BLOCK_CONVERTER, reads_blocks, writes_blocks};
+use connect_copy::spec::{CopyConfigs, CopySpec, Format};
 use connect_rest_model::CopyOptions;
 
 use super::*;
+use crate::service::copies::setup::connectors::check_implementation;
 use crate::service::copies::setup::explain::configs_of;
-use crate::service::copies::setup::older_workers::supports_blocks;
-use crate::service::copies::setup::options::CopyConfigs;
-use crate::service::copies::setup::private_topics::{check_implementation, check_topic};
+use crate::service::copies::setup::private_topics::check_topic;
 use crate::service::copies::setup::stored::StoredCopy;
 use crate::service::copies::setup::update::plan_update;
 
@@ -22,14 +21,25 @@ fn created(request: &ReplicationRequest) -> CopyConfigs {
     configs_of(&plan_request(request, &[]).unwrap())
 }
 
-fn replicated(managed: bool) -> CopyConfigs {
-    created(&ReplicationRequest { managed, ..request(SHOP, REPORTS) })
+fn replicated() -> CopyConfigs {
+    created(&request(SHOP, REPORTS))
+}
+
+/// Returns a copy as `replicate` of version 0.6 has created it.
+fn without_permissions() -> CopyConfigs {
+    let mut configs = replicated();
+
+    for name in ["replica.identity.automatic", "provide.table.shapes", "exact.values", "topic.hash.enabled"] {
+        configs.source.remove(name).unwrap();
+    }
+    configs.sink.remove("schema.follow").unwrap();
+    configs
 }
 
 fn update_on(worker: &WorkerConfig, stored: &CopyConfigs, options: &CopyOptions) -> Result<ReplicationPlan, String> {
     let registry = Registry::built_in();
     let request = request(SHOP, REPORTS);
-    let planner = Planner::new(&request, source_of_class(&registry, SHOP, &Props::new())?, &registry, worker)?;
+    let planner = Planner::new(&request, source_for(&registry, SHOP)?, &registry, worker)?;
 
     plan_update(&StoredCopy::named("shop"), &planner.mapper(), stored, options, worker)
 }
@@ -39,25 +49,44 @@ fn convert(stored: &CopyConfigs) -> Result<ReplicationPlan, String> {
 }
 
 #[test]
-fn new_copy_is_managed_and_has_blocks() {
-    let CopyConfigs { source, sink } = created(&copy_request());
+fn new_copies_differ_only_in_their_format() {
+    let [blocks, events] = [created(&copy_request()), replicated()];
+    let spec = |format| CopySpec { format, may_alter_source: true, may_drop_in_target: true };
 
-    assert!(writes_blocks(&source) && reads_blocks(&sink));
-    assert_eq!([&source["value.converter"], &source[LINGER]], [BLOCK_CONVERTER, "0"]);
-    assert_eq!([&source["exact.values"], &sink["schema.follow"], &sink["key.after.snapshot"]], ["true"; 3]);
-}
+    assert_eq!([&blocks, &events].map(CopySpec::of), [Format::Blocks, Format::Events].map(spec));
+    assert!(writes_blocks(&blocks.source) && reads_blocks(&blocks.sink));
+    assert_eq!([&blocks.source[LINGER], &events.source[LINGER]], ["0", "50"]);
 
-#[test]
-fn replicate_gets_no_part_of_the_preset() {
-    for CopyConfigs { source, sink } in [false, true].map(replicated) {
-        assert!(!source.contains_key("record.format") && !sink.contains_key("key.after.snapshot"));
-        assert!(source.values().chain(sink.values()).all(|value| value != BLOCK_CONVERTER));
+    let is_for_format = |name: &str| {
+        name.contains(".override.")
+            || name.ends_with(".converter")
+            || ["record.format", "snapshot.max.threads"].contains(&name)
+    };
+    for (mut blocks, mut events) in [(blocks.source, events.source), (blocks.sink, events.sink)] {
+        assert!(events.values().all(|value| value != BLOCK_CONVERTER));
+
+        blocks.retain(|name, _| !is_for_format(name));
+        events.retain(|name, _| !is_for_format(name));
+        assert_eq!(blocks, events);
     }
 }
 
 #[test]
+fn withheld_permission_outlasts_an_update_until_it_is_granted() {
+    let withheld = ReplicationRequest { alter_source: Some(false), drop_in_target: Some(false), ..copy_request() };
+    let stored = created(&withheld);
+    let update = |options| CopySpec::of(&configs_of(&update_on(&worker(&[]), &stored, &options).unwrap()));
+
+    let spec = CopySpec { format: Format::Blocks, may_alter_source: false, may_drop_in_target: false };
+    assert_eq!([CopySpec::of(&stored), update(CopyOptions::default())], [spec; 2]);
+
+    let granted = update(CopyOptions { drop_in_target: Some(true), ..CopyOptions::default() });
+    assert_eq!(granted, CopySpec { may_drop_in_target: true, ..spec });
+}
+
+#[test]
 fn converted_copy_equals_a_new_one() {
-    let plan = convert(&replicated(true)).unwrap();
+    let plan = convert(&replicated()).unwrap();
     let new = created(&copy_request());
 
     assert_eq!((&plan.source.config, &plan.sink.config), (&new.source, &new.sink));
@@ -65,15 +94,19 @@ fn converted_copy_equals_a_new_one() {
 }
 
 #[test]
-fn conversion_of_an_unmanaged_copy_omits_what_would_copy_tables_again() {
-    let plan = convert(&replicated(false)).unwrap();
-    let mut new = created(&copy_request());
-    new.source.remove("exact.values");
+fn update_grants_an_earlier_copy_its_permissions_and_keeps_its_format_values_and_names() {
+    let stored = without_permissions();
+    let spec = CopySpec { format: Format::Events, may_alter_source: false, may_drop_in_target: false };
+    assert_eq!(CopySpec::of(&stored), spec);
 
-    assert_eq!((&plan.source.config, &plan.sink.config), (&new.source, &new.sink));
-    assert!(plan.notes[0].contains("set shop-source exact.values=true"));
+    let updated = configs_of(&update_on(&worker(&[]), &stored, &CopyOptions::default()).unwrap());
+    assert_eq!(CopySpec::of(&updated), CopySpec { may_alter_source: true, may_drop_in_target: true, ..spec });
 
-    let repeated = convert(&configs_of(&plan)).unwrap();
+    let mut new = replicated();
+    new.source.retain(|name, _| name != "exact.values" && name != "topic.hash.enabled");
+    assert_eq!(updated, new);
+
+    let repeated = update_on(&worker(&[]), &updated, &CopyOptions::default()).unwrap();
     assert!(repeated.source.changes.is_empty() && repeated.sink.changes.is_empty());
 }
 
@@ -84,10 +117,10 @@ fn only_a_new_copy_gets_lowercase_names_in_iceberg() {
 
     let registry = Registry::built_in();
     let worker = worker(&[]);
-    let replicate = ReplicationRequest { managed: true, ..request(SHOP, "iceberg:/lake") };
+    let replicate = request(SHOP, "iceberg:/lake");
     let copy = ReplicationRequest { private_topics: true, ..request(SHOP, "iceberg:/lake") };
 
-    let source = source_of_class(&registry, SHOP, &Props::new()).unwrap();
+    let source = source_for(&registry, SHOP).unwrap();
     let mapper = Planner::new(&copy, source, &registry, &worker).unwrap().mapper();
     let update = |stored: &CopyConfigs| {
         configs_of(&plan_update(&StoredCopy::named("shop"), &mapper, stored, &copy.options(), &worker).unwrap())
@@ -95,7 +128,10 @@ fn only_a_new_copy_gets_lowercase_names_in_iceberg() {
 
     assert_eq!(update(&created(&copy)).sink[LOWERCASE_NAMES], "true");
 
-    let converted = update(&created(&replicate));
+    let mut earlier = created(&replicate);
+    assert_eq!(earlier.sink.remove(LOWERCASE_NAMES).unwrap(), "true");
+
+    let converted = update(&earlier);
     assert!(reads_blocks(&converted.sink) && !converted.sink.contains_key(LOWERCASE_NAMES));
     assert!(!update(&converted).sink.contains_key(LOWERCASE_NAMES));
 
@@ -106,7 +142,7 @@ fn only_a_new_copy_gets_lowercase_names_in_iceberg() {
 
 #[test]
 fn interrupted_conversion_continues_with_the_source() {
-    let stored = CopyConfigs { sink: created(&copy_request()).sink, ..replicated(true) };
+    let stored = CopyConfigs { sink: created(&copy_request()).sink, ..replicated() };
     let plan = convert(&stored).unwrap();
 
     assert!(plan.sink.changes.is_empty() && writes_blocks(&plan.source.config));
@@ -126,7 +162,7 @@ fn other_updates_keep_the_blocks() {
     let stored = created(&copy_request());
     let update = |options| update_on(&worker(&[]), &stored, &options);
 
-    let plan = update(CopyOptions { managed: Some(true), ..CopyOptions::default() }).unwrap();
+    let plan = update(CopyOptions::default()).unwrap();
     assert_eq!((&plan.source.config, &plan.sink.config), (&stored.source, &stored.sink));
 
     assert!(update(CopyOptions { private_topics: Some(false), ..CopyOptions::default() }).is_err());
@@ -142,7 +178,7 @@ fn transformations_and_converters_are_rejected() {
         request.target.settings = props([(setting, value)]);
         assert!(names_remedy(plan_request(&request, &[]).unwrap_err(), setting));
 
-        let mut stored = replicated(true);
+        let mut stored = replicated();
         stored.source.extend(props([(setting, value)]));
         assert!(names_remedy(convert(&stored).unwrap_err(), setting));
     }
@@ -154,29 +190,11 @@ fn transformations_and_converters_are_rejected() {
 
 #[test]
 fn connectors_from_jars_are_rejected() {
-    let debezium = ReplicationRequest { private_topics: true, ..request("mysql://app@db/shop", FILE) };
-    assert!(plan_request(&debezium, &[]).unwrap_err().contains("`connect-node replicate`"));
-
     let mut sink = created(&copy_request()).sink;
     assert_eq!(check_implementation(&Registry::built_in(), &JdbcTarget, &sink), Ok(()));
 
     sink.extend(props([("connector.class", "io.debezium.connector.jdbc.JdbcSinkConnector")]));
     assert!(check_implementation(&Registry::built_in(), &JdbcTarget, &sink).is_err());
-}
-
-#[test]
-fn only_workers_from_0_6_0_support_blocks() {
-    assert_eq!(["", "0.5.0", "0.6.0", "0.10.1", "1.0.0"].map(supports_blocks), [false, false, true, true, true]);
-}
-
-#[test]
-fn managing_a_converted_copy_does_not_copy_its_tables_again() {
-    let stored = configs_of(&convert(&replicated(false)).unwrap());
-    let options = CopyOptions { managed: Some(true), ..CopyOptions::default() };
-    let plan = update_on(&worker(&[]), &stored, &options).unwrap();
-
-    assert!(!plan.source.config.contains_key("exact.values"));
-    assert_eq!((&plan.source.config, &plan.sink.config), (&stored.source, &stored.sink));
 }
 
 #[test]
@@ -191,7 +209,7 @@ fn settings_for_partitioned_or_compacted_topics_are_rejected() {
         let mut request = copy_request();
         request.source.settings = props([(setting, value)]);
 
-        let mut stored = replicated(true);
+        let mut stored = replicated();
         stored.source.extend(props([(setting, value)]));
 
         for result in [plan_request(&request, &[]), convert(&stored)] {
@@ -223,6 +241,6 @@ fn header_converter_of_the_worker_is_overridden_in_a_new_copy_and_prevents_a_con
     assert!([&new.source, &new.sink].iter().all(|it| it["header.converter"].ends_with(".SimpleHeaderConverter")));
     assert!(update(&new).is_ok());
 
-    let error = update(&replicated(true)).unwrap_err();
+    let error = update(&replicated()).unwrap_err();
     assert!(error.contains("header.converter") && error.contains("replicate"), "{error}");
 }

@@ -1,5 +1,6 @@
 //! Tests what a sink with positions notices about its target: missing rows, and publications of its own table.
 
+use connect_api::Severity;
 use connect_api::tables::WANTED_COPY_PREFIX;
 
 use super::*;
@@ -8,7 +9,7 @@ use super::*;
 async fn check_missing_row(product: Product, note: &str) {
     let row = |op, n| event_of("t", op, &[], &[int("n", n), text("note", note)]);
 
-    let replica = repairing_replica(product).await;
+    let replica = Replica::with(product, SETTINGS).await;
 
     // The source may send a delete before it reads the table.
     let mut topics = Topics::of([row("c", 1), row("d", 1), row("d", 9)]);
@@ -43,7 +44,7 @@ async fn rows_of_a_new_partition_are_not_the_first_copy_of_its_table() {
     let envelope = structure("t.Envelope", &[structure("after", &[int("n", 1)]), source, text("op", "r")]);
 
     let topics = Topics::of([record("t", &[], envelope.2), event_of("t", "d", &[], &[int("n", 2)])]);
-    let replica = repairing_replica(Product::Sqlite).await;
+    let replica = Replica::with(Product::Sqlite, SETTINGS).await;
     Consumer::caught_up(&replica, &topics).await;
 
     replica.assert_equal("n", &["1"]).await;
@@ -57,15 +58,12 @@ async fn changed_key_that_loses_a_large_value_has_its_table_copied_again() {
     create.headers.push(Header { key: "__debezium.oldkey".into(), value: delete.key.clone() });
 
     let topics = Topics::of([event("c", 5, &[int("n", 1), text("note", "long")]), delete, create]);
-    let replicas = [repairing_replica(Product::Sqlite).await, Replica::with(Product::Sqlite, SETTINGS).await];
+    let replica = Replica::with(Product::Sqlite, SETTINGS).await;
+    Consumer::caught_up(&replica, &topics).await;
 
-    for (replica, is_expected) in replicas.iter().zip([true, false]) {
-        Consumer::caught_up(replica, &topics).await;
-
-        let memos = replica.tables().memos().await.unwrap();
-        assert_eq!(memos.keys().any(|key| key.starts_with(WANTED_COPY_PREFIX)), is_expected, "{memos:?}");
-        assert!(replica.tables().marks().iter().any(|mark| mark.2.contains("lacks a large value")));
-    }
+    let memos = replica.tables().memos().await.unwrap();
+    assert!(memos.keys().any(|key| key.starts_with(WANTED_COPY_PREFIX)), "{memos:?}");
+    assert!(replica.tables().marks().iter().any(|mark| mark.2.contains("lacks a large value")));
 }
 
 /// Changes wait for the check, which a distant target would otherwise show in the 99th percentile of their delay.
@@ -103,7 +101,7 @@ async fn postgres_publication_of_the_position_table_gets_a_notice() {
     for scope in scopes {
         shop.run(&format!("CREATE PUBLICATION wide FOR {scope}"));
         let findings = test().await;
-        assert_eq!(summarize(&findings), ["Warning positions.enable"], "{scope}");
+        assert_eq!(summarize(&findings), ["Warning connection.url"], "{scope}");
 
         let topics = Topics::of([event("c", 1, &[])]);
         let mut consumer = Consumer::start(&config, &SinkTaskContext::default(), &topics, 0).await;

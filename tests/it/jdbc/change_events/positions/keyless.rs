@@ -28,7 +28,7 @@ async fn apply(replica: &Replica, rows: impl IntoIterator<Item = i32>, changes: 
 
 /// Returns how often the table is scanned to delete a quarter of its rows, and to update another quarter.
 async fn scans(rows: i32) -> u64 {
-    let replica = repairing_replica(Product::Postgres).await;
+    let replica = Replica::with(Product::Postgres, SETTINGS).await;
     let changes = (0..rows / 4).flat_map(|n| [row("d", 4 * n), update(4 * n + 1, rows + n)]);
     apply(&replica, 0..rows, changes).await;
 
@@ -56,7 +56,7 @@ async fn scans_do_not_grow_with_the_number_of_changes() {
 
 #[tokio::test]
 async fn each_delete_removes_one_of_several_equal_rows() {
-    let replica = repairing_replica(Product::Postgres).await;
+    let replica = Replica::with(Product::Postgres, SETTINGS).await;
 
     apply(&replica, [1, 1, 1, 2, 2], [row("d", 1), row("d", 2), row("d", 1), update(2, 3), update(3, 1)]).await;
     replica.assert_equal("n", &["-1", "1", "1"]).await;
@@ -64,7 +64,7 @@ async fn each_delete_removes_one_of_several_equal_rows() {
 
 #[tokio::test]
 async fn rows_with_reformatted_values_are_found() {
-    let replica = repairing_replica(Product::Postgres).await;
+    let replica = Replica::with(Product::Postgres, SETTINGS).await;
     replica.run("CREATE TABLE t (n numeric(12, 2), note text)").await;
 
     apply(&replica, [1, 2, 3], [row("d", 1), row("d", 2)]).await;
@@ -73,7 +73,7 @@ async fn rows_with_reformatted_values_are_found() {
 
 #[tokio::test]
 async fn updates_keep_their_order_if_a_constraint_needs_it() {
-    let replica = repairing_replica(Product::Postgres).await;
+    let replica = Replica::with(Product::Postgres, SETTINGS).await;
     replica.run("CREATE TABLE t (n int, note text, EXCLUDE (n WITH =))").await;
 
     apply(&replica, [1, 2], [update(1, 3), update(2, 1), update(3, 2)]).await;

@@ -120,8 +120,6 @@ pub(super) enum Obstacle {
     Denied,
     LoadsLibrary,
     MissingRole,
-    /// The copy is from `replicate`, so its promotion sets no parameter.
-    NotRequested,
     OtherValue,
     ReadOnly,
     Rejected(String),
@@ -132,7 +130,7 @@ pub(super) enum Obstacle {
 
 impl Obstacle {
     fn prevents_promotion(&self) -> bool {
-        !matches!(self, Obstacle::NotRequested | Obstacle::ReadOnly | Obstacle::Tuned | Obstacle::UnknownParameter)
+        !matches!(self, Obstacle::ReadOnly | Obstacle::Tuned | Obstacle::UnknownParameter)
     }
 }
 
