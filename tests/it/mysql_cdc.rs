@@ -9,6 +9,7 @@ mod cascades;
 mod dates;
 #[cfg(feature = "slow-tests")]
 mod debezium;
+mod defaults;
 pub(crate) mod fixture;
 #[cfg(feature = "slow-tests")]
 mod log;

@@ -5,6 +5,7 @@ mod backfill;
 mod catalog_checks;
 mod connection_test;
 mod copies;
+mod defaults;
 #[cfg(feature = "slow-tests")]
 mod followed_schemas;
 mod health;
@@ -41,6 +42,8 @@ use crate::support::postgres::{Postgres, postgres};
 use crate::support::unique;
 
 const ORDERS: &str = "CREATE TABLE orders (id bigint PRIMARY KEY, note text)";
+
+const ALL_TABLES: (&str, &str) = ("publication.autocreate.mode", "all_tables");
 
 type Runner = SourceRunner<PostgresConnectorTask>;
 
@@ -133,7 +136,6 @@ impl CdcDatabase {
         let settings = [
             ("publication.autocreate.mode", "filtered"),
             ("publication.name", self.name.as_str()),
-            ("publication.skip.keyless.tables", "true"),
             ("publication.split.tables", "true"),
             ("provide.table.definitions", "true"),
             ("snapshot.automatic", "true"),

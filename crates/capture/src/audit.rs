@@ -1,19 +1,25 @@
 //! Finds out what the column rules do to the captured tables, and which of their entries have no effect.
 
+use connect_api::tables::{TableState, TableStatus};
 use connect_api::{ConnectionTest, SchemaType};
 
 use crate::definition::{COLUMN_EXCLUDE_LIST, MESSAGE_KEY_COLUMNS, TABLE_EXCLUDE_LIST};
+use crate::guard::RuleGuard;
 use crate::patterns::{NAMES_MAX, NamePatterns, first_names};
 use crate::rules::{ColumnRules, ColumnTransform, Origins, RuleKind, TransformRule};
 
 /// The subjects in a connection test.
 const COLUMNS: &str = "columns";
 const SETTINGS: &str = "settings";
+/// The worker rejects a configuration that fails this check.
+const HIDING_RULES: &str = "hiding rules";
 
 /// A setting, or an entry of one, that does not do what it says.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RuleProblem {
     pub setting: String,
+    /// Empty if the problem is not about one entry.
+    pub entry: String,
     pub message: String,
     pub remedy: String,
     /// Whether values are sent that the rule is clearly meant to hide.
@@ -24,13 +30,45 @@ impl RuleProblem {
     pub fn for_setting(setting: &str, finding: &str, remedy: &str) -> RuleProblem {
         let message = format!("{setting} {finding}");
 
-        RuleProblem { setting: setting.to_owned(), message, remedy: remedy.to_owned(), is_exposing: false }
+        RuleProblem { setting: setting.to_owned(), message, remedy: remedy.to_owned(), ..RuleProblem::default() }
     }
 
     pub fn for_entry(setting: &str, entry: &str, finding: &str, remedy: &str) -> RuleProblem {
         let message = format!("the entry {entry} of {setting} {finding}");
 
-        RuleProblem { setting: setting.to_owned(), message, remedy: remedy.to_owned(), is_exposing: false }
+        RuleProblem { entry: entry.to_owned(), message, ..RuleProblem::for_setting(setting, finding, remedy) }
+    }
+
+    /// Returns the status of a table that is held back for this problem.
+    pub fn to_status(&self) -> TableStatus {
+        let problem = format!("{}. {}", self.message, self.remedy.trim_end_matches('.'));
+
+        TableStatus::new(TableState::NotCaptured).with_problem(problem).with_setting(&self.setting)
+    }
+
+    /// Describes the generated columns that are omitted because of their inputs.
+    pub fn for_derived_columns(columns: &[String]) -> Option<RuleProblem> {
+        let names = first_names(columns.iter().cloned());
+
+        (!columns.is_empty()).then(|| RuleProblem {
+            setting: COLUMN_EXCLUDE_LIST.to_owned(),
+            message: format!("generated columns are omitted, because they are computed from hidden ones: {names}"),
+            remedy: "Exclude or mask them too.".to_owned(),
+            ..RuleProblem::default()
+        })
+    }
+
+    /// Describes the generated columns that are sent despite their inputs, because they are in a key.
+    pub fn for_revealing_keys(columns: &[String]) -> Option<RuleProblem> {
+        let names = first_names(columns.iter().cloned());
+
+        (!columns.is_empty()).then(|| RuleProblem {
+            setting: COLUMN_EXCLUDE_LIST.to_owned(),
+            message: format!("record keys have generated columns that are computed from hidden ones: {names}"),
+            remedy: "Give their tables other keys, or exclude the tables.".to_owned(),
+            is_exposing: true,
+            ..RuleProblem::default()
+        })
     }
 
     /// Describes an entry of `table.exclude.list` that matches the tables in `meant` only without their schema.
@@ -51,6 +89,8 @@ pub struct RuleAudit {
     pub masked: Vec<String>,
     pub truncated: Vec<String>,
     pub problems: Vec<RuleProblem>,
+    /// One problem for each entry that holds back tables.
+    pub holds: Vec<RuleProblem>,
 }
 
 pub struct AuditedColumn<'a> {
@@ -61,6 +101,8 @@ pub struct AuditedColumn<'a> {
     pub is_in_partition: bool,
     pub is_key: bool,
     pub is_included: bool,
+    /// Whether it is omitted only because it is computed from a hidden column.
+    pub is_derived: bool,
     /// `None` if records omit the column's type.
     pub schema_type: Option<SchemaType>,
     pub rule: Option<&'a TransformRule>,
@@ -90,11 +132,39 @@ impl RuleAudit {
             let list = AuditedList { setting, patterns, kind, rules };
             audit.problems.extend(list.problems(columns));
         }
+
+        let derived = |is_key: bool| {
+            let columns = columns.iter().filter(|column| column.is_derived && column.is_key == is_key);
+
+            Vec::from_iter(columns.map(|column| column.names[0].clone()))
+        };
+        audit.problems.extend(RuleProblem::for_derived_columns(&derived(false)));
+        audit.problems.extend(RuleProblem::for_revealing_keys(&derived(true)));
         audit
+    }
+
+    /// Replaces the problems of the entries that hold back tables.
+    pub fn add_holds(&mut self, guard: &RuleGuard) {
+        let is_same = |a: &RuleProblem, b: &RuleProblem| (&a.setting, &a.entry) == (&b.setting, &b.entry);
+
+        for hold in guard.held_tables().into_values() {
+            if !self.holds.iter().any(|known| is_same(known, &hold)) {
+                self.problems.retain(|problem| !is_same(problem, &hold));
+                self.holds.push(hold);
+            }
+        }
+    }
+
+    pub fn into_problems(self) -> Vec<RuleProblem> {
+        [self.holds, self.problems].concat()
     }
 
     /// Lists the effects and the problems in a connection test.
     pub fn report(self, test: &ConnectionTest) {
+        for hold in self.holds.iter().take(NAMES_MAX) {
+            test.failed(HIDING_RULES, &hold.setting, &hold.message, &hold.remedy);
+        }
+
         for (effect, columns) in [("exclude", self.excluded), ("mask", self.masked), ("truncate", self.truncated)] {
             if !columns.is_empty() {
                 test.passed(COLUMNS, format!("the rules {effect} {}", first_names(columns.into_iter())));

@@ -52,6 +52,13 @@ pub fn choice(name: &str, importance: Importance, words: &[&str], default: &str,
         .validator(Validator::one_of_ignoring_case(words))
 }
 
+/// Accepts one of `words`, for a setting whose absence has a meaning of its own.
+pub fn optional_choice(words: &'static [&'static str]) -> Validator {
+    Validator::text(&format!("one of {}", words.join(", ")), |text| {
+        words.iter().any(|it| text.eq_ignore_ascii_case(it))
+    })
+}
+
 pub fn list(name: &str, importance: Importance, documentation: &str) -> ConfigKey {
     key(name, Type::List, importance, documentation).default_value("")
 }
@@ -76,16 +83,6 @@ fn has_only_topic_chars(text: &str) -> bool {
 
 pub fn database_password() -> ConfigKey {
     key(DATABASE_PASSWORD, Type::Password, High, "Password of the database user.").optional()
-}
-
-pub fn snapshot_automatic() -> ConfigKey {
-    key(
-        SNAPSHOT_AUTOMATIC,
-        Type::Boolean,
-        Medium,
-        "Whether to copy a table by itself when it is added, or when its rows have changed without events.",
-    )
-    .default_value(false)
 }
 
 pub fn table_include_list() -> ConfigKey {

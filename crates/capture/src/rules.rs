@@ -170,6 +170,18 @@ impl ColumnRules {
         self.hiding_patterns().any(|patterns| patterns.is_match(name))
     }
 
+    /// Returns whether an exclusion or a mask matches any of these names.
+    pub fn is_private(&self, names: &Origins) -> bool {
+        self.lists().any(|(_, patterns, kind)| kind.is_for_privacy() && names.iter().any(|it| patterns.is_match(it)))
+    }
+
+    /// Returns whether a mask or a hash matches any of these names.
+    pub fn masks(&self, names: &Origins) -> bool {
+        let mut masks = self.transforms.iter().filter(|rule| rule.transform.is_mask());
+
+        masks.any(|rule| names.iter().any(|name| rule.patterns.is_match(name)))
+    }
+
     /// Returns whether the column is included in records.
     pub fn includes(&self, column: ColumnName<'_>) -> bool {
         let name = column.qualified();

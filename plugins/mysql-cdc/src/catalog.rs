@@ -20,7 +20,7 @@ use crate::table::{TableDefinition, TableName};
 
 pub(crate) use cascades::{Ancestor, CascadingKey};
 pub(crate) use columns::parse_type;
-pub(crate) use computed::ComputedColumns;
+pub(crate) use computed::{ComputedColumns, GeneratedInputs};
 pub(crate) use description::Description;
 pub(crate) use partitions::RangePartitions;
 pub(crate) use queries::{account, limits_connections, logs_cascades};
@@ -35,8 +35,7 @@ pub(crate) struct CatalogTable {
     /// Whether the definition is missing only because of a concurrent statement.
     pub is_transient: bool,
     pub estimated_rows: u64,
-    /// The name and the expression of each generated column.
-    pub generated: Vec<(String, String)>,
+    pub generated_inputs: GeneratedInputs,
     pub computed: ComputedColumns,
     pub foreign_keys: Vec<CascadingKey>,
     pub partitions: Option<RangePartitions>,
@@ -48,13 +47,12 @@ pub(crate) struct CatalogTable {
 impl CatalogTable {
     fn new(name: &TableName, description: &Result<Description>) -> CatalogTable {
         let definition = description.as_ref().map_err(SqlError::clone).and_then(|it| it.definition(name));
-        let generated = description.iter().flat_map(|it| &it.columns).filter(|it| !it.expression.is_empty());
 
         CatalogTable {
             is_transient: definition.as_ref().is_err_and(SqlError::is_retriable),
             definition: definition.map_err(|error| error.to_string()),
             estimated_rows: description.as_ref().map_or(0, |it| it.estimated_rows),
-            generated: generated.map(|it| (it.name.clone(), it.expression.clone())).collect(),
+            generated_inputs: description.as_ref().map(Description::generated_inputs).unwrap_or_default(),
             computed: description.as_ref().map(|it| ComputedColumns::of(&it.columns)).unwrap_or_default(),
             foreign_keys: description.as_ref().map(cascades::cascading_keys).unwrap_or_default(),
             partitions: description.as_ref().ok().and_then(RangePartitions::of),
@@ -157,7 +155,7 @@ pub(crate) async fn describe(session: &mut Session, name: &TableName) -> Result<
     description.ok_or_else(|| SqlError::new(ErrorReason::Missing, "the table no longer exists"))?
 }
 
-async fn describe_one(session: &mut Session, name: &TableName) -> Result<Option<Result<Description>>> {
+pub(crate) async fn describe_one(session: &mut Session, name: &TableName) -> Result<Option<Result<Description>>> {
     let mut catalog = Catalog::open(session).await?;
     let name = catalog.fold(name.clone());
 

@@ -15,6 +15,7 @@ use crate::settings::{DATABASE_HOSTNAME, LOGIN, Settings, TABLE_INCLUDE_LIST, Ta
 /// A connection test that has logged in.
 struct Checks<'a> {
     test: &'a ConnectionTest,
+    props: &'a Props,
     settings: &'a Settings,
     session: Session,
     /// The user, as in a `GRANT` statement.
@@ -30,7 +31,7 @@ pub(crate) async fn run(props: &Props, test: &ConnectionTest) {
     let url = JdbcUrl::MySql(settings.server.clone());
     let Some(session) = LOGIN.test(test, &url, Session::open(&settings.server)).await else { return };
 
-    if let Err(error) = Box::pin(check_all(test, &settings, session)).await {
+    if let Err(error) = Box::pin(check_all(test, props, &settings, session)).await {
         test.failed("catalog", DATABASE_HOSTNAME, error.to_string(), "Check the server, and test again.");
     }
 }
@@ -42,10 +43,10 @@ pub(crate) async fn server_problem(session: &mut Session, filter: &TableFilter) 
     Ok(faults.first().map(|fault| format!("{}. {}", fault.message, fault.remedy)))
 }
 
-async fn check_all(test: &ConnectionTest, settings: &Settings, mut session: Session) -> Result<()> {
+async fn check_all(test: &ConnectionTest, props: &Props, settings: &Settings, mut session: Session) -> Result<()> {
     test.begin("reading the server's settings", DATABASE_HOSTNAME);
     let account = catalog::account(&mut session).await?;
-    let mut checks = Checks { test, settings, session, account };
+    let mut checks = Checks { test, props, settings, session, account };
 
     let log = LogSettings::load(&mut checks.session, &settings.tables).await?;
     checks.check_encryption().await?;

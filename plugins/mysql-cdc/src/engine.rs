@@ -152,8 +152,12 @@ impl Engine {
         let emitter = self.emitter.get_or_insert_with(|| {
             let memos = std::mem::take(&mut self.memos);
             let flavor = session.server().flavor;
+            let reporter = context.reporter.tables();
+            let emitter =
+                Emitter::new(context.settings.clone(), flavor, &memos, reporter.clone(), context.oversized.clone());
 
-            Emitter::new(context.settings.clone(), flavor, &memos, context.reporter.tables(), context.oversized.clone())
+            emitter.factory.guard.restore(&memos, context.output.offset().is_some(), reporter);
+            emitter
         });
 
         // The stream must start before the survey, so that it sees each statement that outdates it.

@@ -15,8 +15,8 @@ use std::sync::Arc;
 
 use connect_api::tables::TableReporter;
 use connect_api::{Result, Value};
-use connect_capture::SkippedOperations;
 use connect_capture::envelope::{EnvelopeFormat, run_headers};
+use connect_capture::{GuardedTable, RuleGuard, SkippedOperations};
 
 use self::column::RuledColumn;
 pub(crate) use self::column::{SentField, zero_value};
@@ -25,8 +25,9 @@ pub(crate) use self::integers::{BigintMode, IntegerDifference, IntegerModes, Tin
 pub(crate) use self::modes::ValueModes;
 use self::source::SourceFormat;
 pub(crate) use self::table::TableRecords;
+use crate::catalog::{CatalogTable, Description, GeneratedInputs};
 use crate::session::Flavor;
-use crate::settings::{RecordSettings, Settings, TableFilter};
+use crate::settings::{RecordSettings, Settings, TableFilter, is_shadow_table};
 use crate::table::{TableDefinition, TableName};
 
 /// Why a [withheld](RecordFactory::is_withheld) table is not captured.
@@ -37,6 +38,7 @@ pub(crate) const WITHHELD: &str = "it was renamed from a name in table.exclude.l
 pub(crate) struct RecordFactory {
     /// Determines the schemas. The caller converts the values.
     pub modes: ValueModes,
+    pub guard: RuleGuard,
     settings: Arc<RecordSettings>,
     filter: TableFilter,
     skipped: SkippedOperations,
@@ -64,6 +66,7 @@ impl RecordFactory {
 
         RecordFactory {
             modes: ValueModes::with_integers(settings.records.integers),
+            guard: RuleGuard::new(&settings.records.rules, &settings.tables.tables.excluded),
             settings: settings.records.clone(),
             filter: settings.tables.clone(),
             skipped: settings.skipped.clone(),
@@ -98,6 +101,41 @@ impl RecordFactory {
         }
     }
 
+    /// Records the generated columns of a table, before its definition is used.
+    pub fn observe_generated(&mut self, table: &TableName, generated: &GeneratedInputs) {
+        if !generated.is_empty() && self.settings.rules.hides_columns() {
+            self.history.observe_generated(&self.settings.rules, table, generated);
+        }
+    }
+
+    /// Shows the guard what a survey has found. `is_complete` says that it covers all tables.
+    pub fn guard_tables(&self, tables: &BTreeMap<TableName, CatalogTable>, is_complete: bool) {
+        let definitions = tables.values().filter_map(|table| table.definition.as_ref().ok());
+        let guarded: Vec<GuardedTable<'_>> = definitions.filter(|_| self.guard.is_waiting()).map(guarded).collect();
+
+        if is_complete { self.guard.observe_all(&guarded) } else { self.guard.observe(&guarded) }
+    }
+
+    /// Returns whether a new definition from the log needs [`RecordFactory::observe_logged`].
+    pub fn has_hiding_rules(&self) -> bool {
+        self.guard.has_entries()
+    }
+
+    /// Prepares the rules for a definition from the log. `current` is the table in the catalog, which may be newer.
+    pub fn observe_logged(&mut self, definition: &TableDefinition, current: Option<&Description>) {
+        let mut table = guarded(definition);
+        table.columns.extend(current.into_iter().flat_map(Description::column_names));
+        self.guard.observe(&[table]);
+
+        if let Some(current) = current {
+            self.observe_generated(&definition.name, &current.generated_inputs());
+        }
+    }
+
+    pub fn is_held_back(&self, table: &TableName) -> bool {
+        self.guard.holds(&table.database, &table.name)
+    }
+
     /// Records the old and new column names of one statement, even if the table is not captured.
     pub fn on_column_renames(&mut self, table: &TableName, renames: &[(String, String)]) {
         if self.settings.rules.hides_columns() {
@@ -120,5 +158,13 @@ impl RecordFactory {
         let rules = &self.settings.rules;
 
         table.columns.iter().map(move |column| RuledColumn::new(rules, self.modes, history, &table.name, column))
+    }
+}
+
+fn guarded(table: &TableDefinition) -> GuardedTable<'_> {
+    GuardedTable {
+        names: vec![(&table.name.database, &table.name.name)],
+        columns: table.columns.iter().map(|column| column.name.as_str()).collect(),
+        is_selected: !is_shadow_table(&table.name),
     }
 }

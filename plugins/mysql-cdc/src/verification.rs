@@ -92,6 +92,7 @@ impl Source for SourceDatabase {
         self.sessions.put_back(session);
 
         tables.retain(|name, _| self.jar.is_some() || !(is_shadow_table(name) || records.is_withheld(name)));
+        tables.iter().for_each(|(name, table)| records.observe_generated(name, &table.generated_inputs));
         tables.values().flat_map(|table| &table.definition).for_each(|definition| records.observe(definition));
 
         self.records = Some(records);

@@ -21,8 +21,10 @@
 //! | `watch` | detects changes to the publication, and publishes new tables |
 //! | `digest` | shows without stopping the stream that the catalog is unchanged |
 //! | `split` | publishes the partitions of a copy's tables one by one |
+//! | `insert_only` | publishes only the inserts and truncations of tables without a replica identity |
 //! | `membership`, `write_safety` | define which tables are published, and which are safe to publish |
 //! | `rule_check`, `ignored` | name the exclusions, masks and settings that have no effect |
+//! | `lossy_columns` | finds the columns whose values the default formats cannot hold |
 //! | `table_status`, `ledger` | list the tables, and mark those whose rows have changed without events |
 //! | `commit_wait`, `reselect` | wait until a streamed commit is visible, and read the values that an update omits |
 //! | `verification` | reads the tables for a comparison with their copies |
@@ -57,9 +59,11 @@ mod health;
 mod identity;
 mod ignored;
 mod incremental;
+mod insert_only;
 mod lag;
 mod ledger;
 mod liveness;
+mod lossy_columns;
 mod membership;
 mod monitor;
 mod moving;

@@ -19,6 +19,8 @@
 //! | 24:00 as a struct | null | hour 24 |
 //! | masking `citext`, `json` and other non-`varchar` types | the value is not masked | the value is masked |
 //! | a key change where the server sends only part of the old key | a delete with the partial key | an update |
+//! | NULL in the unique index that replaces a primary key | a key that such rows share | no key |
+//! | an interval with months, or a value of an unknown type | an average length, or omitted | an error, unless a setting asks for that |
 //! | a delete where the server sends only part of the key | a tombstone with the partial key | no tombstone |
 //!
 //! - For a value that cannot be converted, Debezium sends null and logs a message. This connector fails with an error
@@ -47,24 +49,28 @@ mod types;
 mod unavailable;
 mod value_rules;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use connect_api::{Bytes, Record};
-use connect_capture::ColumnName;
 use connect_capture::envelope::{EnvelopeFormat, run_headers};
+use connect_capture::{ColumnName, RuleGuard};
 use connect_java_compat::hash_order;
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::Relation;
+use crate::{Column, Relation};
+use format::ValueFormat;
+pub(crate) use history::GeneratedColumn;
 use history::NameHistory;
 use messages::MessageSchemas;
+use modes::IntervalMode;
 use source::{CONNECTOR, SourceBlockBuilder};
 
 pub use connect_capture::NamePatterns;
 pub use context::{RecordContext, TransactionPosition};
 pub(crate) use defaults::TYPES_WITH_DEFAULTS;
 pub use definition::config_keys;
-pub(crate) use definition::{EXACT_VALUES, PROVIDE_COLLATIONS};
+pub(crate) use definition::{EXACT_VALUES, INCLUDE_UNKNOWN_DATATYPES, INTERVAL_HANDLING_MODE, PROVIDE_COLLATIONS};
 pub use settings::RecordSettings;
 pub use source::{SnapshotMarker, SourcePosition};
 pub use table::{RowChange, TableRecordBuilder};
@@ -76,6 +82,13 @@ pub(crate) const SET_FULL_IDENTITY: &str = "\
     Set REPLICA IDENTITY FULL on the table and its partitions, unless it has a column list or, from PostgreSQL 18, an \
     unpublished generated column: the server would then reject its updates";
 
+/// What a column would lose in Debezium's default format.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Loss {
+    Months,
+    Omitted,
+}
+
 /// Creates the records of one connector.
 pub struct RecordFactory(Arc<SharedRecordState>);
 
@@ -86,6 +99,8 @@ struct SharedRecordState {
     format: Arc<EnvelopeFormat>,
     messages: MessageSchemas,
     history: Mutex<NameHistory>,
+    /// The unknown types that may be omitted. Until a task has loaded them, all may.
+    omitted_types: Mutex<Option<BTreeSet<u32>>>,
 }
 
 impl RecordFactory {
@@ -96,8 +111,8 @@ impl RecordFactory {
             if settings.has_headers { run_headers(CONNECTOR, &settings.topics.prefix, run_id) } else { vec![] };
         let format = EnvelopeFormat::new(source.schema().clone(), headers, settings.is_compact);
         let messages = MessageSchemas::new(&settings, source.schema(), &format.transaction);
-        let history = Mutex::default();
-        RecordFactory(Arc::new(SharedRecordState { settings, source, format, messages, history }))
+        let (history, omitted_types) = Default::default();
+        RecordFactory(Arc::new(SharedRecordState { settings, source, format, messages, history, omitted_types }))
     }
 
     /// Creates the record builder for a table. Create a new one whenever the table's columns change.
@@ -120,8 +135,41 @@ impl RecordFactory {
     pub(crate) fn includes_column(&self, oid: u32, table: &str, name: &str) -> bool {
         let history = self.history();
         let origins = history.origins(oid, name);
+        let rules = &self.0.settings.rules;
 
-        self.0.settings.rules.includes(ColumnName { table, name, type_name: "", origins })
+        rules.includes(ColumnName { table, name, type_name: "", origins }) && !history.is_derived(rules, oid, name)
+    }
+
+    /// Returns the loss that can fail the records of a column, because no setting accepts it.
+    pub(crate) fn loss(&self, column: &Column, types: &TypeCatalog) -> Option<Loss> {
+        let settings = &self.0.settings;
+
+        match settings.value_format(column, types, None).0 {
+            None => settings.rejects_omissions.then_some(Loss::Omitted),
+            Some(ValueFormat::Interval(IntervalMode::Number)) => settings.rejects_months.then_some(Loss::Months),
+            Some(_) => None,
+        }
+    }
+
+    pub(crate) fn rejects_omissions(&self) -> bool {
+        self.0.settings.rejects_omissions
+    }
+
+    pub(crate) fn set_omitted_types(&self, types: BTreeSet<u32>) {
+        *self.0.omitted_types.lock() = Some(types);
+    }
+
+    pub(crate) fn guard(&self) -> &RuleGuard {
+        &self.0.settings.guard
+    }
+
+    pub(crate) fn hides_columns(&self) -> bool {
+        self.0.settings.rules.hides_columns()
+    }
+
+    /// Takes note of a generated column, after the names of its table and of the tables above that.
+    pub(crate) fn observe_generated(&self, oid: u32, column: &GeneratedColumn) {
+        self.history().observe_generated(&self.0.settings.rules, oid, column);
     }
 
     pub(crate) fn has_column_rules(&self) -> bool {

@@ -47,6 +47,19 @@ const MIRROR_SOURCE: [SafeDefault; 2] = [
     safe("replication.factor", "2", "a new copy gets the replication factor of its source"),
 ];
 
+const POSTGRES_SOURCE: [SafeDefault; 6] = [
+    safe(
+        "publication.autocreate.mode",
+        "all_tables",
+        "a new publication has only the captured tables, and only the inserts of those without a key",
+    ),
+    safe("post.processors", "", "an update has the large values that it did not change"),
+    safe("snapshot.automatic", "false", "the existing rows of an added table are sent"),
+    safe("message.key.skip.nullable.indexes", "false", "a row with NULL in the index that replaces its key has no key"),
+    safe("interval.handling.mode", "numeric", "an interval with months is an error"),
+    safe("include.unknown.datatypes", "false", "a value of an unknown type is an error, unless it was always omitted"),
+];
+
 /// Returns the safe defaults that apply to a connector of this fully qualified class.
 pub fn of(worker: &WorkerConfig, class: &str, kind: ConnectorKind, connector: &Props) -> Vec<Difference> {
     let mut found = Vec::new();
@@ -100,6 +113,7 @@ fn of_connector(worker: &WorkerConfig, class: &str, kind: ConnectorKind, connect
         "FileStreamSource" => FILE_SOURCE.to_vec(),
         "MirrorSource" if connector.keys().any(|name| name.ends_with("isolation.level")) => MIRROR_SOURCE.to_vec(),
         "MirrorSource" => [&MIRROR_SOURCE[..], &[MIRRORS_COMMITTED]].concat(),
+        "Postgres" if connector.get("plugin.runtime").is_none_or(|it| it.trim() != "java") => POSTGRES_SOURCE.to_vec(),
         "JdbcSink"
         | "S3Sink"
         | "AivenKafkaConnectS3Sink"
@@ -219,6 +233,19 @@ mod tests {
 
         assert_eq!(values("a.Source", ConnectorKind::Source, &source), [""; 0]);
         assert_eq!(values("a.FileStreamSourceConnector", ConnectorKind::Source, &source).len(), 2);
+    }
+
+    #[test]
+    fn postgres_source_names_the_values_of_debezium() {
+        let class = "io.debezium.connector.postgresql.PostgresConnector";
+        let mut source = props([("value.converter", "StringConverter")]);
+
+        let found = values(class, ConnectorKind::Source, &source);
+        assert!(found.contains(&"publication.autocreate.mode=all_tables".to_owned()), "{found:?}");
+
+        source
+            .extend(found.iter().filter_map(|it| it.split_once('=')).map(|(name, value)| (name.into(), value.into())));
+        assert_eq!(values(class, ConnectorKind::Source, &source), [""; 0]);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use super::defaults::await_row;
 use super::fixture::Pipeline;
 use crate::support::mariadb::is_mysql;
 
@@ -10,18 +11,6 @@ async fn await_events(pipeline: &Pipeline, table: &str, count: u64) -> Vec<Value
     assert!(pipeline.copy.reaches(async || pipeline.copy.topic_end(table).await >= count).await, "{table}");
 
     pipeline.copy.events(table, 0).await
-}
-
-/// Waits for an event with this row, and checks that no event of the table has a secret.
-async fn await_row(pipeline: &Pipeline, table: &str, row: Value) {
-    let has_row = async || {
-        let events = pipeline.copy.events(table, 0).await;
-        assert!(!json!(events).to_string().contains("secret"), "{events:?}");
-
-        events.iter().any(|event| event["payload"]["after"] == row)
-    };
-
-    assert!(pipeline.copy.reaches(has_row).await, "{table}: {row}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,7 +4,7 @@ use connect_api::testing::MemoryOffsets;
 use connect_api::{ConnectionTest, TestFinding};
 use connect_postgres_cdc::connector::PostgresConnector;
 
-use super::{CdcDatabase, ORDERS, await_failure, await_streaming, events, next_events};
+use super::{ALL_TABLES, CdcDatabase, ORDERS, await_failure, await_streaming, events, next_events};
 use crate::jdbc::reports::{administrator_sql, problems, summarize};
 use crate::support::node::until;
 use crate::support::postgres::{dedicated_postgres, dedicated_postgres_with};
@@ -66,14 +66,15 @@ async fn owner_is_told_to_publish_only_the_captured_tables() {
     )])
     .await;
 
-    let found = db.problems(&[user, ONLY_ORDERS]).await;
-    assert!(found.len() == 1 && found[0].remedy.contains("mode=filtered"), "{found:#?}");
+    let found = db.problems(&[user, ONLY_ORDERS, ALL_TABLES]).await;
+    assert!(found.len() == 1 && found[0].remedy.contains("Remove publication.autocreate.mode"), "{found:#?}");
+    assert_eq!(db.problems(&[user, ONLY_ORDERS]).await, []);
     assert_eq!(db.problems(&[user, ONLY_ORDERS, FILTERED]).await, []);
 
     let keyless = db.problems(&[user, ("table.include.list", "public.foreign_notes")]).await;
     assert!(keyless[0].remedy.starts_with("First give public.foreign_notes a primary key"), "{keyless:#?}");
 
-    let all_tables = db.problems(&[ONLY_ORDERS]).await;
+    let all_tables = db.problems(&[ONLY_ORDERS, ALL_TABLES]).await;
     assert!(all_tables.len() == 1 && all_tables[0].message.ends_with("key: public.foreign_notes"), "{all_tables:#?}");
 
     db.run(&["CREATE PUBLICATION dbz_publication"]).await;

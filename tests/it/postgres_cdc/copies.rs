@@ -13,6 +13,8 @@ use crate::support::node::{WAIT_TIMEOUT, until};
 use crate::support::postgres::{dedicated_postgres, postgres};
 
 const FILTERED: (&str, &str) = ("publication.autocreate.mode", "filtered");
+/// The comment of a publication that an earlier release has created, without a second one for inserts.
+const OWN_PUBLICATION: &str = "created by a Kafka Connect connector for the replication slot of the same name";
 const TWO_ROWS: &str = "INSERT INTO orders VALUES (1, 'a'), (2, 'a')";
 
 /// In these statements, `@` stands for the name of a table.
@@ -118,6 +120,7 @@ async fn check_marks(harmful: &[Change], harmless: &[Change], restarts: bool) {
     let settings = [
         ("schema.include.list", "public"),
         ("publish.via.partition.root", "true"),
+        ("skipped.operations", "t"),
         ("event.converting.failure.handling.mode", "warn"),
     ];
     let mut source = db.start_source(&settings, &MemoryOffsets::default()).await;
@@ -162,12 +165,8 @@ async fn changes_without_events_are_marked_while_streaming() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restart_backfills_new_tables_and_leaves_keyless_ones_unpublished() {
     let db = CdcDatabase::new(&[ORDERS, "CREATE TABLE log (n int)"]).await;
-    let settings = [
-        FILTERED,
-        ("snapshot.automatic", "true"),
-        ("publication.skip.keyless.tables", "true"),
-        ("publication.name", db.name.as_str()),
-    ];
+    db.run(&[&format!("CREATE PUBLICATION {0}; COMMENT ON PUBLICATION {0} IS '{OWN_PUBLICATION}'", db.name)]).await;
+    let settings = [FILTERED, ("snapshot.automatic", "true"), ("publication.name", db.name.as_str())];
     let mut source = db.start_source(&settings, &MemoryOffsets::default()).await;
     poll_until(&mut source, is_streaming).await;
 
@@ -255,7 +254,7 @@ async fn omitted_values_are_reselected() {
     let db = CdcDatabase::new(&[ORDERS, "ALTER TABLE orders ALTER note SET STORAGE EXTERNAL", rows]).await;
     let class = "io.debezium.processors.reselect.ReselectColumnsPostProcessor";
     let settings = [("post.processors", "r"), ("post.processors.r.type", class)];
-    assert_eq!(db.verdicts(&[], false).await, ["Warning post.processors"]);
+    assert_eq!(db.verdicts(&[("post.processors", "")], false).await, ["Warning post.processors"]);
     assert!(db.verdicts(&settings, false).await.is_empty());
 
     let mut source = db.start_source(&settings, &MemoryOffsets::default()).await;

@@ -7,7 +7,7 @@ use connect_api::testing::MemoryOffsets;
 use super::copies::{is_streaming, poll_until, tables};
 use super::rules::severity_of;
 use super::shapes::SHAPES;
-use super::{CdcDatabase, ORDERS, Runner};
+use super::{ALL_TABLES, CdcDatabase, ORDERS, Runner};
 
 const USERS: &str = "CREATE TABLE users (id int PRIMARY KEY)";
 pub(super) const MEMBERS: &str = "SELECT string_agg(tablename, ' ' ORDER BY tablename) FROM pg_publication_tables";
@@ -100,7 +100,7 @@ async fn generated_columns_never_block_the_application_from_postgres_18() {
               ALTER TABLE whole REPLICA IDENTITY FULL; ALTER TABLE computed REPLICA IDENTITY FULL"])
         .await;
     let writes = ["DELETE FROM whole; DELETE FROM keyed; DELETE FROM computed; DELETE FROM safe"];
-    assert_eq!(db.verdicts(&[], false).await, ["Warning publication.name"; 3]);
+    assert_eq!(db.verdicts(&[ALL_TABLES], false).await, ["Warning publication.name"; 3]);
     assert_eq!(db.verdicts(&db.copy_settings(&[]), false).await, ["Warning publication.name"]);
 
     let settings = db.copy_settings(&[("replica.identity.autoset.values", "public.safe:FULL")]);

@@ -28,7 +28,7 @@ async fn filtered_mode_keeps_other_tables_and_fails_if_captured_table_is_removed
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_table_is_published_and_backfilled_across_a_restart() {
-    let db = CdcDatabase::new(&[ORDERS]).await;
+    let db = CdcDatabase::new(&[ORDERS, "CREATE PUBLICATION dbz_publication"]).await;
     let (settings, offsets) = ([FILTERED, ("max.batch.size", "1")], MemoryOffsets::default());
     let mut source = db.start_source(&settings, &offsets).await;
     await_streaming(&mut source).await;
@@ -78,6 +78,9 @@ async fn skipped_operations_limit_the_publication_until_they_are_needed() {
     db.run(&["ALTER TABLE outbox ADD PRIMARY KEY (id)"]).await;
     let mut source = db.start_source(&[], &offsets).await;
     await_streaming(&mut source).await;
-    assert_eq!(db.query_string("SELECT pubupdate AND pubdelete FROM pg_publication").await, "true");
+    assert_eq!(
+        db.query_string("SELECT pubupdate AND pubdelete FROM pg_publication WHERE pubname = 'dbz_publication'").await,
+        "true"
+    );
     db.tear_down(source).await;
 }

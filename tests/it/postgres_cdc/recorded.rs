@@ -83,6 +83,7 @@ async fn records_match_debezium() {
         // These session settings must not affect the value formats.
         ("database.initial.statements", "SET DateStyle = 'German'; SET bytea_output = 'escape'"),
         ("topic.prefix", "typg"),
+        ("interval.handling.mode", "numeric"),
         ("value.converter", "org.apache.kafka.connect.json.JsonConverter"),
         ("value.converter.schemas.enable", "true"),
     ];

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use connect_api::testing::MemoryOffsets;
 use connect_postgres_cdc::connector::PostgresConnectorTask;
 
-use super::{CdcDatabase, ORDERS, Runner, await_failure, events, format_events, next_events, partition};
+use super::{ALL_TABLES, CdcDatabase, ORDERS, Runner, await_failure, events, format_events, next_events, partition};
 use crate::support::log;
 use crate::support::node::WAIT_TIMEOUT;
 use crate::support::postgres::postgres;
@@ -60,7 +60,8 @@ async fn logs_published_tables_without_replica_identity() {
     let others =
         "CREATE TABLE keyless_4711 (id int); CREATE TABLE whole (id int); ALTER TABLE whole REPLICA IDENTITY FULL";
     let db = CdcDatabase::new(&[ORDERS, THREE_ROWS, others]).await;
-    let mut source = db.start_source(&[("table.include.list", "public.orders")], &MemoryOffsets::default()).await;
+    let settings = [("table.include.list", "public.orders"), ALL_TABLES];
+    let mut source = db.start_source(&settings, &MemoryOffsets::default()).await;
     next_events(&mut source, 3).await;
     assert!(log::has_line_with(&["rejects UPDATE and DELETE", r#"tables="\"public\".\"keyless_4711\"" "#]));
     assert!(db.try_run(&["UPDATE keyless_4711 SET id = 1"]).await.is_err());
@@ -318,7 +319,7 @@ async fn restart_resumes_in_middle_of_transaction() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn streaming_follows_added_and_dropped_columns() {
     let db = CdcDatabase::new(&[ORDERS, "INSERT INTO orders VALUES (1, 'a')"]).await;
-    let mut source = db.start_source(&[], &MemoryOffsets::default()).await;
+    let mut source = db.start_source(&[ALL_TABLES], &MemoryOffsets::default()).await;
     next_events(&mut source, 1).await;
     db.run(&[
         "INSERT INTO orders VALUES (2, 'a')",

@@ -1,13 +1,14 @@
 //! Tests that exclusions and masks hide their columns, or are named.
 
-use connect_api::Severity;
 use connect_api::tables::TableState;
 use connect_api::testing::MemoryOffsets;
+use connect_api::{Severity, SourceRecord};
 use connect_postgres_cdc::connector::PostgresConnectorTask;
 
 use super::copies::{is_streaming, marked_tables, poll_until};
+use super::defaults::next_committed;
 use super::own_publication::{MEMBERS, await_state};
-use super::{CdcDatabase, ORDERS, Runner, next_events};
+use super::{ALL_TABLES, CdcDatabase, ORDERS, Runner, format_events, next_events};
 
 const PEOPLE: &str = "\
     CREATE TABLE people (id int PRIMARY KEY, ssn text, pin text, age int); \
@@ -62,10 +63,8 @@ async fn rule_without_an_effect_is_named_by_the_test_and_the_task() {
     assert_eq!(db.problems(&[EXCLUDE_SSN, (MASK, "public.people.pin")]).await, []);
 
     for (rule, text, severity) in [
-        (("column.exclude.list", "people.ssn"), "people.ssn", Severity::Warning),
-        (("column.exclude.list", "public.people.snn"), "snn", Severity::Info),
+        (("column.exclude.list", "public.later.ssn"), "later", Severity::Info),
         (("column.exclude", "public.people.ssn"), "not a setting", Severity::Info),
-        (("table.exclude.list", "people"), "matches no table", Severity::Warning),
         (("schema.exclude.list", "pubic"), "excludes no table", Severity::Info),
         ((MASK, "public.people.age"), "not strings", Severity::Warning),
         ((MASK, "public.people.(age|pin)"), "not strings", Severity::Info),
@@ -81,6 +80,49 @@ async fn rule_without_an_effect_is_named_by_the_test_and_the_task() {
         next_events(&mut source, 1).await;
         assert_eq!(severity_of(&source, text), Some(severity), "{rule:?}");
         source.stop().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn mistyped_rule_fails_the_test_and_holds_back_its_table() {
+    let db = CdcDatabase::new(&[PEOPLE, "CREATE TABLE zones (id int PRIMARY KEY); INSERT INTO zones VALUES (7)"]).await;
+
+    for rule in [
+        ("column.exclude.list", "people.ssn"),
+        (MASK, "public.people.ssn,public.people.pni"),
+        ("table.exclude.list", "people"),
+    ] {
+        let settings = [rule, ("snapshot.mode", "initial_only")];
+        assert_eq!(db.verdicts(&settings, false).await, [format!("Failed {}", rule.0)]);
+        assert_eq!(db.verdicts(&settings, true).await, [format!("Warning {}", rule.0)]);
+
+        let mut source = db.start_source(&settings, &MemoryOffsets::default()).await;
+        assert_eq!(next_events(&mut source, 1).await, ["r Struct{id=7}"]);
+        assert_eq!(severity_of(&source, "public.people is held back"), Some(Severity::Warning), "{rule:?}");
+        source.stop().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn later_table_is_held_back_until_its_rule_matches_and_stays_when_the_column_goes() {
+    for mode in [&[][..], &[ALL_TABLES]] {
+        let db = CdcDatabase::new(&[ORDERS]).await;
+        let mut source = db.start_source(&[mode, &[EXCLUDE_SSN]].concat(), &MemoryOffsets::default()).await;
+        poll_until(&mut source, is_streaming).await;
+
+        db.run(&["CREATE TABLE people (id int PRIMARY KEY, snn text); INSERT INTO people VALUES (1, 'private')"]).await;
+        db.run(&["INSERT INTO orders VALUES (1, 'a')"]).await;
+        assert_eq!(next_committed(&mut source, 1).await, ["c Struct{id=1,note=a}"]);
+        await_state(&mut source, "public.people", TableState::NotCaptured).await;
+
+        db.run(&["ALTER TABLE people RENAME snn TO ssn"]).await;
+        assert_eq!(next_committed(&mut source, 1).await, ["r Struct{id=1}"]);
+        await_state(&mut source, "public.people", TableState::Streaming).await;
+
+        db.run(&["ALTER TABLE people DROP ssn; INSERT INTO people VALUES (2)"]).await;
+        let mut source = source.restart(PostgresConnectorTask::default()).await.unwrap();
+        assert_eq!(next_events(&mut source, 1).await, ["c Struct{id=2}"]);
+        db.tear_down(source).await;
     }
 }
 
@@ -156,7 +198,7 @@ async fn excluding_a_partitioned_table_does_not_publish_its_partitions_from_post
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn column_that_is_generated_from_a_hidden_one_is_named_from_postgres_18() {
+async fn column_that_is_generated_from_a_hidden_one_is_omitted_from_postgres_18() {
     let db = CdcDatabase::new(&[ORDERS]).await;
     db.run(&[PEOPLE, "ALTER TABLE people ADD digits text GENERATED ALWAYS AS (lower(ssn)) STORED"]).await;
     assert_eq!(db.problems(&db.copy_settings(&[EXCLUDE_SSN, (MASK, "public.people.digits")])).await, []);
@@ -165,7 +207,19 @@ async fn column_that_is_generated_from_a_hidden_one_is_named_from_postgres_18() 
     assert!(db.problems(&settings).await[0].message.contains("public.people.digits"));
 
     let mut source = db.start_source(&settings, &MemoryOffsets::default()).await;
+    assert_eq!(next_row(&mut source, 'r').await, "r Struct{id=1,pin=private,age=30}");
     poll_until(&mut source, is_streaming).await;
-    assert_eq!(severity_of(&source, "public.people.digits"), Some(Severity::Warning));
+    assert_eq!(severity_of(&source, "public.people.digits"), Some(Severity::Info));
+
+    db.run(&["ALTER TABLE people ADD size int GENERATED ALWAYS AS (length(ssn)) STORED; UPDATE people SET age = 31"])
+        .await;
+    assert_eq!(next_row(&mut source, 'u').await, "u Struct{id=1,pin=private,age=31}");
     db.tear_down(source).await;
+}
+
+/// Returns the next event with this operation, skipping the definitions of a copy.
+async fn next_row(source: &mut Runner, operation: char) -> String {
+    let find = |records: &[SourceRecord]| format_events(records).into_iter().find(|it| it.starts_with(operation));
+
+    find(&source.poll_until(|records| find(records).is_some()).await.unwrap()).unwrap()
 }

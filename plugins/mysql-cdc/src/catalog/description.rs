@@ -4,6 +4,7 @@ use connect_sql::{ErrorReason, Result, SqlError};
 
 use super::cascades::ForeignKey;
 use super::columns::CatalogColumn;
+use super::computed::{GeneratedInputs, generated_inputs};
 use super::partitions::CatalogPartitions;
 use crate::table::{TableDefinition, TableName};
 
@@ -41,6 +42,14 @@ pub(crate) struct IndexPart {
 }
 
 impl Description {
+    pub(crate) fn generated_inputs(&self) -> GeneratedInputs {
+        generated_inputs(&self.columns)
+    }
+
+    pub(crate) fn column_names(&self) -> impl Iterator<Item = &str> {
+        self.columns.iter().map(|column| column.name.as_str())
+    }
+
     pub fn is_transactional(&self) -> bool {
         TRANSACTIONAL_ENGINES.contains(&self.engine.as_str())
     }

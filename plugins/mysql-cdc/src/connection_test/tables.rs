@@ -13,8 +13,8 @@ use crate::catalog::{self, CatalogTable};
 use crate::records::RecordFactory;
 use crate::session::{Flavor, text};
 use crate::settings::{
-    CASCADE_COPY_MAX_ROWS, COLUMN_EXCLUDE_LIST, DATABASE_EXCLUDE_LIST, DATABASE_INCLUDE_LIST, DATABASE_USER,
-    SNAPSHOT_AUTOMATIC, TABLE_EXCLUDE_LIST, TABLE_INCLUDE_LIST, TableFilter, is_shadow_table,
+    CASCADE_COPY_MAX_ROWS, DATABASE_EXCLUDE_LIST, DATABASE_INCLUDE_LIST, DATABASE_USER, SNAPSHOT_AUTOMATIC,
+    TABLE_EXCLUDE_LIST, TABLE_INCLUDE_LIST, TableFilter, is_shadow_table,
 };
 use crate::table::{TableDefinition, TableName, quote};
 
@@ -53,9 +53,9 @@ impl Checks<'_> {
         }
         self.check_privileges(&tables).await?;
 
-        let audit = self.audit(&tables, &all);
-        self.report_captured_tables(&tables, &audit).await?;
-        self.check_generated_columns(&tables, &audit);
+        let records = self.record_factory(&tables);
+        let audit = self.audit(&records, &tables, &all);
+        self.report_captured_tables(&records, &tables, &audit).await?;
         audit.report(self.test);
         Ok(())
     }
@@ -207,9 +207,19 @@ impl Checks<'_> {
         Ok(())
     }
 
-    fn audit(&self, tables: &Tables, all: &BTreeSet<TableName>) -> RuleAudit {
+    fn record_factory(&self, tables: &Tables) -> RecordFactory {
         let flavor = self.session.server().flavor;
-        let records = RecordFactory::new(self.settings, flavor, &BTreeMap::new(), TableReporter::default());
+        let mut records = RecordFactory::new(self.settings, flavor, &BTreeMap::new(), TableReporter::default());
+
+        let is_complete = true;
+        records.guard.prepare_test(self.props, self.test);
+        records.guard_tables(tables, is_complete);
+
+        tables.iter().for_each(|(name, table)| records.observe_generated(name, &table.generated_inputs));
+        records
+    }
+
+    fn audit(&self, records: &RecordFactory, tables: &Tables, all: &BTreeSet<TableName>) -> RuleAudit {
         let mut audit = records.audit(&Vec::from_iter(definitions(tables)));
 
         // The audit already has the entries that lack their database.
@@ -227,28 +237,13 @@ impl Checks<'_> {
         audit
     }
 
-    fn check_generated_columns(&self, tables: &Tables, audit: &RuleAudit) {
-        let hidden: BTreeSet<&String> = audit.excluded.iter().chain(&audit.masked).collect();
-        let mut revealing = Vec::new();
-
-        for (name, table) in tables {
-            let prefix = format!("{name}.");
-            let inputs = hidden.iter().filter_map(|column| column.strip_prefix(&prefix));
-            let reveals = |sql: &str| inputs.clone().any(|it| sql.to_lowercase().contains(&quote(it).to_lowercase()));
-
-            let columns = table.generated.iter().filter(|(_, expression)| reveals(expression));
-            revealing.extend(columns.map(|(column, _)| format!("{prefix}{column}")).filter(|it| !hidden.contains(it)));
-        }
-
-        if !revealing.is_empty() {
-            let columns = first_names(revealing.into_iter());
-            let message = format!("generated columns are sent although they are computed from hidden ones: {columns}");
-            self.test.warning("settings", COLUMN_EXCLUDE_LIST, message, "Exclude or mask them too.");
-        }
-    }
-
     /// Reports the tables for the test of a copy's sink. A copy reads only one database.
-    async fn report_captured_tables(&mut self, tables: &Tables, audit: &RuleAudit) -> Result<()> {
+    async fn report_captured_tables(
+        &mut self,
+        records: &RecordFactory,
+        tables: &Tables,
+        audit: &RuleAudit,
+    ) -> Result<()> {
         let rows = self.session.query_text(fingerprint_query(Product::MySql)).await?;
         let fingerprint = rows.first().and_then(|row| text(row, 0));
 
@@ -260,9 +255,7 @@ impl Checks<'_> {
         captured.excluded_columns.clone_from(&audit.excluded);
         captured.masked_columns.clone_from(&audit.masked);
 
-        let flavor = self.session.server().flavor;
-        let records = RecordFactory::new(self.settings, flavor, &BTreeMap::new(), TableReporter::default());
-        captured.definitions = definitions(tables).filter_map(|table| captured_table(&records, table)).collect();
+        captured.definitions = definitions(tables).filter_map(|table| captured_table(records, table)).collect();
 
         self.test.set_captured_tables(captured);
         Ok(())

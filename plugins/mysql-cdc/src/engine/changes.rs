@@ -193,6 +193,20 @@ impl Run<'_> {
             None => {}
         }
 
+        // The log does not show which columns are generated.
+        if self.emitter.factory.has_hiding_rules() {
+            let current = match catalog::describe_one(&mut self.session, name).await?.transpose() {
+                Err(error) if error.is_retriable() => return Err(error.into()),
+                described => described.ok().flatten(),
+            };
+            self.emitter.factory.observe_logged(definition, current.as_ref());
+
+            if self.emitter.factory.is_held_back(name) {
+                self.surveys.request(name);
+                return Ok(None);
+            }
+        }
+
         // The log also has the tables that the user may not read.
         if !self.emitter.entry(name).was_defined() {
             self.surveys.request(name);

@@ -102,7 +102,10 @@ impl Emitter {
     }
 
     pub fn selects(&self, name: &TableName) -> bool {
-        self.settings.tables.includes(name) && !is_shadow_table(name) && !self.factory.is_withheld(name)
+        self.settings.tables.includes(name)
+            && !is_shadow_table(name)
+            && !self.factory.is_withheld(name)
+            && !self.factory.is_held_back(name)
     }
 
     pub fn entry(&mut self, name: &TableName) -> &mut Entry {

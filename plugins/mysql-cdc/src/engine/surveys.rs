@@ -75,6 +75,8 @@ impl Survey {
             emitter.ledger.expect_hidden_cascades();
         }
 
+        emitter.factory.guard_tables(&catalog.tables, catalog.scope == Scope::All);
+
         let known = emitter.ledger.entries().map(Entry::name).filter(|name| catalog.scope.includes(name));
         let absent =
             known.filter(|name| !catalog.tables.contains_key(name) || !emitter.selects(name)).cloned().collect();
@@ -252,6 +254,8 @@ impl Run<'_> {
         let definition = table.definition?;
         let warning = table.warning.filter(|_| self.emitter.ledger.hides_cascades());
 
+        self.emitter.factory.observe_generated(&definition.name, &table.generated_inputs);
+
         let entry = self.emitter.entry(&definition.name);
         entry.on_survey(table.ancestors, table.estimated_rows, warning);
         entry.on_foreign_keys(table.foreign_keys);
@@ -270,6 +274,8 @@ impl Run<'_> {
     fn list_skipped(&mut self, name: &TableName) {
         let status = if is_shadow_table(name) {
             TableStatus::new(TableState::Unsupported).with_problem("it is named like an online migration's work table")
+        } else if let Some(problem) = self.emitter.factory.guard.held_tables().get(&name.to_string()) {
+            problem.to_status()
         } else {
             TableStatus::new(TableState::NotCaptured).with_problem(WITHHELD)
         };

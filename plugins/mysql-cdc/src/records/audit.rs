@@ -8,7 +8,7 @@ use crate::table::TableDefinition;
 
 impl RecordFactory {
     pub fn rule_problems(&self, captured: &[&TableDefinition]) -> Vec<RuleProblem> {
-        self.audit(captured).problems
+        self.audit(captured).into_problems()
     }
 
     pub fn audit(&self, captured: &[&TableDefinition]) -> RuleAudit {
@@ -26,6 +26,7 @@ impl RecordFactory {
         audit.problems.extend(self.unqualified_exclusions(captured));
         audit.problems.extend_from_slice(&self.settings.misspelled_rules);
         audit.problems.sort_by_key(|problem| !problem.is_exposing);
+        audit.add_holds(&self.guard);
         audit
     }
 
@@ -37,6 +38,7 @@ impl RecordFactory {
                 names: [format!("{}.{name}", table.name), format!("{}.{name}", table.name.name), name.clone()],
                 is_key: table.key.contains(&index),
                 is_included: ruled.is_included,
+                is_derived: ruled.is_derived,
                 schema_type: Some(ruled.schema.schema_type().clone()),
                 rule: ruled.rule,
                 origins: ruled.origins,
@@ -71,7 +73,7 @@ impl RecordFactory {
 
         let rule = guessed.first().and_then(|it| it.rule).filter(|rule| rule.transform.strength() > 0);
         let setting = rule.map_or(COLUMN_EXCLUDE_LIST, |rule| &rule.setting).to_owned();
-        Some(RuleProblem { setting, message, remedy: remedy.to_owned(), is_exposing: true })
+        Some(RuleProblem { setting, message, remedy: remedy.to_owned(), is_exposing: true, ..RuleProblem::default() })
     }
 
     /// Finds the entries of `table.exclude.list` that name a captured table without its database.

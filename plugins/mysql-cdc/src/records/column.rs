@@ -17,6 +17,8 @@ pub(super) struct RuledColumn<'a> {
     pub column: &'a Column,
     pub origins: Origins,
     pub is_included: bool,
+    /// Whether it is omitted only because it is computed from a hidden column.
+    pub is_derived: bool,
     pub rule: Option<&'a TransformRule>,
     /// The schema without the effects of the rules.
     pub schema: SchemaRef,
@@ -67,9 +69,14 @@ impl<'a> RuledColumn<'a> {
         let escapes_mask = rule.is_some_and(|it| it.transform.is_mask() && !it.transform.changes(schema.schema_type()))
             && history.is_hidden_by_rename(rules, &table, &column.name);
 
+        let is_masked = rule.is_some_and(|it| it.transform.is_mask() && it.transform.changes(schema.schema_type()));
+        let is_listed = rules.includes(name) && !escapes_mask;
+        let is_derived = is_listed && !is_masked && history.is_derived(rules, &table, &column.name);
+
         RuledColumn {
             column,
-            is_included: rules.includes(name) && !escapes_mask,
+            is_included: is_listed && !is_derived,
+            is_derived,
             origins,
             rule,
             schema,

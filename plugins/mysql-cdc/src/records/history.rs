@@ -11,6 +11,7 @@ use connect_capture::{ColumnRules, Origins};
 use connect_copy::memo_keys::MYSQL_NAMES_PREFIX;
 use serde::{Deserialize, Serialize};
 
+use crate::catalog::GeneratedInputs;
 use crate::settings::{TableFilter, is_shadow_table};
 use crate::table::{TableDefinition, TableName};
 
@@ -37,6 +38,9 @@ pub(super) struct TableHistory {
     guessed: Names,
     /// The former names that an exclude list has spelled out.
     pub excluded_as: BTreeSet<TableName>,
+    /// The hidden columns from which each generated column is computed, also through other generated columns.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    hidden_inputs: BTreeMap<String, Names>,
 }
 
 impl NameHistory {
@@ -65,6 +69,23 @@ impl NameHistory {
         self.update(rules, &definition.name, |history, table| {
             history.replace_columns(rules, table, columns);
             history.forget_redundant_tables(rules, table);
+        });
+    }
+
+    pub fn observe_generated(&mut self, rules: &ColumnRules, table: &TableName, generated: &GeneratedInputs) {
+        // A generated column can only refer to the generated columns before it.
+        self.update(rules, table, |history, table| {
+            for (column, inputs) in generated {
+                let direct: Names = inputs.iter().map(|input| input.to_lowercase()).collect();
+                let indirect: Names = direct.iter().flat_map(|input| history.hidden_inputs_of(input)).collect();
+
+                let mut hidden = &direct | &indirect;
+                hidden.retain(|input| rules.is_private(&history.origins(rules, table, input)));
+
+                if !hidden.is_empty() {
+                    history.hidden_inputs.entry(column.to_lowercase()).or_default().extend(hidden);
+                }
+            }
         });
     }
 
@@ -142,6 +163,17 @@ impl TableHistory {
         let own_name = Names::from([column.to_owned()]);
 
         self.is_hidden(rules, table, column) && !self.qualify(table, &own_name).any(|name| rules.hides(&name))
+    }
+
+    /// Returns whether a column is, or once was, computed from one that an exclusion or a mask matches.
+    pub fn is_derived(&self, rules: &ColumnRules, table: &str, column: &str) -> bool {
+        let is_private = |input: String| rules.is_private(&self.origins(rules, table, &input));
+
+        !self.hidden_inputs.is_empty() && self.hidden_inputs_of(&column.to_lowercase()).any(is_private)
+    }
+
+    fn hidden_inputs_of(&self, column: &str) -> impl Iterator<Item = String> {
+        self.names_of(column).into_iter().filter_map(|name| self.hidden_inputs.get(&name)).flatten().cloned()
     }
 
     pub fn is_guessed(&self, column: &str) -> bool {
@@ -225,6 +257,9 @@ impl TableHistory {
         self.guessed.extend(other.guessed);
         self.excluded_as.extend(other.excluded_as);
 
+        for (column, inputs) in other.hidden_inputs {
+            self.hidden_inputs.entry(column).or_default().extend(inputs);
+        }
         for (column, names) in other.former_columns {
             self.add_former_columns(&column, names);
         }

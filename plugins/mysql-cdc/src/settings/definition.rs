@@ -97,7 +97,13 @@ fn snapshot() -> Vec<ConfigKey> {
             "When to read the existing rows. no_data omits them. With when_needed, they are read again if the server \
              no longer has the connector's position.",
         ),
-        shared::snapshot_automatic().default_value(true),
+        key(
+            shared::SNAPSHOT_AUTOMATIC,
+            Type::Boolean,
+            Medium,
+            "Whether to copy a table by itself when it is added, or when its rows have changed without events.",
+        )
+        .default_value(true),
         key(
             CASCADE_COPY_MAX_ROWS,
             Type::Long,

@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use connect_capture::GuardedTable;
 use connect_sql::{ErrorReason, Result, SqlError};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
@@ -9,7 +10,8 @@ use tokio_postgres::types::Type;
 use super::membership::with_published;
 use super::plan::ReplicationSlot;
 use super::session::{SqlSession, get};
-use crate::records::{RecordFactory, TypeCatalog};
+use super::write_safety::GENERATED_MIN_VERSION;
+use crate::records::{GeneratedColumn, RecordFactory, TypeCatalog};
 use crate::stream::Lsn;
 use crate::{Column, ColumnDetails, Relation, TypeKind};
 
@@ -37,11 +39,23 @@ const ESTIMATED_ROWS: &str =
 const LINEAGE: &str = "\
     WITH RECURSIVE lineage(id) AS (SELECT $1::oid UNION SELECT i.inhparent FROM lineage \
     JOIN pg_catalog.pg_inherits i ON i.inhrelid = id JOIN pg_catalog.pg_class p ON p.oid = id AND p.relispartition) \
-    SELECT c.oid, n.nspname || '.' || c.relname, coalesce(l.numbers, '{}'), coalesce(l.labels, '{}') \
+    SELECT c.oid, n.nspname::text, c.relname::text, coalesce(l.numbers, '{}'), coalesce(l.labels, '{}') \
     FROM lineage JOIN pg_catalog.pg_class c ON c.oid = id JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace, \
     LATERAL (SELECT array_agg(a.attnum::int4 ORDER BY a.attnum) AS numbers, \
     array_agg(a.attname::text ORDER BY a.attnum) AS labels FROM pg_catalog.pg_attribute a \
     WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped) l";
+
+/// Lists the stored generated columns of the table `$1`, or else of all tables, with the fields of [`GeneratedColumn`].
+const GENERATED: &str = "\
+    SELECT g.attrelid, g.attnum::int4, g.attname::text, \
+    g.atttypid IN ('pg_catalog.text'::regtype, 'pg_catalog.varchar'::regtype, 'pg_catalog.bpchar'::regtype), \
+    ARRAY(SELECT a.attname::text FROM pg_catalog.pg_depend d JOIN pg_catalog.pg_attribute a \
+    ON a.attrelid = e.adrelid AND a.attnum = d.refobjsubid AND a.attnum <> e.adnum \
+    WHERE d.classid = 'pg_catalog.pg_attrdef'::regclass AND d.objid = e.oid \
+    AND d.refclassid = 'pg_catalog.pg_class'::regclass AND d.refobjid = e.adrelid) \
+    FROM pg_catalog.pg_attrdef e \
+    JOIN pg_catalog.pg_attribute g ON g.attrelid = e.adrelid AND g.attnum = e.adnum AND g.attgenerated = 's' \
+    WHERE $1 IS NULL OR e.adrelid = $1";
 
 const TYPES: &str = "\
     SELECT t.oid, t.typname::text, t.typtype::text, t.typbasetype, t.typtypmod, t.typelem, \
@@ -297,8 +311,17 @@ pub(super) async fn describe(
 ) -> Result<(Relation, TypeCatalog)> {
     let catalog_columns = keyed_columns(session, relation.id, records.skips_nullable_indexes()).await?;
 
-    if records.has_column_rules() {
-        observe_lineage(session, relation.id, records).await?;
+    if records.has_column_rules() || records.guard().has_entries() {
+        observe_lineage(session, relation, records).await?;
+    }
+    if catalog_columns.iter().any(|column| column.is_generated) {
+        observe_generated(session, Some(relation.id), records).await?;
+    }
+
+    // The table is newer than the last check of the rules. After the next one, it is no longer selected.
+    if records.guard().holds(&relation.schema, &relation.name) {
+        let message = format!("{}.{} is held back until its rules match", relation.schema, relation.name);
+        return Err(SqlError::new(ErrorReason::Contention, message));
     }
 
     let type_oids: Vec<u32> = relation.columns.iter().map(|column| column.type_oid).collect();
@@ -320,19 +343,43 @@ pub(super) async fn describe(
 
 /// Updates the history of names before a table's changes are sent. The name in the stream may be out of date, and a new
 /// partition needs the rules of the tables above it.
-async fn observe_lineage(session: &SqlSession, oid: u32, records: &RecordFactory) -> Result<()> {
-    let mut lineage: Vec<u32> = Vec::new();
+pub(super) async fn observe_lineage(session: &SqlSession, relation: &Relation, records: &RecordFactory) -> Result<()> {
+    let rows = session.query(LINEAGE, &[(&relation.id, Type::OID)]).await?;
+    let mut ancestors: Vec<u32> = Vec::new();
+    let mut guarded = GuardedTable {
+        names: vec![(&relation.schema, &relation.name)],
+        columns: relation.columns.iter().map(|column| column.name.as_str()).collect(),
+        is_selected: true,
+    };
 
-    for row in session.query(LINEAGE, &[(&oid, Type::OID)]).await? {
-        let (table, numbers, names): (u32, Vec<i32>, Vec<&str>) = (get(&row, 0)?, get(&row, 2)?, get(&row, 3)?);
+    for row in &rows {
+        let (table, schema, name): (u32, &str, &str) = (get(row, 0)?, get(row, 1)?, get(row, 2)?);
+        let (numbers, columns): (Vec<i32>, Vec<&str>) = (get(row, 3)?, get(row, 4)?);
 
-        records.observe_names(table, get(&row, 1)?, numbers.into_iter().zip(names));
-        lineage.push(table);
+        guarded.names.push((schema, name));
+        guarded.columns.extend(&columns);
+        records.observe_names(table, &format!("{schema}.{name}"), numbers.into_iter().zip(columns));
+        ancestors.extend((table != relation.id).then_some(table));
     }
 
-    lineage.retain(|table| *table != oid);
-    if !lineage.is_empty() {
-        records.history().set_ancestors(oid, &lineage);
+    if !ancestors.is_empty() {
+        records.history().set_ancestors(relation.id, &ancestors);
+    }
+    records.guard().observe(&[guarded]);
+    Ok(())
+}
+
+/// Tells the history of names about the generated columns of one table or of all. Only PostgreSQL 18 can publish them.
+pub(super) async fn observe_generated(session: &SqlSession, table: Option<u32>, records: &RecordFactory) -> Result<()> {
+    if session.version() < GENERATED_MIN_VERSION || !records.hides_columns() {
+        return Ok(());
+    }
+
+    for row in &session.query(GENERATED, &[(&table, Type::OID)]).await? {
+        let column =
+            GeneratedColumn { number: get(row, 1)?, name: get(row, 2)?, is_string: get(row, 3)?, inputs: get(row, 4)? };
+
+        records.observe_generated(get(row, 0)?, &column);
     }
     Ok(())
 }

@@ -41,6 +41,10 @@ impl CommitWait {
         CommitWait { transaction, ..CommitWait::default() }
     }
 
+    pub fn transaction(&self) -> u32 {
+        self.transaction
+    }
+
     /// Returns whether the last check found this or another transaction visible.
     pub fn has_seen(&self, transaction: u32) -> bool {
         self.snapshot.as_ref().is_some_and(|snapshot| snapshot.is_visible(transaction))

@@ -43,6 +43,8 @@ pub(super) async fn run(props: &Props, test: &ConnectionTest) {
         Err(error) => return test.skipped("login", error.message()),
     };
 
+    settings.tables.guard.prepare_test(props, test);
+
     let url = JdbcUrl::Postgres(settings.server.clone());
     let Some(session) = LOGIN.test(test, &url, SqlSession::open_for_check(&settings.server)).await else { return };
 
@@ -90,6 +92,7 @@ async fn check_all(
     test.begin("checking the columns", TABLE_INCLUDE_LIST);
     checks.check_keys(&tables, records).await?;
     checks.check_rules(records, is_publication_final).await?;
+    checks.check_formats(records).await?;
     checks.report_definitions(&tables, records).await?;
     checks.check_values(&tables, records, streams).await
 }

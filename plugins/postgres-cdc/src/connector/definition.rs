@@ -1,9 +1,7 @@
-//! Defines the connector's own settings. Names, types and defaults match Debezium's, which has all of them except
-//! `slot.retention.warning.bytes`, `publication.skip.keyless.tables`, `provide.table.definitions` and
-//! `health.checks.enabled`.
+//! Defines the connector's own settings. Where Debezium has a setting, its name and type match.
 
 use connect_api::{ConfigDef, ConfigKey, Importance, ParsedValue, Type, Validator};
-use connect_capture::definition::{self as shared, choice, key, list};
+use connect_capture::definition::{self as shared, choice, key, list, optional_choice};
 pub(super) use connect_capture::definition::{
     DATABASE_HOSTNAME, DATABASE_PASSWORD, DATABASE_PORT, DATABASE_USER, MAX_BATCH_SIZE, PROVIDE_TABLE_DEFINITIONS,
     SKIPPED_OPERATIONS, SNAPSHOT_AUTOMATIC, SNAPSHOT_MODE, TABLE_EXCLUDE_LIST, TABLE_INCLUDE_LIST,
@@ -30,7 +28,6 @@ pub(super) const SLOT_RETENTION_WARNING_BYTES: &str = "slot.retention.warning.by
 pub(super) const OFFSET_MISMATCH_STRATEGY: &str = "offset.mismatch.strategy";
 pub(super) const PUBLICATION_NAME: &str = "publication.name";
 pub(super) const PUBLICATION_AUTOCREATE_MODE: &str = "publication.autocreate.mode";
-pub(super) const PUBLICATION_SKIP_KEYLESS_TABLES: &str = "publication.skip.keyless.tables";
 pub(super) const PUBLICATION_SPLIT_TABLES: &str = "publication.split.tables";
 pub(super) const PUBLISH_VIA_PARTITION_ROOT: &str = "publish.via.partition.root";
 pub(super) const REPLICA_IDENTITY_AUTOMATIC: &str = "replica.identity.automatic";
@@ -221,23 +218,18 @@ fn slot() -> Vec<ConfigKey> {
         key(PUBLICATION_NAME, Type::String, Medium, "Name of the publication that defines which tables are streamed.")
             .default_value("dbz_publication")
             .validator(Validator::non_empty()),
-        choice(
-            PUBLICATION_AUTOCREATE_MODE,
-            Medium,
-            &["disabled", "all_tables", "filtered", "no_tables"],
-            "all_tables",
-            "How to create a missing publication. all_tables includes every table, and requires a superuser. filtered \
-             includes the captured tables, and also adds missing ones to an existing publication. no_tables creates \
-             an empty publication, and disabled none.",
-        ),
         key(
-            PUBLICATION_SKIP_KEYLESS_TABLES,
-            Type::Boolean,
+            PUBLICATION_AUTOCREATE_MODE,
+            Type::String,
             Medium,
-            "Whether a new filtered publication omits tables without a primary key or replica identity. The \
-             server rejects every UPDATE and DELETE on such a table once it is published.",
+            "How to create a missing publication. By default it has the captured tables, and follows them as they come \
+             and go. An existing publication that no connector has created this way is used as it is. filtered also \
+             adds tables to such a publication. all_tables includes every table, which requires a superuser and makes \
+             updates and deletes fail on tables without a key. no_tables creates an empty publication, and disabled \
+             none.",
         )
-        .default_value(false),
+        .optional()
+        .validator(optional_choice(&["disabled", "all_tables", "filtered", "no_tables"])),
         key(
             PUBLICATION_SPLIT_TABLES,
             Type::Boolean,
@@ -377,7 +369,14 @@ fn snapshot() -> Vec<ConfigKey> {
              warning.",
         )
         .default_value(1),
-        shared::snapshot_automatic(),
+        key(
+            SNAPSHOT_AUTOMATIC,
+            Type::Boolean,
+            Medium,
+            "Whether to copy a table by itself when it is added, or when its rows have changed without events. By \
+             default, only a table that was never sent is copied.",
+        )
+        .optional(),
         milliseconds(SNAPSHOT_DELAY_MS, 0, "How long to wait before starting the snapshot, in milliseconds."),
         milliseconds(
             STREAMING_DELAY_MS,
@@ -423,7 +422,8 @@ fn tables() -> Vec<ConfigKey> {
             Type::String,
             Low,
             "Comma-separated names of post processors, each with its class in post.processors.NAME.type. Only \
-             ReselectColumnsPostProcessor is supported, which reads the large values that an update omits.",
+             ReselectColumnsPostProcessor is supported, which reads the large values that an update omits. By default, \
+             the connector reads them too, unless the row has changed again. An empty value turns that off.",
         )
         .optional(),
         key(
@@ -522,7 +522,6 @@ mod tests {
         for (name, text) in [
             (SLOT_NAME, "debezium"),
             (PUBLICATION_NAME, "dbz_publication"),
-            (PUBLICATION_AUTOCREATE_MODE, "all_tables"),
             (SNAPSHOT_MODE, "initial"),
             (OFFSET_MISMATCH_STRATEGY, "no_validation"),
             (SKIPPED_OPERATIONS, "t"),

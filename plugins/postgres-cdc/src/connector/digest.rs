@@ -5,6 +5,7 @@
 
 use connect_sql::Result;
 
+use super::insert_only;
 use super::publication::Publication;
 use super::session::{SqlSession, get};
 use super::structure::FIRST_USER_OID;
@@ -27,6 +28,7 @@ impl CatalogDigest {
 /// earlier change. `VACUUM` and `ANALYZE` do not. Temporary tables are omitted, because they come and go all the time.
 fn query(version: u32, publication: &Publication) -> String {
     let has_large_values = has_large_values(publication);
+    let has_rewrites = insert_only::has_rewrites("prrelid");
     let published_schemas = match version {
         15.. => "UNION ALL SELECT concat(oid, xmin) FROM pg_catalog.pg_publication_namespace",
         _ => "",
@@ -53,7 +55,9 @@ fn query(version: u32, publication: &Publication) -> String {
          UNION ALL SELECT concat(oid, xmin) FROM pg_catalog.pg_enum \
          UNION ALL SELECT concat(p.oid, p.xmin, pg_catalog.obj_description(p.oid, 'pg_publication')) \
          FROM pg_catalog.pg_publication p \
-         UNION ALL SELECT concat(oid, xmin) FROM pg_catalog.pg_publication_rel {published_schemas}) v(state)"
+         UNION ALL SELECT concat(oid, xmin, CASE WHEN prpubid IN (SELECT oid FROM pg_catalog.pg_publication \
+         WHERE pubinsert AND NOT pubupdate) THEN {has_rewrites} END) \
+         FROM pg_catalog.pg_publication_rel {published_schemas}) v(state)"
     )
 }
 

@@ -1,7 +1,9 @@
 //! Applies the include and exclude lists for tables and logical decoding messages.
 
+use std::sync::Arc;
+
 use connect_api::ParsedConfig;
-use connect_capture::{NameFilter, NamePatterns};
+use connect_capture::{NameFilter, NamePatterns, RuleGuard};
 use connect_change_events::is_own_table;
 
 use super::definition::{
@@ -22,6 +24,8 @@ pub(super) struct TableFilter {
     tables: NameFilter,
     /// Schema and name of the signal table, which is always captured.
     signal_table: Option<(String, String)>,
+    /// A table that it holds back counts as not selected.
+    pub guard: Arc<RuleGuard>,
 }
 
 /// Builds the filter for the prefixes of logical decoding messages.
@@ -35,6 +39,7 @@ impl TableFilter {
             schemas: NameFilter::new(config, SCHEMA_INCLUDE_LIST, SCHEMA_EXCLUDE_LIST)?,
             tables: NameFilter::new(config, TABLE_INCLUDE_LIST, TABLE_EXCLUDE_LIST)?,
             signal_table: parse_signal_table(config)?,
+            guard: Arc::default(),
         })
     }
 
@@ -98,6 +103,16 @@ impl TableFilter {
     }
 
     pub fn includes(&self, schema: &str, name: &str) -> bool {
+        self.matches(schema, name) && !self.guard.holds(schema, name)
+    }
+
+    /// Returns the filter that also includes the tables which are held back.
+    pub fn without_guard(&self) -> TableFilter {
+        TableFilter { guard: Arc::default(), ..self.clone() }
+    }
+
+    /// Returns whether the lists select a table, even if it is held back.
+    pub fn matches(&self, schema: &str, name: &str) -> bool {
         let is_system_table = SYSTEM_SCHEMAS.contains(&schema)
             || schema.starts_with(TEMP_SCHEMA_PREFIX)
             || name == POSTGIS_TABLE

@@ -54,14 +54,14 @@ impl Identity {
 
     /// Selects two codes for the table `c`: its identity, and the one that uses its key, if it has any. Partitions
     /// must agree with their root, so only their primary key counts.
-    pub fn select_list(version: u32, wants_key: bool) -> String {
+    pub fn select_list(version: u32) -> String {
         let indexes =
             "pg_catalog.pg_index i JOIN pg_catalog.pg_class x ON x.oid = i.indexrelid WHERE i.indrelid = c.oid";
 
         format!(
             "concat(c.relreplident, (SELECT x.relname FROM {indexes} AND c.relreplident = 'i' \
              AND i.indisreplident LIMIT 1)), \
-             (SELECT CASE WHEN i.indisprimary THEN 'd' ELSE 'i' || x.relname END FROM {indexes} AND {wants_key} \
+             (SELECT CASE WHEN i.indisprimary THEN 'd' ELSE 'i' || x.relname END FROM {indexes} \
              AND (i.indisprimary OR c.relkind = 'r' AND NOT c.relispartition) AND {} \
              ORDER BY i.indisprimary DESC, x.relname LIMIT 1)",
             is_eligible_index(version)

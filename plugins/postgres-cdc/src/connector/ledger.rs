@@ -412,6 +412,13 @@ impl TableLedger {
         }
     }
 
+    pub fn mark(&self, name: &str, difference: Difference, cause: &str) {
+        self.with_table(name, |table| {
+            table.mark(difference, cause);
+            table.save();
+        });
+    }
+
     pub fn set_initial_values(&self, name: &str, values: HashMap<String, String>) {
         self.with_table(name, |table| table.initial_values = values);
     }

@@ -9,6 +9,7 @@ use connect_sql::Result;
 use tokio_postgres::types::Type;
 
 use super::catalog::CatalogTable;
+use super::insert_only;
 use super::session::{SqlSession, get};
 use super::split::publications::{roots_name, select_ready};
 
@@ -21,6 +22,7 @@ const IS_PUBLISHABLE: &str = "c.relkind IN ('r', 'p') AND c.relpersistence = 'p'
 /// - `implied`: the `id` of each table that it contains without naming it;
 /// - `published`: the `id` of each table under whose name the server sends changes;
 /// - `split`: the OIDs `roots` and `parts` of the publications of [split](super::split) tables, if there are any;
+/// - `inserts`: the `id` of the [`insert_only`] publication, if there is one;
 /// - `withheld`: the `id` of each split table, and of each of its partitions whose changes the server does not send.
 pub(super) fn with_published(version: u32) -> String {
     let via_root = if version >= 13 { "p.pubviaroot" } else { "false" };
@@ -30,7 +32,7 @@ pub(super) fn with_published(version: u32) -> String {
         _ => "ARRAY[]::oid[]",
     };
 
-    let split = select_ready();
+    let (split, inserts) = (select_ready(), insert_only::select());
 
     format!(
         "WITH RECURSIVE pub AS (SELECT p.oid AS id, p.puballtables AS has_all, {via_root} AS via_root, \
@@ -38,9 +40,10 @@ pub(super) fn with_published(version: u32) -> String {
          FROM pg_catalog.pg_publication p WHERE p.pubname = $1), \
          implied(id) AS (SELECT c.oid FROM pg_catalog.pg_class c, pub \
          WHERE {IS_PUBLISHABLE} AND (pub.has_all OR c.relnamespace = ANY(pub.namespaces))), \
-         split AS ({split}), \
+         split AS ({split}), inserts AS ({inserts}), \
          tree(id, is_below, is_sent) AS (SELECT m.id, false, m.is_sent FROM (SELECT id, true AS is_sent FROM implied \
-         UNION ALL SELECT r.prrelid, true FROM pg_catalog.pg_publication_rel r JOIN pub ON pub.id = r.prpubid \
+         UNION ALL SELECT r.prrelid, true FROM pg_catalog.pg_publication_rel r \
+         WHERE r.prpubid IN ((SELECT id FROM pub), (SELECT id FROM inserts)) \
          UNION ALL SELECT r.prrelid, false FROM pg_catalog.pg_publication_rel r \
          WHERE r.prpubid = (SELECT roots FROM split)) m \
          UNION SELECT c.oid, true, t.is_sent FROM tree t JOIN pg_catalog.pg_inherits i ON i.inhparent = t.id \

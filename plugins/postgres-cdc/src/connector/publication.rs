@@ -11,6 +11,7 @@ use tokio_postgres::types::Type;
 
 use super::definition::{PUBLICATION_AUTOCREATE_MODE, PUBLICATION_NAME, TABLE_INCLUDE_LIST};
 use super::filter::TableFilter;
+use super::insert_only;
 use super::membership::with_published;
 use super::operations::Operations;
 use super::partitions::{PartitionHierarchy, TableSelection};
@@ -35,6 +36,9 @@ const LIMITED_COMMENT: &str = "publish is limited by skipped.operations of a Kaf
 
 /// The comment that marks a publication which a connector created for itself, and which may be dropped with its slot.
 const PRIVATE_COMMENT: &str = "created by a Kafka Connect connector for the replication slot of the same name";
+
+/// Ends the comment of a publication that connectors keep in step with their tables.
+pub(super) const MAINTAINED_COMMENT: &str = "Kafka Connect connectors add and remove its tables";
 
 /// Sets the lock timeout for changing a publication. Such a change waits for maintenance on the tables, such as a
 /// vacuum, but does not block readers or writers. The timeout is long because autovacuum yields only to sessions that
@@ -80,6 +84,8 @@ const VIA_ROOT_MIN_VERSION: u32 = 13;
 /// `publication.autocreate.mode`
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum AutocreateMode {
+    /// The setting is absent. Like `Filtered`, but the publication may be empty, and a foreign one is not altered.
+    Automatic,
     Disabled,
     AllTables,
     /// Publishes only the captured tables.
@@ -96,8 +102,6 @@ pub(super) struct Publication {
     pub via_partition_root: bool,
     /// The operations that the connector needs.
     pub operations: Operations,
-    /// Whether a new publication omits the tables that are not [safe to publish](super::write_safety).
-    pub skips_keyless_tables: bool,
     /// `replica.identity.automatic`
     pub sets_identities: bool,
     /// `replica.identity.prefer.key`
@@ -120,6 +124,10 @@ pub(super) struct ExistingPublication {
     is_limited: bool,
     /// Whether it has the comment [`PRIVATE_COMMENT`].
     pub is_private: bool,
+    /// Whether it has the comment [`MAINTAINED_COMMENT`].
+    pub is_maintained: bool,
+    /// The tables of its [`insert_only`] publication, if it has one.
+    pub insert_only: Option<BTreeSet<TableName>>,
     /// Schemas whose tables are all published.
     schemas: Vec<String>,
     /// The tables that it names.
@@ -139,7 +147,16 @@ impl ExistingPublication {
     }
 
     pub fn names(&self, table: &TableName) -> bool {
-        self.tables.contains(table) || self.split.roots.contains(table)
+        self.tables.contains(table) || self.split.roots.contains(table) || self.has_only_inserts(table)
+    }
+
+    pub fn has_only_inserts(&self, table: &TableName) -> bool {
+        self.insert_only.as_ref().is_some_and(|tables| tables.contains(table)) && !self.tables.contains(table)
+    }
+
+    /// Returns whether the table belongs in the [`insert_only`] publication.
+    pub fn takes_only_inserts(&self, table: &SelectedTable) -> bool {
+        self.insert_only.is_some() && self.operations.needs_replica_identity() && !table.is_safe()
     }
 
     pub fn has_schemas(&self) -> bool {
@@ -153,6 +170,8 @@ impl ExistingPublication {
             operations,
             is_limited: false,
             is_private: false,
+            is_maintained: false,
+            insert_only: None,
             schemas: vec![],
             tables: BTreeSet::new(),
             is_via_root: false,
@@ -187,7 +206,6 @@ impl Publication {
             autocreate_mode,
             via_partition_root: false,
             operations: Operations([true, true, true, false]),
-            skips_keyless_tables: false,
             sets_identities: false,
             prefers_keys: false,
             is_named_after_slot: false,
@@ -204,11 +222,16 @@ impl Publication {
         let Some(row) = rows.first() else { return Ok(None) };
         let has_schemas = session.version() >= SCHEMAS_MIN_VERSION;
         let schemas = if has_schemas { session.query(SCHEMAS, &[(&name, Type::TEXT)]).await? } else { vec![] };
+        let comment = get::<Option<&str>>(row, 5)?.unwrap_or_default();
+        let is_maintained = comment.ends_with(MAINTAINED_COMMENT);
+
         Ok(Some(ExistingPublication {
             has_all_tables: get(row, 0)?,
             operations: read_operations(row)?,
-            is_limited: get::<Option<&str>>(row, 5)? == Some(LIMITED_COMMENT),
-            is_private: get::<Option<&str>>(row, 5)? == Some(PRIVATE_COMMENT),
+            is_limited: comment.starts_with(LIMITED_COMMENT),
+            is_private: comment.starts_with(PRIVATE_COMMENT),
+            is_maintained,
+            insert_only: if is_maintained { insert_only::find(session, name).await? } else { None },
             schemas: schemas.iter().map(|row| get(row, 0)).collect::<connect_sql::Result<_>>()?,
             tables: members(session, name).await?,
             is_via_root: get(row, 6)?,
@@ -226,10 +249,27 @@ impl Publication {
 
     /// Returns whether the settings ask for a publication that belongs to one copy and holds only safe tables.
     pub fn is_dedicated(&self) -> bool {
-        self.is_for_copy
-            && self.is_named_after_slot
-            && self.skips_keyless_tables
-            && self.autocreate_mode == AutocreateMode::Filtered
+        self.is_for_copy && self.is_named_after_slot && self.autocreate_mode == AutocreateMode::Filtered
+    }
+
+    /// Returns whether the connector puts its tables into this publication, or into a new one.
+    pub fn adds_tables(&self, existing: Option<&ExistingPublication>) -> bool {
+        match (self.autocreate_mode, existing) {
+            (AutocreateMode::Filtered, _) | (AutocreateMode::Automatic, None) => true,
+            (AutocreateMode::Automatic | AutocreateMode::AllTables, Some(existing)) => existing.is_maintained,
+            (AutocreateMode::AllTables, None) | (AutocreateMode::Disabled | AutocreateMode::NoTables, _) => false,
+        }
+    }
+
+    /// Returns whether a new publication comes with an [`insert_only`] one. A copy needs all changes of a table.
+    pub fn gets_insert_only(&self) -> bool {
+        self.adds_tables(None) && !self.is_for_copy
+    }
+
+    /// Returns whether the table stays out, and its partitions are published in their own right. A new partition would
+    /// otherwise be published before it has a replica identity.
+    pub fn leaves_to_partitions(&self, table: &SelectedTable, is_via_root: bool) -> bool {
+        !self.is_for_copy && !is_via_root && table.is_partitioned && !table.has_safe_new_partitions()
     }
 
     /// Returns whether the table is ready to be published, and may then be [split](super::split). Its partitions must
@@ -248,23 +288,26 @@ impl Publication {
     }
 
     /// Returns whether a selected table is missed if it is not published. Otherwise the publication chooses the tables.
-    pub fn must_contain(&self, table: &TableName, filter: &TableFilter) -> bool {
-        self.autocreate_mode == AutocreateMode::Filtered || filter.selects_explicitly(&table.0, &table.1)
+    pub fn must_contain(&self, existing: &ExistingPublication, table: &TableName, filter: &TableFilter) -> bool {
+        self.adds_tables(Some(existing)) || filter.selects_explicitly(&table.0, &table.1)
     }
 
     /// Ensures that the publication exists. Only the [watcher](super::watch) adds tables to an existing one.
     pub async fn prepare(&self, session: &SqlSession, filter: &TableFilter) -> Result<()> {
-        let is_filtered = self.autocreate_mode == AutocreateMode::Filtered;
-        let mut selected = if is_filtered { list_tables(session, self).await? } else { vec![] };
+        let existing = self.find(session).await?;
+        let mut selected = if self.adds_tables(existing.as_ref()) { list_tables(session, self).await? } else { vec![] };
         selected.retain(|table| filter.includes(&table.name.0, &table.name.1));
 
-        match self.find(session).await? {
-            None => self.as_created(session, filter).await?.create(session, selected).await?,
-            Some(existing) => {
-                let names: Vec<TableName> = selected.into_iter().map(|table| table.name).collect();
+        // This rejects settings that do not fit the publication.
+        let names: Vec<TableName> = selected.iter().map(|table| table.name.clone()).collect();
+        self.statement(existing.as_ref(), &names)?;
 
-                // This rejects settings that do not fit the publication.
-                self.statement(Some(&existing), &names)?;
+        match existing {
+            None => {
+                let desired = self.as_created(session, filter).await?;
+                execute(session, &desired.creation(selected, session.version())?).await?;
+            }
+            Some(existing) => {
                 self.check_operations(session, &existing).await?;
                 self.log_unselected_tables(&existing, &names);
             }
@@ -272,26 +315,49 @@ impl Publication {
         warn_about_missing_signal_table(session, filter).await
     }
 
-    async fn create(mut self, session: &SqlSession, mut tables: Vec<SelectedTable>) -> Result<()> {
-        if self.sets_identities && !tables.is_empty() {
-            // The tables follow one at a time, because locking all of them could deadlock with a migration.
-            self.autocreate_mode = AutocreateMode::NoTables;
-        } else if self.skips_keyless_tables && self.operations.needs_replica_identity() && !tables.is_empty() {
-            // A table that may be split follows, with its partitions.
-            let deferred: HashSet<u32> = tables.iter().filter(|it| self.may_split(it)).map(|it| it.oid).collect();
-            tables.retain(|table| table.is_safe() && !table.with_ancestors().any(|oid| deferred.contains(&oid)));
-            if tables.is_empty() {
-                self.autocreate_mode = AutocreateMode::NoTables;
-            }
-        }
+    /// Returns the statements that create the publication for the selected tables.
+    fn creation(&self, mut tables: Vec<SelectedTable>, version: u32) -> Result<String> {
+        // With automatic identities, the tables follow one at a time, because locking all of them could deadlock with a
+        // migration. A table that may be split follows too, with its partitions.
+        let deferred: HashSet<u32> = tables.iter().filter(|it| self.may_split(it)).map(|it| it.oid).collect();
+        let needs_identity = self.operations.needs_replica_identity();
 
-        let names: Vec<TableName> = tables.into_iter().map(|table| table.name).collect();
-        let Some(mut statement) = self.statement(None, &names)? else { return Ok(()) };
+        tables.retain(|table| {
+            let is_deferred = needs_identity && table.with_ancestors().any(|oid| deferred.contains(&oid));
+            let is_foreign = self.autocreate_mode == AutocreateMode::Automatic && !table.is_owned;
 
-        if self.is_named_after_slot && self.operations.has_all_row_changes() {
-            statement += &format!("; COMMENT ON PUBLICATION {} IS '{PRIVATE_COMMENT}'", identifier(&self.name));
+            !(self.sets_identities
+                || is_deferred
+                || is_foreign
+                || self.leaves_to_partitions(table, self.via_partition_root))
+        });
+
+        let names = |is_whole: bool| {
+            let group = tables.iter().filter(|table| is_whole == (table.is_safe() || !needs_identity));
+
+            Vec::from_iter(group.map(|table| table.name.clone()))
+        };
+
+        let whole = names(true);
+        let autocreate_mode = if self.adds_tables(None) { AutocreateMode::Automatic } else { self.autocreate_mode };
+        let mut statements = Vec::from_iter(Publication { autocreate_mode, ..self.clone() }.statement(None, &whole)?);
+
+        if let Some(comment) = self.comment() {
+            statements.push(format!("COMMENT ON PUBLICATION {} IS '{comment}'", identifier(&self.name)));
         }
-        execute(session, &statement).await
+        if self.gets_insert_only() {
+            statements.push(insert_only::create_statements(self, &names(false), version));
+        }
+        Ok(statements.join("; "))
+    }
+
+    fn comment(&self) -> Option<String> {
+        let is_limited = !self.operations.has_all_row_changes();
+        let origin =
+            if is_limited { Some(LIMITED_COMMENT) } else { self.is_named_after_slot.then_some(PRIVATE_COMMENT) };
+        let upkeep = (self.adds_tables(None) && !self.is_dedicated()).then_some(MAINTAINED_COMMENT);
+
+        origin.into_iter().chain(upkeep).map(str::to_owned).reduce(|origin, upkeep| format!("{origin}. {upkeep}"))
     }
 
     /// Returns the publication with the options that it would be created with on this server.
@@ -349,7 +415,7 @@ impl Publication {
     }
 
     fn log_unselected_tables(&self, existing: &ExistingPublication, desired_tables: &[TableName]) {
-        if self.autocreate_mode != AutocreateMode::Filtered {
+        if !self.adds_tables(Some(existing)) {
             return;
         }
         let desired_tables: HashSet<&TableName> = desired_tables.iter().collect();
@@ -397,8 +463,7 @@ impl Publication {
                 tables = table_list(&keyless),
                 publication = name,
                 "the server rejects UPDATE and DELETE on published tables without a primary key. Add a primary key, \
-                 set REPLICA IDENTITY FULL, or publish only the captured tables with \
-                 {PUBLICATION_AUTOCREATE_MODE}=filtered"
+                 set REPLICA IDENTITY FULL, or remove them from the publication"
             );
         }
         Ok(())
@@ -457,11 +522,15 @@ impl Publication {
             }
             (AutocreateMode::AllTables, None) => Ok(Some(format!("CREATE PUBLICATION {name} FOR ALL TABLES{options}"))),
             (AutocreateMode::NoTables, None) => Ok(Some(format!("CREATE PUBLICATION {name}{options}"))),
+            // A connector may read only messages, or be older than its tables.
+            (AutocreateMode::Automatic, None) if desired_tables.is_empty() => {
+                Ok(Some(format!("CREATE PUBLICATION {name}{options}")))
+            }
             (AutocreateMode::Filtered, _) if desired_tables.is_empty() => {
                 let remedy = "An entry must match SCHEMA.TABLE, such as public.orders";
                 reject(TABLE_INCLUDE_LIST, format!("the table filters match no table that can be published. {remedy}"))
             }
-            (AutocreateMode::Filtered, None) => {
+            (AutocreateMode::Filtered | AutocreateMode::Automatic, None) => {
                 Ok(Some(format!("CREATE PUBLICATION {name} FOR TABLE {}{options}", only_table_list(desired_tables))))
             }
             (AutocreateMode::Filtered, Some(ExistingPublication { has_all_tables: true, .. })) => reject(
@@ -469,7 +538,7 @@ impl Publication {
                 format!("the publication {name} already exists FOR ALL TABLES. Drop it, or set this to all_tables"),
             ),
             // Only the watcher removes tables, and only from the connector's own publication.
-            (AutocreateMode::Filtered, Some(existing)) => {
+            (_, Some(existing)) if self.adds_tables(Some(existing)) => {
                 let missing: Vec<TableName> =
                     desired_tables.iter().filter(|table| !existing.contains(table)).cloned().collect();
                 Ok((!missing.is_empty())
@@ -531,7 +600,7 @@ fn fully_uncaptured(
 
 /// Formats a table list with `ONLY` before each name. This excludes inheritance children, which may already be in the
 /// publication or may lack a key.
-fn only_table_list(tables: &[TableName]) -> String {
+pub(super) fn only_table_list(tables: &[TableName]) -> String {
     let tables: Vec<String> = tables.chunks(1).map(|table| format!("ONLY {}", table_list(table))).collect();
     tables.join(", ")
 }
@@ -640,6 +709,43 @@ mod tests {
             let existing = ExistingPublication { schemas, tables, ..ExistingPublication::empty(Operations([true; 4])) };
             let statement = statement(AutocreateMode::Filtered, Some(existing), &orders()).unwrap();
             assert_eq!(statement.as_deref(), changed, "{schema}");
+        }
+    }
+
+    fn table(name: &str, is_safe: bool) -> SelectedTable {
+        let name = ("public".to_owned(), name.to_owned());
+        let mut table = SelectedTable::default();
+
+        table.hazard = (!is_safe).then(|| (name.clone(), WriteHazard::NoIdentity));
+        (table.name, table.is_owned) = (name, true);
+        table
+    }
+
+    #[test]
+    fn table_without_an_identity_has_only_its_inserts_published() {
+        for mode in [AutocreateMode::Automatic, AutocreateMode::Filtered] {
+            let publication = Publication::named("shop", mode);
+            let sql = publication.creation(vec![table("orders", true), table("log", false)], 17).unwrap();
+
+            assert!(sql.starts_with(r#"CREATE PUBLICATION "shop" FOR TABLE ONLY "public"."orders";"#), "{sql}");
+            let inserts = r#""shop-inserts" FOR TABLE ONLY "public"."log" WITH (publish = 'insert, truncate')"#;
+            assert!(sql.ends_with(inserts), "{sql}");
+
+            let copy = Publication { is_for_copy: true, ..publication };
+            assert!(!copy.creation(vec![table("log", false)], 17).unwrap().contains("log"));
+        }
+    }
+
+    #[test]
+    fn default_mode_alters_only_a_publication_that_connectors_maintain() {
+        for (has_all_tables, is_maintained) in [(true, false), (false, false), (false, true)] {
+            let empty = ExistingPublication::empty(Operations([true; 4]));
+            let existing = ExistingPublication { has_all_tables, is_maintained, ..empty };
+
+            assert_eq!(
+                statement(AutocreateMode::Automatic, Some(existing), &orders()).unwrap().is_some(),
+                is_maintained
+            );
         }
     }
 }

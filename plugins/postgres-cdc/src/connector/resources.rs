@@ -11,6 +11,7 @@ use tokio_postgres::types::Type;
 use super::catalog;
 use super::definition::{PUBLICATION_NAME, REPLICA_IDENTITY_AUTOMATIC, SLOT_NAME, SNAPSHOT_MODE};
 use super::identity;
+use super::insert_only;
 use super::plan::SnapshotMode;
 use super::session::SqlSession;
 use super::settings::ConnectorSettings;
@@ -88,7 +89,10 @@ pub(super) async fn drop_all(props: &Props) -> Result<()> {
 
     let is_own = publication.is_named_after_slot && publication.find(&session).await?.is_some_and(|it| it.is_private);
     if is_own && !publication.may_have_other_readers(&session).await? {
-        session.execute(&format!("DROP PUBLICATION {}", identifier(&publication.name))).await?;
+        let name = &publication.name;
+        session
+            .execute(&format!("{}; DROP PUBLICATION {}", insert_only::drop_statement(name), identifier(name)))
+            .await?;
     }
     Ok(())
 }

@@ -1,9 +1,9 @@
 //! Compares the exclusions and masks with the catalog. The connection test and the running task share this check.
 
 use std::collections::{HashMap, HashSet};
-use std::iter::successors;
+use std::iter::{once, successors};
 
-use connect_capture::{RuleAudit, RuleProblem, first_names};
+use connect_capture::{GuardedTable, RuleAudit, RuleProblem, first_names};
 use connect_sql::Result;
 use tokio_postgres::Row;
 
@@ -14,19 +14,10 @@ use super::partitions::PartitionHierarchy;
 use super::session::{SqlSession, get};
 use super::settings::ConnectorSettings;
 use super::snapshot_tables::Candidates;
-use super::write_safety::GENERATED_MIN_VERSION;
 use crate::records::RecordFactory;
 use crate::{Column, Relation, ReplicaIdentity};
 
 pub(super) const SYSTEM_ID: &str = "SELECT system_identifier FROM pg_catalog.pg_control_system()";
-
-/// Lists each stored generated column with each of its inputs, by table. Only PostgreSQL 18 can publish them.
-const GENERATED_INPUTS: &str = "\
-    SELECT g.attrelid, g.attname::text, a.attname::text FROM pg_catalog.pg_attrdef e \
-    JOIN pg_catalog.pg_attribute g ON g.attrelid = e.adrelid AND g.attnum = e.adnum AND g.attgenerated = 's' \
-    JOIN pg_catalog.pg_depend d ON d.classid = 'pg_catalog.pg_attrdef'::regclass AND d.objid = e.oid \
-    AND d.refclassid = 'pg_catalog.pg_class'::regclass AND d.refobjid = e.adrelid AND d.refobjsubid <> e.adnum \
-    JOIN pg_catalog.pg_attribute a ON a.attrelid = e.adrelid AND a.attnum = d.refobjsubid ORDER BY 1, 2, 3";
 
 /// Removing an entry that seems to match nothing would release a renamed table.
 const CORRECT_ENTRY: &str = "Correct it. After a rename, write the new name.";
@@ -82,10 +73,10 @@ pub(super) async fn check(
 
     let rows = session.query(&tables_query(session.version(), records), &[]).await?;
     let tables: Vec<UserTable> = rows.iter().map(parse_table).collect::<Result<_>>()?;
-    let will_have_generated = matches!(candidates, Candidates::All) && settings.publication.is_dedicated();
-    let sent = captured_tables(session, settings, candidates).await?;
-    let captured: HashSet<u32> = sent.keys().copied().collect();
+    let captured = captured_tables(session, settings, candidates).await?;
     update_history(settings, records, &tables, &captured);
+    catalog::observe_generated(session, None, records).await?;
+    guard_tables(&settings.tables, &tables);
 
     let relations: Vec<&Relation> =
         tables.iter().map(|it| &it.relation).filter(|it| captured.contains(&it.id)).collect();
@@ -93,17 +84,11 @@ pub(super) async fn check(
     let types = catalog::types(session, type_oids).await?;
 
     let mut audit = records.audit(&relations, &types);
-    let hidden: HashSet<&String> = audit.excluded.iter().chain(&audit.masked).collect();
-
-    if session.version() >= GENERATED_MIN_VERSION && !hidden.is_empty() {
-        let columns = revealing_columns(session, records, &sent, &hidden, will_have_generated).await?;
-        audit.problems.extend(revealing_problem(&columns));
-    }
-
     audit.problems.extend(table_problems(settings, &tables, &captured));
     audit.problems.extend(schema_problems(&settings.tables, &tables));
     audit.problems.extend(settings.ignored.clone());
     audit.problems.sort_by_key(|problem| !problem.is_exposing);
+    audit.add_holds(&settings.tables.guard);
     Ok(audit)
 }
 
@@ -141,20 +126,20 @@ fn parse_table(row: &Row) -> Result<UserTable> {
     Ok(UserTable { name, relation, column_numbers, parent: get(row, 3)? })
 }
 
-/// Returns the tables under whose names rows are sent.
+/// Returns the tables under whose names rows are sent, or would be if they were not held back.
 async fn captured_tables(
     session: &SqlSession,
     settings: &ConnectorSettings,
     candidates: Candidates,
-) -> Result<HashMap<u32, CatalogTable>> {
-    let ConnectorSettings { publication, tables: filter, .. } = settings;
+) -> Result<HashSet<u32>> {
+    let (publication, filter) = (&settings.publication, settings.tables.without_guard());
     let selection = |table: &CatalogTable| filter.selection(&table.schema, &table.name);
 
     let tables = match candidates {
         Candidates::All => PartitionHierarchy::load(session).await?.select(selection, publication.via_partition_root),
         Candidates::Published => catalog::tables(session, &publication.name).await?,
     };
-    Ok(tables.into_iter().filter(|it| filter.includes(&it.schema, &it.name)).map(|it| (it.oid, it)).collect())
+    Ok(tables.into_iter().filter(|it| filter.includes(&it.schema, &it.name)).map(|it| it.oid).collect())
 }
 
 /// Includes the tables that are not captured, because they may be captured after a rename.
@@ -192,40 +177,23 @@ fn ancestors(parents: &HashMap<u32, u32>, oid: u32) -> impl Iterator<Item = u32>
     successors(parents.get(&oid), move |oid| parents.get(*oid)).copied()
 }
 
-/// Returns the generated columns that are sent although a rule hides one of their inputs.
-async fn revealing_columns(
-    session: &SqlSession,
-    records: &RecordFactory,
-    captured: &HashMap<u32, CatalogTable>,
-    hidden: &HashSet<&String>,
-    will_have_generated: bool,
-) -> Result<Vec<String>> {
-    let mut columns = vec![];
+/// Lets the guard hold back the tables for which an entry is meant, but has never matched.
+fn guard_tables(filter: &TableFilter, tables: &[UserTable]) {
+    let parents = parents(tables);
+    let relations: HashMap<u32, &Relation> = tables.iter().map(|table| (table.relation.id, &table.relation)).collect();
+    let mut guarded = vec![];
 
-    for row in session.query(GENERATED_INPUTS, &[]).await? {
-        let Some(table) = captured.get(&get::<u32>(&row, 0)?) else { continue };
-        let (column, input): (String, String) = (get(&row, 1)?, get(&row, 2)?);
-        let qualified = |column: &str| format!("{}.{}.{column}", table.schema, table.name);
+    for UserTable { relation, .. } in tables {
+        let above = ancestors(&parents, relation.id).filter_map(|oid| relations.get(&oid).copied());
+        let lineage = once(relation).chain(above);
 
-        let is_published = will_have_generated || table.columns.as_ref().is_some_and(|it| it.contains(&column));
-        if is_published && records.is_private(table.oid, &input) && !hidden.contains(&qualified(&column)) {
-            columns.push(qualified(&column));
-        }
+        guarded.push(GuardedTable {
+            names: lineage.map(|it| (it.schema.as_str(), it.name.as_str())).collect(),
+            columns: relation.columns.iter().map(|column| column.name.as_str()).collect(),
+            is_selected: filter.matches(&relation.schema, &relation.name),
+        });
     }
-
-    columns.dedup();
-    Ok(columns)
-}
-
-fn revealing_problem(columns: &[String]) -> Option<RuleProblem> {
-    let names = first_names(columns.iter().cloned());
-
-    (!columns.is_empty()).then(|| RuleProblem {
-        setting: "column.exclude.list".to_owned(),
-        message: format!("generated columns are sent although they are computed from hidden ones: {names}"),
-        remedy: "Exclude or mask them too.".to_owned(),
-        is_exposing: true,
-    })
+    filter.guard.observe_all(&guarded);
 }
 
 fn table_problems(settings: &ConnectorSettings, tables: &[UserTable], captured: &HashSet<u32>) -> Vec<RuleProblem> {

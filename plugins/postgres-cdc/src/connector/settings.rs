@@ -16,13 +16,13 @@ use super::definition::{
     DATABASE_DBNAME, DATABASE_INITIAL_STATEMENTS, FLUSH_LSN_SOURCE, HEARTBEAT_ACTION_QUERY, HEARTBEAT_INTERVAL_MS,
     INCREMENTAL_SNAPSHOT_CHUNK_SIZE, INCREMENTAL_SNAPSHOT_WATERMARKING_STRATEGY, LSN_FLUSH_MODE, MAX_BATCH_SIZE,
     MAX_QUEUE_SIZE, MAX_QUEUE_SIZE_IN_BYTES, OFFSET_MISMATCH_STRATEGY, PROVIDE_TABLE_DEFINITIONS,
-    PROVIDE_TRANSACTION_METADATA, PUBLICATION_AUTOCREATE_MODE, PUBLICATION_NAME, PUBLICATION_SKIP_KEYLESS_TABLES,
-    PUBLICATION_SPLIT_TABLES, PUBLISH_VIA_PARTITION_ROOT, REPLICA_IDENTITY_AUTOMATIC, REPLICA_IDENTITY_PREFER_KEY,
-    SIGNAL_DATA_COLLECTION, SIGNAL_ENABLED_CHANNELS, SKIPPED_OPERATIONS, SLOT_DROP_ON_STOP, SLOT_FAILOVER,
-    SLOT_FAILOVER_AUTOMATIC, SLOT_NAME, SLOT_REPLACE_AUTOMATIC, SLOT_RETRY_DELAY_MS, SLOT_STREAM_PARAMS,
-    SNAPSHOT_AUTOMATIC, SNAPSHOT_DELAY_MS, SNAPSHOT_INCLUDE_COLLECTION_LIST, SNAPSHOT_LOCK_TIMEOUT_MS,
-    SNAPSHOT_LOCKING_MODE, SNAPSHOT_MAX_THREADS, SNAPSHOT_MODE, SNAPSHOT_SELECT_STATEMENT_OVERRIDES, SOURCE_CHANNEL,
-    STATUS_UPDATE_INTERVAL_MS, STREAMING_DELAY_MS, VERIFY_GENERATED_COLUMNS, definition,
+    PROVIDE_TRANSACTION_METADATA, PUBLICATION_AUTOCREATE_MODE, PUBLICATION_NAME, PUBLICATION_SPLIT_TABLES,
+    PUBLISH_VIA_PARTITION_ROOT, REPLICA_IDENTITY_AUTOMATIC, REPLICA_IDENTITY_PREFER_KEY, SIGNAL_DATA_COLLECTION,
+    SIGNAL_ENABLED_CHANNELS, SKIPPED_OPERATIONS, SLOT_DROP_ON_STOP, SLOT_FAILOVER, SLOT_FAILOVER_AUTOMATIC, SLOT_NAME,
+    SLOT_REPLACE_AUTOMATIC, SLOT_RETRY_DELAY_MS, SLOT_STREAM_PARAMS, SNAPSHOT_AUTOMATIC, SNAPSHOT_DELAY_MS,
+    SNAPSHOT_INCLUDE_COLLECTION_LIST, SNAPSHOT_LOCK_TIMEOUT_MS, SNAPSHOT_LOCKING_MODE, SNAPSHOT_MAX_THREADS,
+    SNAPSHOT_MODE, SNAPSHOT_SELECT_STATEMENT_OVERRIDES, SOURCE_CHANNEL, STATUS_UPDATE_INTERVAL_MS, STREAMING_DELAY_MS,
+    VERIFY_GENERATED_COLUMNS, definition,
 };
 use super::failover::FailoverSettings;
 use super::filter::{TableFilter, message_filter};
@@ -115,6 +115,8 @@ pub(super) struct SnapshotSettings {
     pub sessions: usize,
     /// `snapshot.automatic`
     pub is_automatic: bool,
+    /// Whether the rows of a table that was never sent are read without a request.
+    pub reads_unsent_tables: bool,
     pub locks_tables: bool,
     pub lock_timeout: Duration,
     /// Delay before the snapshot.
@@ -148,12 +150,13 @@ impl ConnectorSettings {
     /// Parses the connector and record settings. An error message starts with the name of the invalid setting.
     pub fn parse(props: &Props) -> Result<(ConnectorSettings, RecordSettings)> {
         let config = definition().parse(&without_empty_threads(props))?;
-        let settings = ConnectorSettings::from_config(&config, props)?;
+        let mut settings = ConnectorSettings::from_config(&config, props)?;
 
         let mut record_settings = RecordSettings::new(&config, props)?;
         if settings.provides_definitions {
             record_settings.adapt_to_copy();
         }
+        settings.tables.guard = record_settings.guard_tables(settings.tables.excluded_tables());
         Ok((settings, record_settings))
     }
 
@@ -188,6 +191,7 @@ impl ConnectorSettings {
         let provides_shapes = provides_shapes(config, &[SIGNAL_DATA_COLLECTION])?;
         let writes_blocks = writes_blocks(config, props, &[PROVIDE_TRANSACTION_METADATA, SIGNAL_DATA_COLLECTION])?;
         let server = server(config, props)?;
+        let is_automatic = config.opt_bool(SNAPSHOT_AUTOMATIC);
 
         // The buffer of a Unix socket is too small for a pause.
         stream_options.pauses_reads = writes_blocks && server.socket.is_none();
@@ -205,17 +209,19 @@ impl ConnectorSettings {
                 mismatch_strategy: mode(config, OFFSET_MISMATCH_STRATEGY, MismatchStrategy::from_setting)?,
             },
             drops_slot_on_stop: config.bool(SLOT_DROP_ON_STOP),
-            replaces_lost_slot: config.bool(SLOT_REPLACE_AUTOMATIC) && config.bool(SNAPSHOT_AUTOMATIC),
+            replaces_lost_slot: config.bool(SLOT_REPLACE_AUTOMATIC) && is_automatic == Some(true),
             failover: FailoverSettings {
                 explicit: props.contains_key(SLOT_FAILOVER).then(|| config.bool(SLOT_FAILOVER)),
                 is_automatic: config.bool(SLOT_FAILOVER_AUTOMATIC),
             },
             publication: Publication {
                 name: config.string(PUBLICATION_NAME).to_owned(),
-                autocreate_mode: mode(config, PUBLICATION_AUTOCREATE_MODE, AutocreateMode::from_setting)?,
+                autocreate_mode: match config.opt_string(PUBLICATION_AUTOCREATE_MODE) {
+                    Some(_) => mode(config, PUBLICATION_AUTOCREATE_MODE, AutocreateMode::from_setting)?,
+                    None => AutocreateMode::Automatic,
+                },
                 via_partition_root: config.bool(PUBLISH_VIA_PARTITION_ROOT),
                 operations: needed_operations(&skipped, signals.as_ref()),
-                skips_keyless_tables: config.bool(PUBLICATION_SKIP_KEYLESS_TABLES),
                 sets_identities: config.bool(REPLICA_IDENTITY_AUTOMATIC),
                 // Only FULL has the old values of a key that the user has chosen.
                 prefers_keys: config.bool(REPLICA_IDENTITY_PREFER_KEY)
@@ -232,7 +238,8 @@ impl ConnectorSettings {
                 tables: patterns(config, SNAPSHOT_INCLUDE_COLLECTION_LIST)?,
                 queries: queries(config, props)?,
                 sessions: count(config.int(SNAPSHOT_MAX_THREADS)).clamp(1, SNAPSHOT_SESSIONS_MAX),
-                is_automatic: config.bool(SNAPSHOT_AUTOMATIC),
+                is_automatic: is_automatic == Some(true),
+                reads_unsent_tables: is_automatic != Some(false),
                 locks_tables: config.string(SNAPSHOT_LOCKING_MODE).eq_ignore_ascii_case("shared"),
                 lock_timeout: milliseconds(config.long(SNAPSHOT_LOCK_TIMEOUT_MS)),
                 delay: milliseconds(config.long(SNAPSHOT_DELAY_MS)),

@@ -20,8 +20,10 @@ use super::definition::SNAPSHOT_DELAY_MS;
 use super::failover::SlotFailover;
 use super::health::CREATE_SLOT;
 use super::incremental::SignalSettings;
+use super::insert_only;
 use super::ledger::{Shape, SnapshotStart, TableLedger, filled_parts, load_shapes};
 use super::liveness::with_response_timeout;
+use super::lossy_columns;
 use super::offset::{Lineage, Offset, ServerId, SnapshotState};
 use super::plan::{ReplicationSlot, SnapshotBase, SnapshotMode, StartupPlan, may_skip_gap};
 use super::privileges;
@@ -118,6 +120,13 @@ impl SourceOpener {
         let session = StreamReader::open_catalog_session(&self.settings).await?;
         self.health.logged_in();
         rule_check::identify_server(&session, &self.settings, &self.records).await?;
+        if prepare_publication {
+            lossy_columns::load_omitted_types(&session, self).await?;
+
+            if tables.guard.has_entries() {
+                self.ledger.reporter().flush().await?;
+            }
+        }
 
         if rules.mode == SnapshotMode::InitialOnly {
             self.check_rules(&session, Candidates::All).await?;
@@ -144,8 +153,13 @@ impl SourceOpener {
             publication.prepare(&session, tables).await?;
 
             let is_in_snapshot = offset.as_ref().is_some_and(|offset| !offset.copies.initial.is_empty());
-            let is_automatic = self.settings.snapshot.is_automatic && rules.mode != SnapshotMode::Never;
-            let wants_backfill = is_in_snapshot || (is_resuming && is_automatic);
+            let (snapshot, may_read) = (&self.settings.snapshot, is_resuming && rules.mode != SnapshotMode::Never);
+            let is_unsent = |table: &SelectedTable| !self.ledger.has_captured(&table.qualified_name());
+
+            let wants_backfill = |table: &SelectedTable| {
+                is_in_snapshot
+                    || (may_read && (snapshot.is_automatic || (snapshot.reads_unsent_tables && is_unsent(table))))
+            };
             watch::publish_without_backfill(&session, self, wants_backfill).await?;
             publication.check_partition_names(&session, tables).await?;
         }
@@ -290,7 +304,7 @@ impl SourceOpener {
     pub async fn check_rules(&self, session: &SqlSession, candidates: Candidates) -> connect_sql::Result<()> {
         let audit = Box::pin(rule_check::check(session, &self.settings, &self.records, candidates)).await?;
 
-        self.health.set_rule_problems(audit.problems);
+        self.health.set_rule_problems(audit.into_problems());
         Ok(())
     }
 
@@ -411,7 +425,12 @@ impl SourceOpener {
 
         let mut publications = split::publications::streamed_names(&session, &self.settings.publication).await?;
         let reads_split_tables = !publications.is_empty();
-        publications.push(self.settings.publication.name.clone());
+        let main = &self.settings.publication.name;
+
+        if insert_only::exists(&session, main).await? {
+            publications.push(insert_only::name(main));
+        }
+        publications.push(main.clone());
 
         let options = StreamOptions { from, publications, ..self.settings.stream_options.clone() };
         let changes = with_response_timeout(replication_session.stream(&options)).await?;

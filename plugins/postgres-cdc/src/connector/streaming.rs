@@ -32,6 +32,7 @@ use super::offset::{Lineage, Offset};
 use super::processor::ChangeProcessor;
 use super::reader_mark;
 use super::replay::{ReplayVerdict, ReplayVerifier};
+use super::reselect::ReadFailures;
 use super::session::{BackendProcess, SqlSession};
 use super::settings::{ConnectorSettings, Heartbeat};
 use super::split::NewPartitions;
@@ -81,6 +82,7 @@ pub(super) struct StreamReader {
     definitions_resume_at: Option<std::time::Instant>,
     /// How many rows to reselect at once, given the size of the last ones.
     reselect_rows_max: usize,
+    read_failures: ReadFailures,
     /// A survey whose position the stream has yet to reach.
     survey: Option<Survey>,
     digests: CheckedDigests,
@@ -163,6 +165,7 @@ impl StreamReader {
             reads_split_tables: false,
             definitions_resume_at: None,
             reselect_rows_max: 1,
+            read_failures: ReadFailures::default(),
             survey: None,
             digests: CheckedDigests::default(),
             background_check: BackgroundQuery::default(),

@@ -59,13 +59,15 @@ pub(super) async fn statuses(
     }
     report_insert_only(ledger.health(), insert_only);
 
-    statuses.extend(unpublishable_tables(session, settings).await?);
+    statuses.extend(unpublishable_tables(session, settings, state.adds_tables).await?);
 
     statuses.retain(|((schema, name), _)| filter.includes(schema, name));
     let with_topic = |((schema, name), status): (TableName, TableStatus)| {
         (format!("{schema}.{name}"), status.with_topic(records.topic(&schema, &name)))
     };
-    Ok(statuses.into_iter().map(with_topic).collect())
+    let held = filter.guard.held_tables().into_iter().map(|(name, problem)| (name, problem.to_status()));
+
+    Ok(statuses.into_iter().map(with_topic).chain(held).collect())
 }
 
 /// This is only a note, because an administrator has chosen the restriction, and the table may never be updated.
@@ -85,6 +87,7 @@ fn report_insert_only(health: &HealthReporter, tables: Vec<String>) {
 pub(super) async fn unpublishable_tables(
     session: &SqlSession,
     settings: &ConnectorSettings,
+    adds_tables: bool,
 ) -> Result<Vec<(TableName, TableStatus)>> {
     let ConnectorSettings { publication, tables: filter, .. } = settings;
     let mut tables = vec![];
@@ -93,7 +96,8 @@ pub(super) async fn unpublishable_tables(
         let table: TableName = (get(&row, 0)?, get(&row, 1)?);
         let (is_foreign, is_partition): (bool, bool) = (get(&row, 2)?, get(&row, 3)?);
 
-        let is_selected = filter.includes(&table.0, &table.1) && publication.must_contain(&table, filter);
+        let is_selected =
+            filter.includes(&table.0, &table.1) && (adds_tables || filter.selects_explicitly(&table.0, &table.1));
         if !is_selected || (is_foreign && !publication.sets_identities) {
             continue;
         }

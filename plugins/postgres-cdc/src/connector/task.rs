@@ -145,8 +145,11 @@ impl SourceTask for PostgresConnectorTask {
         let failover = SlotFailover::new(&settings.rules.slot, settings.failover, context.health().clone());
 
         let opener = Arc::new(SourceOpener { settings, records, partition, offsets, health, ledger, runs, failover });
+        let stored = opener.stored_offset().await?;
+        opener.settings.tables.guard.restore(&memos, stored.is_some(), opener.ledger.reporter());
+
         // With `snapshot.mode=always`, every start ignores the offset.
-        let offset = opener.stored_offset().await?.filter(|_| opener.settings.rules.mode != SnapshotMode::Always);
+        let offset = stored.filter(|_| opener.settings.rules.mode != SnapshotMode::Always);
         opener.ledger.check_memos(&opener.settings, offset.as_ref());
 
         let prepare_publication = true;
@@ -364,6 +367,14 @@ impl RunningTask {
                         let interval = started_at.elapsed().unwrap_or_default() + self.watch.time_to_next_check();
                         self.survey.get_or_insert(PendingSurvey { started_at, interval, extended_to: None });
                     }
+                }
+
+                // The server describes a table once per connection, and the task has discarded that description.
+                if settings.tables.guard.take_release() {
+                    self.offset = Some(streaming.offset().clone());
+                    self.watch.check_at_once();
+                    self.open(Duration::ZERO);
+                    return Ok(vec![]);
                 }
 
                 let records = streaming.read(settings).await?;

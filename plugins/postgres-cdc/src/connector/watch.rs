@@ -1,8 +1,8 @@
 //! Monitors the publication while the task streams.
 //!
 //! The server sends nothing for a table or an operation that is not published, and reports no error. The task therefore
-//! fails if a table or operation that it captures is removed, except that a copy continues with its other tables. In
-//! `filtered` mode it also publishes new tables that match its filters.
+//! fails if a table or operation that it captures is removed, except that a copy continues with its other tables. If it
+//! [adds tables](Publication::adds_tables), it also publishes the new ones that match its filters.
 //!
 //! The existing rows of a newly published table are read by the [backfill](super::backfill). The table is first
 //! recorded in the offset, and published only once that offset is committed. Otherwise, a crash could leave the table
@@ -15,10 +15,11 @@ mod tables;
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use connect_api::tables::{TableState, TableStatus};
+use connect_api::tables::{Difference, TableState, TableStatus};
 use connect_api::{ConnectError, Result};
 use connect_sql::ErrorReason;
 use tokio::time::Instant;
+use tokio_postgres::types::Type;
 
 use self::assigned::AssignedIdentities;
 use self::partial_rows::check_partial_rows;
@@ -26,10 +27,11 @@ pub(super) use self::tables::{SelectedTable, assume_safe, has_large_values, list
 use super::filter::TableFilter;
 use super::identity::{IdentitySetter, LOCK_TIMEOUT_MS, needed_changes, returns_to_keys};
 use super::incremental::qualified;
+use super::insert_only;
 use super::operations::Operations;
 use super::plan::SnapshotMode;
-use super::publication::{AutocreateMode, ExistingPublication, Publication, TableName, table_list};
-use super::session::SqlSession;
+use super::publication::{ExistingPublication, Publication, TableName, table_list};
+use super::session::{SqlSession, get};
 use super::settings::ConnectorSettings;
 use super::split::publications::{self, Availability, roots_name};
 use super::split::{self, NewPartitions, Splitter, Writers, can_split};
@@ -40,12 +42,22 @@ use crate::stream::identifier;
 /// The check interval is `status.update.interval.ms`, clamped to these limits.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 const INTERVAL_MAX: Duration = Duration::from_secs(10);
+/// Applies to a maintained publication, where a new table and the updates of one that has lost its key wait for a check.
+const MAINTAINED_INTERVAL_MAX: Duration = Duration::from_secs(2);
 /// With a huge catalog, the interval grows to this multiple of the time that a check takes.
 const INTERVAL_PER_CHECK_DURATION: u32 = 20;
+
+/// Lists the tables that were created, or renamed, after the oldest change that the slot `$1` retains. Unlike the row of
+/// a table, that of its type is not changed by most migrations.
+const RECENT_TABLES: &str = "\
+    SELECT t.typrelid FROM pg_catalog.pg_type t, pg_catalog.pg_replication_slots s WHERE s.slot_name = $1 \
+    AND t.typrelid <> 0 AND pg_catalog.age(t.xmin) BETWEEN 0 AND pg_catalog.age(s.catalog_xmin)";
 
 /// The result of a check.
 pub(super) struct PublicationState {
     pub operations: Operations,
+    /// See [`Publication::adds_tables`].
+    pub adds_tables: bool,
     /// The selected tables whose changes the server does not send.
     pub unpublished: Vec<(TableName, TableStatus)>,
     /// The status of each published table that lacks its automatic replica identity or a partition, by OID.
@@ -91,6 +103,8 @@ pub(super) struct PublicationWatcher {
     restricted: HashSet<u32>,
     /// The tables that an administrator has removed. Only a managed copy publishes them again before a restart.
     removed: HashSet<u32>,
+    /// The tables that were published although they were unsafe, at the first check.
+    unsafe_at_start: Option<HashSet<u32>>,
     identities: IdentitySetter,
     assigned: AssignedIdentities,
     splitter: Splitter,
@@ -156,6 +170,11 @@ impl PublicationWatcher {
         let Some(loaded) = self.or_postpone(loaded, publication)? else { return Ok(None) };
         let (existing, mut all_tables) =
             loaded.ok_or_else(|| publication_changed_error(publication, "it was dropped"))?;
+
+        if existing.is_maintained {
+            self.interval = self.interval.min(MAINTAINED_INTERVAL_MAX);
+            self.schedule_next_check(start.elapsed());
+        }
 
         // The check continues after a change, because an application may create tables faster than it can be repeated.
         let has_altered = set_identities(&mut self.identities, session, opener, Some(&existing), &all_tables).await?;
@@ -237,13 +256,20 @@ impl PublicationWatcher {
         };
         let settled: Vec<&SelectedTable> = tables.iter().filter(|table| !is_unattempted(table)).collect();
 
-        if self.unpublish(session, publication, &existing, &settled, &unselected).await {
+        let has_moved = self.move_tables(session, opener, &existing, &settled, &unselected).await;
+        if has_moved || self.unpublish(session, publication, &existing, &settled, &unselected).await {
             self.next_check_at = None;
             return Ok(None);
         }
 
+        let partly_published = tables.iter().filter(|table| table.is_insert_only && table.is_published);
+        incomplete
+            .extend(partly_published.clone().filter_map(|it| Some((it.oid, insert_only::status(it, publication)?))));
+        insert_only::report(opener.ledger.health(), partly_published);
+
         let mut state = PublicationState {
             operations: existing.operations,
+            adds_tables: publication.adds_tables(Some(&existing)),
             unpublished: vec![],
             incomplete,
             new_partitions,
@@ -288,10 +314,10 @@ impl PublicationWatcher {
         let publication = &opener.settings.publication;
         let committed_backfill: HashSet<&String> = committed_backfill.iter().collect();
 
-        for table in wanted_members(&opener.settings, selected) {
+        for table in wanted_members(&opener.settings, existing, selected) {
             let is_missing = table.is_missing_from(existing);
 
-            if publication.autocreate_mode != AutocreateMode::Filtered {
+            if !state.adds_tables {
                 if is_missing && !table.has_published_partition {
                     let absent = || table.not_captured(publication, "the publication does not contain it");
                     state.unpublished.push((
@@ -344,6 +370,57 @@ impl PublicationWatcher {
         table.with_ancestors().any(|oid| self.restricted.contains(&oid))
     }
 
+    /// Moves the tables that have become unsafe to the [`insert_only`] publication, and those that have become safe back.
+    /// Returns whether any was moved.
+    async fn move_tables(
+        &mut self,
+        session: &SqlSession,
+        opener: &SourceOpener,
+        existing: &ExistingPublication,
+        selected: &[&SelectedTable],
+        unselected: &[SelectedTable],
+    ) -> bool {
+        let publication = &opener.settings.publication;
+        if !publication.adds_tables(Some(existing)) || existing.insert_only.is_none() {
+            return false;
+        }
+        let mut has_moved = false;
+
+        // Another connector may need an unselected table, and may not be running.
+        for table in selected.iter().copied().chain(unselected).filter(|table| !table.is_restricted) {
+            let is_selected = opener.settings.tables.includes(&table.name.0, &table.name.1);
+            let (main, inserts) = (publication.name.clone(), insert_only::name(&publication.name));
+
+            let (from, to) = match existing.takes_only_inserts(table) {
+                true if existing.tables.contains(&table.name) => (main, inserts),
+                false if is_selected && existing.has_only_inserts(&table.name) => (inserts, main),
+                _ => continue,
+            };
+
+            let name = qualified(&table.name);
+            let mut statements =
+                format!("{}; ALTER PUBLICATION {} DROP TABLE ONLY {name}", lock(table), identifier(&from));
+            if !existing.tables.contains(&table.name) || !existing.insert_only.iter().any(|it| it.contains(&table.name))
+            {
+                statements += &format!("; ALTER PUBLICATION {} ADD TABLE ONLY {name}", identifier(&to));
+            }
+
+            self.has_work = true;
+            if let Err(error) = session.execute(&statements).await {
+                tracing::debug!(%error, statements, "cannot move a table to another publication; will retry");
+                continue;
+            }
+
+            tracing::info!(table = table.qualified_name(), from, to, "moved a table to another publication");
+            if table.is_insert_only && table.has_rewrites {
+                let cause = "its updates and deletes were not captured while it had no replica identity";
+                opener.ledger.mark(&table.qualified_name(), Difference::WrongValues, cause);
+            }
+            has_moved = true;
+        }
+        has_moved
+    }
+
     /// Removes the unsafe tables from the connector's own publication, and the `unselected` tables of a copy.
     /// Returns whether any was removed.
     async fn unpublish(
@@ -354,7 +431,9 @@ impl PublicationWatcher {
         selected: &[&SelectedTable],
         unselected: &[SelectedTable],
     ) -> bool {
-        if !(publication.skips_keyless_tables && publication.is_named_after_slot && existing.is_private) {
+        let is_own = existing.is_maintained || (publication.is_named_after_slot && existing.is_private);
+        let has_work = existing.operations.needs_replica_identity() && existing.insert_only.is_none();
+        if !(is_own && has_work && publication.adds_tables(Some(existing))) {
             return false;
         }
 
@@ -369,6 +448,12 @@ impl PublicationWatcher {
             unwanted.retain(|table| !table.is_safe());
         }
         unwanted.extend(selected.iter().copied().filter(is_member).filter(|table| !table.is_safe()));
+
+        // An older publication may have a table without a key, whose inserts would no longer be captured.
+        if !publication.is_for_copy && !existing.is_maintained {
+            let kept = self.unsafe_at_start.get_or_insert_with(|| unwanted.iter().map(|table| table.oid).collect());
+            unwanted.retain(|table| !kept.contains(&table.oid));
+        }
 
         // The table would return without the column list or row filter that an administrator has given it.
         unwanted.retain(|table| match table.hazard {
@@ -425,7 +510,8 @@ impl PublicationWatcher {
             tables.iter().filter(|table| !table.is_published && !table.is_partition && was_published(table)).collect();
         self.removed.extend(removed.iter().map(|table| table.oid));
 
-        let is_required = |name: &TableName| !publication.is_for_copy && publication.must_contain(name, filter);
+        let is_required =
+            |name: &TableName| !publication.is_for_copy && publication.must_contain(existing, name, filter);
         let (required, others): (Vec<TableName>, Vec<TableName>) =
             removed.iter().map(|table| table.name.clone()).partition(is_required);
         if !required.is_empty() {
@@ -509,10 +595,19 @@ pub(super) async fn set_first_identities(session: &SqlSession, opener: &SourceOp
 }
 
 /// Returns the tables that the publication should contain.
-pub(super) fn wanted_members<'a>(settings: &ConnectorSettings, tables: &'a [SelectedTable]) -> Vec<&'a SelectedTable> {
+pub(super) fn wanted_members<'a>(
+    settings: &ConnectorSettings,
+    existing: &ExistingPublication,
+    tables: &'a [SelectedTable],
+) -> Vec<&'a SelectedTable> {
     let ConnectorSettings { publication, tables: filter, .. } = settings;
-    let is_wanted = |name: &TableName| filter.includes(&name.0, &name.1) && publication.must_contain(name, filter);
+    let is_wanted =
+        |name: &TableName| filter.includes(&name.0, &name.1) && publication.must_contain(existing, name, filter);
     let mut wanted: Vec<&SelectedTable> = tables.iter().filter(|table| is_wanted(&table.name)).collect();
+
+    if existing.is_maintained {
+        wanted.retain(|table| !publication.leaves_to_partitions(table, existing.is_via_root));
+    }
 
     // While a root waits for a locked partition, its other partitions must not be sent under their own names.
     let is_awaited = |table: &&&SelectedTable| {
@@ -525,25 +620,32 @@ pub(super) fn wanted_members<'a>(settings: &ConnectorSettings, tables: &'a [Sele
 }
 
 /// Publishes, when a task starts, the missing tables that need no backfill: the signal table, and all others unless
-/// `wants_backfill` is set. Any table that remains is left to the watcher.
+/// `wants_backfill` says otherwise. Any table that remains is left to the watcher.
 pub(super) async fn publish_without_backfill(
     session: &SqlSession,
     opener: &SourceOpener,
-    wants_backfill: bool,
+    wants_backfill: impl Fn(&SelectedTable) -> bool,
 ) -> Result<()> {
     let ConnectorSettings { publication, tables: filter, snapshot, rules, .. } = &opener.settings;
-    if publication.autocreate_mode != AutocreateMode::Filtered {
-        return Ok(());
-    }
-    let Some((existing, mut tables)) = load(session, publication).await? else { return Ok(()) };
+    let loaded = load(session, publication).await?.filter(|(existing, _)| publication.adds_tables(Some(existing)));
+    let Some((existing, mut tables)) = loaded else { return Ok(()) };
     AssignedIdentities::default().apply(opener, &mut tables).await?;
 
     let awaiting_identity = awaited_identities(&IdentitySetter::default(), opener, &existing, &tables).required;
     let backfills_at_start = snapshot.is_automatic && rules.mode != SnapshotMode::Never;
     let mut splitting = None;
 
-    for table in wanted_members(&opener.settings, &tables) {
-        let needs_backfill = wants_backfill && filter.should_snapshot(&table.name.0, &table.name.1);
+    // Even without snapshots, a table that was created while the task was stopped must not lose its first changes.
+    let mut recent: HashSet<u32> = HashSet::new();
+    if existing.is_maintained && snapshot.reads_unsent_tables {
+        for row in session.query(RECENT_TABLES, &[(&rules.slot, Type::TEXT)]).await? {
+            recent.insert(get(&row, 0)?);
+        }
+    }
+
+    for table in wanted_members(&opener.settings, &existing, &tables) {
+        let wants_rows = wants_backfill(table) || recent.contains(&table.oid);
+        let needs_backfill = wants_rows && filter.should_snapshot(&table.name.0, &table.name.1);
 
         if table.is_missing_from(&existing)
             && !needs_backfill
@@ -597,12 +699,13 @@ async fn publish(
         return Some(table.not_captured(publication, &error.to_string()));
     }
 
-    let statement = table.add_statement(publication);
+    let statement = match existing.takes_only_inserts(table) {
+        true => table.add_statement(&Publication { name: insert_only::name(&publication.name), ..publication.clone() }),
+        false => table.add_statement(publication),
+    };
     tracing::info!(statement, "publishing a new table");
 
-    // Taking the lock waits for open transactions that have written to the table. Without that wait, their rows would
-    // be neither in the stream nor in the snapshot that follows.
-    let mut lock = format!("LOCK TABLE {} IN SHARE MODE", qualified(&table.name));
+    let mut lock = lock(table);
     if publication.sets_identities {
         lock = format!("SET LOCAL lock_timeout = {LOCK_TIMEOUT_MS}; {lock}");
     }
@@ -610,6 +713,12 @@ async fn publish(
     let error = session.execute(&format!("{lock}; {statement}")).await.err()?;
 
     Some(table.not_captured(publication, &error.to_string()))
+}
+
+/// Taking the lock waits for open transactions that have written to the table. Without that wait, their rows would be
+/// neither in the stream nor in the snapshot that follows.
+fn lock(table: &SelectedTable) -> String {
+    format!("LOCK TABLE {} IN SHARE MODE", qualified(&table.name))
 }
 
 fn publication_changed_error(publication: &Publication, change: &str) -> ConnectError {
@@ -625,6 +734,7 @@ fn publication_changed_error(publication: &Publication, change: &str) -> Connect
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::connector::publication::AutocreateMode;
 
     const ALL: Operations = Operations([true; 4]);
 

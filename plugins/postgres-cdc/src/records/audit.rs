@@ -14,12 +14,7 @@ impl RecordFactory {
 
     /// Returns whether an exclusion or a mask is meant for a column that the history has observed.
     pub(crate) fn is_private(&self, oid: u32, column: &str) -> bool {
-        let origins = self.history().origins(oid, column).cloned().unwrap_or_default();
-        let rules = &self.0.settings.rules;
-
-        rules
-            .lists()
-            .any(|(_, patterns, kind)| kind.is_for_privacy() && origins.iter().any(|name| patterns.is_match(name)))
+        self.history().origins(oid, column).is_some_and(|origins| self.0.settings.rules.is_private(origins))
     }
 
     fn audited_columns(&self, relation: &Relation, types: &TypeCatalog) -> Vec<AuditedColumn<'_>> {
@@ -34,11 +29,14 @@ impl RecordFactory {
             let name = ColumnName { table: &table, name: &column.name, type_name, origins: Some(&origins) };
             let rule = settings.rule(name, column, types);
             let (format, _) = settings.value_format(column, types, rule.map(|rule| &rule.transform));
+            let is_listed = settings.rules.includes(name);
+            let is_derived = is_listed && self.history().is_derived(&settings.rules, relation.id, &column.name);
 
             columns.push(AuditedColumn {
                 names: [name.qualified(), format!("{}.{}", relation.name, column.name), column.name.clone()],
                 is_key: key.contains(&position),
-                is_included: settings.rules.includes(name),
+                is_included: is_listed && !is_derived,
+                is_derived,
                 schema_type: format.map(|format| format.schema().build().schema_type().clone()),
                 rule,
                 is_in_partition: self.history().is_attached(relation.id),

@@ -21,11 +21,11 @@ pub(crate) const EXACT_VALUES: &str = "exact.values";
 pub(super) const DECIMAL_HANDLING_MODE: &str = "decimal.handling.mode";
 pub(super) const MONEY_FRACTION_DIGITS: &str = "money.fraction.digits";
 pub(super) const TIME_PRECISION_MODE: &str = "time.precision.mode";
-pub(super) const INTERVAL_HANDLING_MODE: &str = "interval.handling.mode";
+pub(crate) const INTERVAL_HANDLING_MODE: &str = "interval.handling.mode";
 pub(super) const HSTORE_HANDLING_MODE: &str = "hstore.handling.mode";
 pub(super) const BINARY_HANDLING_MODE: &str = "binary.handling.mode";
 pub(super) const EVENT_CONVERTING_FAILURE_HANDLING_MODE: &str = "event.converting.failure.handling.mode";
-pub(super) const INCLUDE_UNKNOWN_DATATYPES: &str = "include.unknown.datatypes";
+pub(crate) const INCLUDE_UNKNOWN_DATATYPES: &str = "include.unknown.datatypes";
 pub(super) const UNAVAILABLE_VALUE_PLACEHOLDER: &str = "unavailable.value.placeholder";
 
 const HEARTBEAT_PREFIX: &str = "__debezium-heartbeat";
@@ -84,10 +84,10 @@ fn topics() -> Vec<ConfigKey> {
             Low,
             "Whether a unique index replaces a missing primary key only if all of its columns are NOT NULL and it is \
              not deferrable. The replica identity's index then comes first. Otherwise the key is the first unique \
-             index by name. connect-node replicate sets this with --managed, or if it finds a NULL in a key, or an \
-             unfit key and no other that would change.",
+             index by name. By default, a row with NULL in that index gets no record key, and with false, such rows \
+             share one.",
         )
-        .default_value(false),
+        .optional(),
         shared::compact_envelope(),
     ]
 }
@@ -117,8 +117,8 @@ fn values() -> Vec<ConfigKey> {
             Low,
             IntervalMode::WORDS,
             "numeric",
-            "How to represent intervals. numeric sends microseconds, with an average length for a month, and string \
-             keeps months and days apart.",
+            "How to represent intervals. numeric sends microseconds, and string keeps months and days apart. An \
+             interval with months fails its record, unless you set this. numeric then uses an average month.",
         ),
         choice(HSTORE_HANDLING_MODE, Low, HstoreMode::WORDS, "json", "How to represent hstore values."),
         choice(BINARY_HANDLING_MODE, Low, BinaryMode::WORDS, "bytes", "How to represent binary values."),
@@ -150,7 +150,9 @@ fn values() -> Vec<ConfigKey> {
             INCLUDE_UNKNOWN_DATATYPES,
             Type::Boolean,
             Medium,
-            "Whether to include columns of unknown types as bytes. Otherwise they are omitted from events.",
+            "Whether to include columns of unknown types as bytes. If you set this to false, they are omitted from \
+             events. Unless you set it, such a value fails its record, except for a type that the connector has \
+             always omitted.",
         )
         .default_value(false),
         key(

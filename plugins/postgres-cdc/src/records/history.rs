@@ -27,6 +27,24 @@ pub(super) struct Resolution {
     pub doubtful_column: Option<String>,
 }
 
+/// A stored generated column in the catalog.
+pub(crate) struct GeneratedColumn {
+    pub number: i32,
+    pub name: String,
+    /// Whether a mask can replace its values.
+    pub is_string: bool,
+    pub inputs: Vec<String>,
+}
+
+/// A generated column that reveals hidden ones. This is stored as JSON.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+struct DerivedColumn {
+    /// The origins of its inputs.
+    inputs: Origins,
+    is_string: bool,
+}
+
 #[derive(Default)]
 pub(crate) struct NameHistory {
     reporter: TableReporter,
@@ -54,6 +72,9 @@ struct TableHistory {
     excluded_as: Option<String>,
     /// Whether it gets origins from the partitioned tables above it.
     is_attached: bool,
+    /// By column number. A column stays here when it is dropped or loses its expression, because its values remain.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    derived: BTreeMap<i32, DerivedColumn>,
 }
 
 impl NameHistory {
@@ -104,6 +125,32 @@ impl NameHistory {
             table.observe(rules, name, columns);
             merge(&mut table.origins, &inherited);
         });
+    }
+
+    pub(super) fn observe_generated(&mut self, rules: &ColumnRules, oid: u32, column: &GeneratedColumn) {
+        let inputs: Origins = column.inputs.iter().filter_map(|it| self.origins(oid, it)).flatten().cloned().collect();
+
+        if rules.is_private(&inputs) {
+            self.update(oid, |table| {
+                let derived = table.derived.entry(column.number).or_default();
+
+                derived.inputs.extend(inputs);
+                derived.is_string = column.is_string;
+                table.columns.entry(column.number).or_insert_with(|| vec![column.name.clone()]);
+            });
+        }
+    }
+
+    /// Returns whether a column has to be omitted, because it is computed from a hidden one and has no mask of its own.
+    pub(super) fn is_derived(&self, rules: &ColumnRules, oid: u32, column: &str) -> bool {
+        let Some(table) = self.tables.get(&oid) else { return false };
+        let is_masked = || table.origins.get(column).is_some_and(|origins| rules.masks(origins));
+
+        table.derived.iter().any(|(number, derived)| {
+            table.columns.get(number).is_some_and(|names| names.iter().any(|name| name == column))
+                && rules.is_private(&derived.inputs)
+                && !(derived.is_string && is_masked())
+        })
     }
 
     /// Gives a partition the origins of the tables above it. It keeps them when it is detached.
@@ -190,7 +237,9 @@ impl TableHistory {
 
         // The other columns only help to place the names in old changes.
         let mut essential = self.clone();
-        essential.columns.retain(|number, _| self.latest_origins(*number).next().is_some());
+        essential
+            .columns
+            .retain(|number, _| self.latest_origins(*number).next().is_some() || self.derived.contains_key(number));
 
         let json = serde_json::to_string(&essential).unwrap_or_default();
         if json.len() > MEMO_BYTES_MAX {
@@ -386,5 +435,26 @@ mod tests {
 
         assert_eq!(new.origins(7, "note"), None);
         assert_eq!(new.origins(8, "tax"), Some(&Origins::from(["s.t.ssn".to_owned()])));
+    }
+
+    #[test]
+    fn generated_column_stays_hidden_with_its_input() {
+        let rules = excluding("s.t.ssn");
+        let generated = |number, name: &str, input: &str| GeneratedColumn {
+            number,
+            name: name.to_owned(),
+            is_string: true,
+            inputs: vec![input.to_owned()],
+        };
+
+        let mut history = NameHistory::default();
+        history.observe(&rules, 7, "s.t", &numbered("id ssn digits twice"));
+        history.observe_generated(&rules, 7, &generated(3, "digits", "ssn"));
+        history.observe_generated(&rules, 7, &generated(4, "twice", "id"));
+        history.observe(&rules, 7, "s.t", &numbered("id - renamed twice"));
+
+        let derived = |rules| ["digits", "renamed", "twice"].map(|column| history.is_derived(rules, 7, column));
+        assert_eq!(derived(&rules), [true, true, false]);
+        assert_eq!(derived(&excluding("s.t.other")), [false; 3]);
     }
 }

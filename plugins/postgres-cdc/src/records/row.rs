@@ -11,9 +11,11 @@ use connect_change_events::block::CellWriter;
 use connect_change_events::server_text::{array_elements, unescape};
 
 use super::SET_FULL_IDENTITY;
-use super::definition::{COLUMN_EXCLUDE_LIST, EVENT_CONVERTING_FAILURE_HANDLING_MODE, MESSAGE_KEY_COLUMNS};
+use super::definition::{
+    COLUMN_EXCLUDE_LIST, EVENT_CONVERTING_FAILURE_HANDLING_MODE, INTERVAL_HANDLING_MODE, MESSAGE_KEY_COLUMNS,
+};
 use super::format::ValueFormat;
-use super::modes::FailureMode;
+use super::modes::{FailureMode, IntervalMode};
 use super::settings::RecordSettings;
 use super::types::TypeCatalog;
 use crate::{Column, ColumnDetails, Datum};
@@ -43,7 +45,7 @@ pub(super) struct ColumnReader {
     pub transform: Option<ColumnTransform>,
     /// The mask that replaces every value, including null.
     mask: Option<Value>,
-    /// Whether the column is neither masked, hashed nor truncated.
+    /// Whether the column is neither masked, hashed, truncated nor checked for months.
     is_unchanged_by_rules: bool,
     /// How to handle values that cannot be converted.
     failure_mode: FailureMode,
@@ -53,6 +55,7 @@ pub(super) struct ColumnReader {
     should_warn_unavailable: AtomicBool,
     is_in_key: bool,
     is_exact: bool,
+    rejects_months: bool,
 }
 
 impl RowReader {
@@ -188,7 +191,12 @@ impl RowReader {
     }
 
     fn conversion_error(&self, column: &ColumnReader, reason: &str) -> ConnectError {
-        let remedy = if column.is_in_key {
+        let remedy = if column.rejects_months {
+            format!(
+                "Set {INTERVAL_HANDLING_MODE}=string to keep months, or {INTERVAL_HANDLING_MODE}=numeric to accept an \
+                 average month"
+            )
+        } else if column.is_in_key {
             format!("The column is part of the record key; choose other columns with {MESSAGE_KEY_COLUMNS}")
         } else if column.schema.is_optional() {
             format!(
@@ -262,7 +270,11 @@ impl ColumnReader {
         let default = schema.default_value().cloned();
         let null_value =
             if is_nullable { Value::Null } else { default.unwrap_or_else(|| value_format.fallback(&schema)) };
+        let rejects_months =
+            settings.rejects_months && matches!(value_format, ValueFormat::Interval(IntervalMode::Number));
+
         Ok(Some(ColumnReader {
+            rejects_months,
             index,
             column: column.name.clone(),
             type_name: name.type_name.to_owned(),
@@ -275,7 +287,8 @@ impl ColumnReader {
             value_format,
             size,
             null_value,
-            is_unchanged_by_rules: matches!(transform, None | Some(ColumnTransform::PropagateSourceType)),
+            is_unchanged_by_rules: !rejects_months
+                && matches!(transform, None | Some(ColumnTransform::PropagateSourceType)),
             transform,
             mask,
             // A null key column could give different rows the same key.
@@ -338,6 +351,10 @@ impl ColumnReader {
             Datum::Text(text) => {
                 let text = ByteString::try_from(text.clone())
                     .map_err(|_| "it is not valid UTF-8, which a SQL_ASCII database allows")?;
+
+                if self.rejects_months && (text.contains("mon") || text.contains("year")) {
+                    return Err("it has months, which are no fixed number of microseconds");
+                }
                 self.value_format.parse(&self.schema, &text)?
             }
         };

@@ -1,7 +1,9 @@
 //! Parses the record format settings.
 
+use std::sync::Arc;
+
 use connect_api::{Bytes, ConnectError, ParsedConfig, Props};
-use connect_capture::{ColumnRules, NameMode, TopicNames, hex, mode};
+use connect_capture::{ColumnRules, NameMode, NamePatterns, RuleGuard, TopicNames, hex, mode};
 use connect_change_events::Placeholder;
 
 use super::definition::{
@@ -24,6 +26,7 @@ pub struct RecordSettings {
     /// The settings that determine `modes`, with their values.
     pub(super) mode_values: Vec<(&'static str, String)>,
     pub(super) rules: ColumnRules,
+    pub(super) guard: Arc<RuleGuard>,
     pub(super) placeholder: Bytes,
     /// Recognizes the placeholder as a sink does.
     pub(super) placeholder_forms: Placeholder,
@@ -36,6 +39,12 @@ pub struct RecordSettings {
     pub(super) is_compact: bool,
     pub(super) skips_unchanged: bool,
     pub(super) skips_nullable_indexes: bool,
+    /// Whether a row with NULL in the unique index that replaces its primary key gets no record key.
+    pub(super) omits_null_keys: bool,
+    /// Whether an interval with months fails, instead of getting an average length.
+    pub(super) rejects_months: bool,
+    /// Whether a value of an unknown type fails, instead of being omitted.
+    pub(super) rejects_omissions: bool,
 }
 
 /// Settings that control how types are represented.
@@ -59,9 +68,18 @@ impl RecordSettings {
         RecordSettings::parse(config, props).map_err(ConnectError::config)
     }
 
-    /// Makes masks work in records from which a sink creates tables.
+    /// Makes masks and keys work in records from which a sink creates tables.
     pub(crate) fn adapt_to_copy(&mut self) {
         self.rules.adapt_to_copy();
+
+        // The sink expects a key in every record of such a table, and handles a NULL in it by itself.
+        self.omits_null_keys = false;
+    }
+
+    /// Creates the guard of the rules, which the table filter has to share.
+    pub(crate) fn guard_tables(&mut self, excluded_tables: &NamePatterns) -> Arc<RuleGuard> {
+        self.guard = Arc::new(RuleGuard::new(&self.rules, excluded_tables));
+        self.guard.clone()
     }
 
     fn parse(config: &ParsedConfig, props: &Props) -> Result<RecordSettings, String> {
@@ -72,6 +90,9 @@ impl RecordSettings {
             })?,
             None => placeholder.as_bytes().to_vec(),
         };
+        let failure_mode = mode(config, EVENT_CONVERTING_FAILURE_HANDLING_MODE, FailureMode::parse)?;
+        let is_strict_without = |setting: &str| failure_mode == FailureMode::Fail && !props.contains_key(setting);
+
         Ok(RecordSettings {
             topics: topics(config),
             schema_names: mode(config, SCHEMA_NAME_ADJUSTMENT_MODE, NameMode::parse)?,
@@ -87,14 +108,18 @@ impl RecordSettings {
             },
             mode_values: mode_values(config),
             rules: ColumnRules::new(config, props)?,
+            guard: Arc::default(),
             placeholder: placeholder.into(),
             placeholder_forms: Placeholder::new(config.string(UNAVAILABLE_VALUE_PLACEHOLDER)),
             is_exact: config.bool(EXACT_VALUES),
             provides_collations: config.bool(PROVIDE_COLLATIONS),
-            failure_mode: mode(config, EVENT_CONVERTING_FAILURE_HANDLING_MODE, FailureMode::parse)?,
+            failure_mode,
             emits_tombstones: config.bool(TOMBSTONES_ON_DELETE),
             has_headers: config.bool(EXTENDED_HEADERS_ENABLED),
-            skips_nullable_indexes: config.bool(SKIP_NULLABLE_INDEXES),
+            skips_nullable_indexes: config.opt_bool(SKIP_NULLABLE_INDEXES) == Some(true),
+            omits_null_keys: config.opt_bool(SKIP_NULLABLE_INDEXES).is_none(),
+            rejects_months: is_strict_without(INTERVAL_HANDLING_MODE),
+            rejects_omissions: is_strict_without(INCLUDE_UNKNOWN_DATATYPES),
             is_compact: config.bool(COMPACT_ENVELOPE),
             skips_unchanged: config.bool(SKIP_MESSAGES_WITHOUT_CHANGE),
         })

@@ -4,19 +4,20 @@ mod block_rows;
 
 use std::sync::{Arc, OnceLock};
 
-use connect_api::{ByteString, Header, Record, SchemaAndValue, SchemaBuilder, Value};
+use connect_api::{ByteString, ConnectError, Header, Record, SchemaAndValue, SchemaBuilder, Value};
 use connect_capture::envelope::{CREATE, DELETE, Envelope, EventParts, READ, TRUNCATE, UPDATE};
 use connect_capture::{BlockTable, ColumnName};
 use connect_change_events::generated_columns_header;
 use parking_lot::Mutex;
 
 use super::context::RecordContext;
+use super::definition::{COLUMN_EXCLUDE_LIST, INCLUDE_UNKNOWN_DATATYPES};
 use super::history::Resolution;
 use super::row::{ColumnReader, RowReader, column_name};
 use super::source::{SnapshotMarker, SourcePosition};
 use super::types::TypeCatalog;
 use super::{RecordSettings, SharedRecordState, ValueRules};
-use crate::{Datum, Relation, ReplicaIdentity};
+use crate::{Column, Datum, Relation, ReplicaIdentity};
 
 /// A change to one row, or a truncation.
 #[derive(Debug, Clone, Copy)]
@@ -57,6 +58,8 @@ pub struct TableRecordBuilder {
     has_full_old_keys: bool,
     has_named_key: bool,
     omitted_columns: Vec<String>,
+    /// The positions of the omitted columns in which a value fails its record.
+    unsendable_columns: Vec<usize>,
     doubtful_column: Option<String>,
     /// Builds the records of rows with a null in an enum array, which the regular schema does not allow.
     with_null_elements: Option<Box<TableRecordBuilder>>,
@@ -95,15 +98,19 @@ impl TableRecordBuilder {
 
         let Resolution { origins, doubtful_column } = shared.history.lock().resolve(&settings.rules, relation);
 
-        let (mut columns, mut omitted_columns) = (vec![], vec![]);
+        let may_omit =
+            |column: &Column| shared.omitted_types.lock().as_ref().is_none_or(|it| it.contains(&column.type_oid));
+        let (mut columns, mut omitted_columns, mut unsendable_columns) = (vec![], vec![], vec![]);
         for (position, column) in relation.columns.iter().enumerate() {
             let name = ColumnName { origins: origins.get(position), ..column_name(&table, column) };
+            let is_derived = shared.history.lock().is_derived(&settings.rules, relation.id, &column.name);
 
-            if settings.rules.includes(name) {
+            if settings.rules.includes(name) && !is_derived {
                 let is_in_key = false;
                 match ColumnReader::new(settings, types, name, (position, column), is_in_key, allows_null_elements)? {
                     Some(reader) => columns.push(reader),
-                    None => omitted_columns.push(column.name.clone()),
+                    None if may_omit(column) => omitted_columns.push(column.name.clone()),
+                    None => unsendable_columns.push(position),
                 }
             }
         }
@@ -145,6 +152,7 @@ impl TableRecordBuilder {
             has_full_old_keys,
             has_named_key,
             omitted_columns,
+            unsendable_columns,
             doubtful_column,
             with_null_elements: None,
             shared,
@@ -279,6 +287,10 @@ impl TableRecordBuilder {
         if let Some(records) = self.with_null_elements.as_ref().filter(|_| self.has_null_element(change)) {
             return records.append(out, change, context);
         }
+        if let RowChange::Read(row) | RowChange::Insert(row) | RowChange::Update { new: row, .. } = change {
+            self.reject_unsendable_values(row)?;
+        }
+
         let events = match change {
             RowChange::Read(row) => single_event(self.event(READ, row)?),
             RowChange::Insert(row) => single_event(self.event(CREATE, row)?),
@@ -298,6 +310,20 @@ impl TableRecordBuilder {
             count += 1;
         }
         Ok(count)
+    }
+
+    #[inline]
+    fn reject_unsendable_values(&self, row: &[Datum]) -> connect_api::Result<()> {
+        let has_value = |position: &&usize| row.get(**position).is_some_and(|datum| *datum != Datum::Null);
+        let Some(position) = self.unsendable_columns.iter().find(has_value) else { return Ok(()) };
+
+        let ColumnName { table, name, type_name, .. } = column_name(&self.name, &self.relation.columns[*position]);
+        let error = ConnectError::data(format!(
+            "the column {name} of the table {table} has the type {type_name}, which has no format in events. Set \
+             {INCLUDE_UNKNOWN_DATATYPES}=true to send unknown types as bytes, set it to false to omit them, or add the \
+             column to {COLUMN_EXCLUDE_LIST}"
+        ));
+        Err(error.with_setting(INCLUDE_UNKNOWN_DATATYPES))
     }
 
     /// Appends an event that has no row, and only tells consumers the table's schema, key and unsent columns.
@@ -342,10 +368,15 @@ impl TableRecordBuilder {
     }
 
     fn key(&self, row: &[Datum], before: Option<&[Datum]>) -> connect_api::Result<SchemaAndValue> {
-        match &self.key {
-            Some(key) => Ok(SchemaAndValue::new(key.schema().clone(), key.read(row, before)?)),
-            None => Ok(SchemaAndValue::NULL),
+        let Some(key) = &self.key else { return Ok(SchemaAndValue::NULL) };
+        let value = key.read(row, before)?;
+
+        // A unique index allows many rows with NULL, and consumers would take those for one row.
+        let has_null = matches!(&value, Value::Struct(fields) if fields.values().iter().any(Value::is_null));
+        if has_null && self.shared.settings.omits_null_keys && !self.has_named_key {
+            return Ok(SchemaAndValue::NULL);
         }
+        Ok(SchemaAndValue::new(key.schema().clone(), value))
     }
 
     /// The rows of a snapshot share their block, so that converters need to serialize it only once.

@@ -52,7 +52,8 @@ impl Checks<'_> {
     }
 
     pub(super) async fn check_unpublishable(&self) -> Result<()> {
-        let tables = unpublishable_tables(self.session, self.settings).await?;
+        let tables =
+            unpublishable_tables(self.session, self.settings, self.settings.publication.adds_tables(None)).await?;
         let names = first_names(tables.iter().map(|((schema, name), _)| format!("{schema}.{name}")));
 
         if !names.is_empty() {

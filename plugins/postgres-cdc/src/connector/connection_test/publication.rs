@@ -6,9 +6,7 @@ use tokio_postgres::types::Type;
 
 use super::Checks;
 use super::tables::{NAMES_MAX, Tables, names};
-use crate::connector::definition::{
-    PUBLICATION_AUTOCREATE_MODE, PUBLICATION_NAME, PUBLICATION_SKIP_KEYLESS_TABLES, REPLICA_IDENTITY_AUTOSET_VALUES,
-};
+use crate::connector::definition::{PUBLICATION_AUTOCREATE_MODE, PUBLICATION_NAME, REPLICA_IDENTITY_AUTOSET_VALUES};
 use crate::connector::identity::FULL_IS_SKIPPED;
 use crate::connector::publication::{AutocreateMode, ExistingPublication, Publication, TableName, table_list};
 use crate::connector::watch::{SelectedTable, wanted_members};
@@ -84,16 +82,15 @@ impl Checks<'_> {
         ];
 
         let general = general.into_iter().filter(|(applies, _)| *applies).map(|(_, reason)| reason.to_owned());
-        general.chain(foreign_tables(tables.intended().filter(|_| mode == AutocreateMode::Filtered))).collect()
+        let lists_tables = matches!(mode, AutocreateMode::Filtered | AutocreateMode::Automatic);
+
+        general.chain(foreign_tables(tables.intended().filter(|_| lists_tables))).collect()
     }
 
     fn creation_remedy(&self, desired: &Publication, tables: &Tables) -> Result<String> {
         let intended: Vec<TableName> = tables.intended().map(|table| table.name.clone()).collect();
         if !intended.is_empty() && self.creation_obstacles(AutocreateMode::Filtered, tables).is_empty() {
-            let caution = identity_caution(desired, tables.intended().collect());
-            return Ok(format!(
-                "{caution}Set {PUBLICATION_AUTOCREATE_MODE}=filtered, to publish only the captured tables."
-            ));
+            return Ok(format!("Remove {PUBLICATION_AUTOCREATE_MODE}, to publish only the captured tables."));
         }
 
         let lists_tables = (1..=STATEMENT_TABLES_MAX).contains(&intended.len());
@@ -118,7 +115,7 @@ impl Checks<'_> {
         self.report_config_error(publication.check_partition_names(self.session, &self.settings.tables).await)?;
         self.check_operations(existing).await?;
 
-        if publication.autocreate_mode == AutocreateMode::Filtered {
+        if publication.adds_tables(Some(existing)) {
             return self.check_additions(existing, tables).await;
         }
 
@@ -158,7 +155,7 @@ impl Checks<'_> {
     async fn check_additions(&self, existing: &ExistingPublication, tables: &Tables) -> Result<bool> {
         let (publication, name) = (&self.settings.publication, &self.settings.publication.name);
 
-        let mut members = wanted_members(self.settings, &tables.matching);
+        let mut members = wanted_members(self.settings, existing, &tables.matching);
         members.extend(&tables.misnamed);
         members.retain(|table| table.is_safe() || !existing.operations.needs_replica_identity());
         let intended: Vec<TableName> = members.iter().map(|table| table.name.clone()).collect();
@@ -258,8 +255,7 @@ impl Checks<'_> {
             let (schema, name) = &table.name;
             let is_captured =
                 filter.includes(schema, name) || tables.misnamed.iter().any(|meant| meant.oid == table.oid);
-            let is_added =
-                is_captured && (existing.is_none() || publication.autocreate_mode == AutocreateMode::Filtered);
+            let is_added = is_captured && (existing.is_none() || publication.adds_tables(existing));
             let gets_identity = is_captured
                 && table.is_owned
                 && self.settings.identities.sets_identity(schema, name)
@@ -268,8 +264,9 @@ impl Checks<'_> {
             !table.is_safe() && !gets_identity && (table.is_published || publishes_all || is_added)
         };
 
-        let skips_keyless = publication.autocreate_mode == AutocreateMode::Filtered
-            && (existing.is_some() || publication.skips_keyless_tables || publication.sets_identities);
+        let skips_keyless = publication.adds_tables(existing);
+        let has_insert_only = existing.map_or(publication.gets_insert_only(), |it| it.insert_only.is_some());
+        let mut insert_only = vec![];
         let mut skipped = vec![];
         let mut keyless = vec![];
         let mut with_generated_column = vec![];
@@ -278,6 +275,7 @@ impl Checks<'_> {
             let is_skipped = skips_keyless && !table.is_published;
 
             match table.hazard {
+                _ if table.is_insert_only || (is_skipped && has_insert_only) => insert_only.push(table),
                 Some((_, WriteHazard::NoIdentity)) if is_skipped => skipped.push(table),
                 Some((_, WriteHazard::NoIdentity)) => keyless.push(table),
                 _ if is_skipped => with_generated_column.push((table, TableState::NotCaptured)),
@@ -287,6 +285,13 @@ impl Checks<'_> {
 
         for (table, state) in with_generated_column.into_iter().take(NAMES_MAX) {
             self.report_hazard(table, state);
+        }
+
+        insert_only.retain(|table| filter.includes(&table.name.0, &table.name.1));
+        if !insert_only.is_empty() {
+            let message = format!("only inserts and truncations are captured of {}", names(insert_only));
+            let remedy = "For updates and deletes, give each a primary key or another usable replica identity.";
+            self.test.warning("replica identity", REPLICA_IDENTITY_AUTOSET_VALUES, message, remedy);
         }
 
         let denied = names(tables.intended().filter(|table| is_denied_full(table)));
@@ -317,8 +322,7 @@ impl Checks<'_> {
         let database = &self.settings.rules.database;
         let remedy = format!(
             "In the database {database}, give each of them a primary key or a replica identity, as in: {statement}; \
-             To publish only the captured tables, set {PUBLICATION_AUTOCREATE_MODE}=filtered before the first start, \
-             and {PUBLICATION_SKIP_KEYLESS_TABLES}=true to leave these out."
+             A publication that the connector creates without {PUBLICATION_AUTOCREATE_MODE} has no such effect."
         );
         let message = format!(
             "the server rejects UPDATE and DELETE on published tables without a primary key: {}",

@@ -8,10 +8,11 @@ use tokio_postgres::types::Type;
 
 use super::Checks;
 use super::tables::Tables;
+use crate::connector::lossy_columns;
 use crate::connector::reselect::{self, POST_PROCESSORS};
 use crate::connector::session::get;
 use crate::connector::watch::SelectedTable;
-use crate::records::{RecordFactory, TYPES_WITH_DEFAULTS};
+use crate::records::{INCLUDE_UNKNOWN_DATATYPES, INTERVAL_HANDLING_MODE, Loss, RecordFactory, TYPES_WITH_DEFAULTS};
 
 /// Selects the nullable columns of the tables `$1` that have a default, and an enum type or one of the types `$2`.
 const NULLABLE_WITH_DEFAULT: &str = "\
@@ -29,9 +30,32 @@ const LARGE_COLUMNS: &str = "\
     AND a.attnum > 0 AND NOT a.attisdropped AND a.attstorage IN ('x', 'e') ORDER BY 1, a.attnum";
 
 const NULLS: &str = "null values";
+const FORMATS: &str = "formats";
 const LARGE_VALUES: &str = "large values";
 
 impl Checks<'_> {
+    pub(super) async fn check_formats(&self, records: &RecordFactory) -> Result<()> {
+        let columns = lossy_columns::find(self.session, self.settings, records).await?;
+        let names = |loss| first_names(columns.iter().filter(|it| it.loss == loss).map(|it| it.name.clone()));
+
+        let intervals = names(Loss::Months);
+        if !intervals.is_empty() {
+            let message = format!("the task fails at an interval with months in {intervals}");
+            let remedy =
+                format!("Set {INTERVAL_HANDLING_MODE}=string to keep months, or numeric to accept an average.");
+            self.test.warning(FORMATS, INTERVAL_HANDLING_MODE, message, remedy);
+        }
+
+        let unknown = names(Loss::Omitted);
+        if !unknown.is_empty() {
+            let exception = if self.starts_anew() { "" } else { ", unless it has always omitted that type" };
+            let message = format!("the task fails at a value of an unknown type in {unknown}{exception}");
+            let remedy = format!("Set {INCLUDE_UNKNOWN_DATATYPES}=true to send them as bytes, or false to omit them.");
+            self.test.warning(FORMATS, INCLUDE_UNKNOWN_DATATYPES, message, remedy);
+        }
+        Ok(())
+    }
+
     /// This must be the last check, because a locked table aborts the test's transaction.
     pub(super) async fn check_values(&self, tables: &Tables, records: &RecordFactory, streams: bool) -> Result<()> {
         let tables: HashMap<u32, &SelectedTable> = tables.intended().map(|table| (table.oid, table)).collect();

@@ -40,9 +40,8 @@ pub(in crate::connector) fn needed_changes<'a>(
     }
 
     let will_publish = match publication.autocreate_mode {
-        AutocreateMode::Filtered => true,
-        AutocreateMode::AllTables => existing.is_none(),
-        AutocreateMode::Disabled | AutocreateMode::NoTables => false,
+        AutocreateMode::AllTables if existing.is_none() => true,
+        _ => publication.adds_tables(existing),
     };
     let is_captured = |table: &&SelectedTable| {
         (will_publish || table.is_published) && settings.tables.includes(&table.name.0, &table.name.1)

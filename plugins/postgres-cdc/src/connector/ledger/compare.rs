@@ -30,6 +30,8 @@ pub(super) struct Finding {
     pub condition: Option<String>,
     /// The partition whose truncation is the cause.
     pub truncated_part: Option<u32>,
+    /// Whether the table is new to consumers, and a backfill would give them no row twice.
+    pub is_unsent: bool,
 }
 
 /// The circumstances of a comparison.
@@ -74,7 +76,13 @@ pub(super) fn compare(memo: &mut Memo, samples: &Samples, new: &Shape, scope: &S
 
 impl Comparison<'_> {
     fn add(&mut self, difference: Difference, cause: impl Into<String>, condition: Option<String>) {
-        self.findings.push(Finding { difference, cause: cause.into(), condition, truncated_part: None });
+        self.findings.push(Finding {
+            difference,
+            cause: cause.into(),
+            condition,
+            truncated_part: None,
+            is_unsent: false,
+        });
     }
 
     fn check_new_table(&mut self, is_recreated: bool, scope: &Scope<'_>) {
@@ -89,7 +97,14 @@ impl Comparison<'_> {
         if scope.wants_old_rows {
             let is_old = scope.streamed.row_condition(first_row.as_ref().map(|row| row.transaction));
             let condition = among_first_rows(&source(new), &is_old);
-            self.add(MissingRows, "the rows that it had before it was captured were not sent", Some(condition));
+
+            self.findings.push(Finding {
+                difference: MissingRows,
+                cause: "the rows that it had before it was captured were not sent".to_owned(),
+                condition: Some(condition),
+                truncated_part: None,
+                is_unsent: !self.memo.has_rows || (first_row.is_some() && !new.key.is_empty()),
+            });
         }
 
         if first_row.as_ref().is_some_and(|row| !new.key.is_empty() && !row.has_key_of(new)) {
@@ -183,6 +198,7 @@ impl Comparison<'_> {
                     is_untouched(new)
                 );
                 self.findings.push(Finding {
+                    is_unsent: false,
                     difference: ExtraRows,
                     cause: format!("{} was truncated, and its rows got no delete events", part.name),
                     condition: Some(format!("NOT {has_survivor}")),

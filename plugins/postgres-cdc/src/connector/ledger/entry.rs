@@ -217,7 +217,8 @@ impl TableEntry {
         let command =
             format!("connect-node snapshot {} {}", shell_word(&self.options.connector), shell_word(&self.name));
         let is_gone = difference == ExtraRows && self.memo.shape.is_none() && self.memo.layout.is_none();
-        let is_scheduled = self.options.is_automatic && can_copy && !is_lasting && !is_gone;
+        let is_due = self.options.is_automatic || self.memo.lifecycle.is_required();
+        let is_scheduled = is_due && can_copy && !is_lasting && !is_gone;
 
         let remedy = if is_gone {
             "If the table is gone for good, empty or drop its copy, and dismiss this mark".to_owned()

@@ -107,6 +107,7 @@ impl StatedPartitions {
         let has_rows = |all: Vec<String>| format!("EXISTS (SELECT FROM {} WHERE {})", source(table), all.join(" AND "));
 
         Finding {
+            is_unsent: false,
             difference: ExtraRows,
             cause: "a partition was detached or dropped, and other rows may be within its bounds".to_owned(),
             condition: conditions.filter(|all| !all.is_empty()).map(has_rows),

@@ -15,12 +15,16 @@ struct Fields {
     needs_copy: bool,
     /// Whether a backfill has begun since the last such mark.
     has_begun_copy: bool,
+    /// Whether the table was never sent, and its backfill has yet to begin.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_unsent: bool,
 }
 
 pub(super) fn serialize<S: Serializer>(lifecycle: &Lifecycle, serializer: S) -> Result<S::Ok, S::Error> {
-    let SavedLifecycle { removable, needs_backfill, has_begun, .. } = lifecycle.save();
+    let SavedLifecycle { removable, needs_backfill, has_begun, is_required, .. } = lifecycle.save();
 
-    Fields { repairs: removable, needs_copy: needs_backfill, has_begun_copy: has_begun }.serialize(serializer)
+    Fields { repairs: removable, needs_copy: needs_backfill, has_begun_copy: has_begun, is_unsent: is_required }
+        .serialize(serializer)
 }
 
 pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Lifecycle, D::Error> {
@@ -30,6 +34,7 @@ pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
         removable: fields.repairs,
         needs_backfill: fields.needs_copy,
         has_begun: fields.has_begun_copy,
+        is_required: fields.is_unsent,
         ..SavedLifecycle::default()
     }))
 }

@@ -104,6 +104,7 @@ impl Survey {
         }
 
         self.adopt_unknown_tables(session, ledger).await;
+        let sent = ledger.sent_oids();
         self.forget_absent_tables(settings, ledger);
 
         let mut locked = None;
@@ -165,6 +166,10 @@ impl Survey {
                     table.report_awaited_columns();
                 }
                 for finding in findings {
+                    if finding.is_unsent && settings.snapshot.reads_unsent_tables && !sent.contains(&shape.oid) {
+                        table.memo.lifecycle.require();
+                    }
+
                     match finding.truncated_part.filter(|part| truncated.contains(part)) {
                         Some(part) => table.on_truncated_part(part),
                         None => table.mark(finding.difference, &finding.cause),
@@ -250,6 +255,14 @@ impl Survey {
 }
 
 impl TableLedger {
+    /// Returns the captured tables and their partitions. Their rows are not new after a rename or a detachment.
+    fn sent_oids(&self) -> HashSet<u32> {
+        let state = self.state.lock();
+        let shapes = state.tables.values().filter_map(|table| table.memo.shape.as_ref());
+
+        shapes.flat_map(|shape| shape.parts.keys().copied().chain([shape.oid])).collect()
+    }
+
     /// Returns whether a table has changed since [`TableLedger::forget_changes`], or has the status of a snapshot.
     pub fn has_changed(&self) -> bool {
         self.state.lock().tables.values().any(|table| table.has_changed.get() || table.snapshot_status.is_some())

@@ -9,15 +9,15 @@ use connect_sql::ErrorReason;
 
 use super::{BATCH_BYTES_MAX, StreamReader};
 use crate::connector::backfill::changed_tables;
-use crate::connector::catalog::{CatalogColumn, describe, keyed_columns};
+use crate::connector::catalog::{CatalogColumn, describe, keyed_columns, observe_lineage};
 use crate::connector::commit_wait::CommitWait;
 use crate::connector::ledger::{Shape, Survey, initial_values};
 use crate::connector::membership::is_member;
-use crate::connector::reselect::{self, BATCH_ROWS_MAX, POST_PROCESSORS, changes_key, omitted_positions};
+use crate::connector::reselect::{self, BATCH_ROWS_MAX, POST_PROCESSORS, changes_key, is_rewritten, omitted_positions};
 use crate::connector::settings::ConnectorSettings;
 use crate::connector::structure::Structure;
 use crate::records::{TableRecordBuilder, TypeCatalog};
-use crate::stream::Event;
+use crate::stream::{Event, Message};
 use crate::{Column, Relation};
 
 /// The maximum number of messages that are read ahead to find more updates for one query.
@@ -28,6 +28,22 @@ const DEFINITIONS_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The first PostgreSQL version that describes its tables again after their schema has been renamed.
 const SCHEMA_RENAME_MIN_VERSION: u32 = 16;
+
+/// Which version of a row may provide the values that an update omits.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RowVersion {
+    Latest,
+    /// Only the one that the update has written.
+    Own,
+}
+
+/// How an attempt to read omitted values has ended.
+enum Reading {
+    /// They were filled in, unless the row is gone or has changed again.
+    Done,
+    Uncommitted,
+    Locked,
+}
 
 impl StreamReader {
     /// Keeps the table definitions current. Returns `false` if the event has to wait for its commit.
@@ -69,6 +85,9 @@ impl StreamReader {
     /// begin once it has been published as one. The server describes it again at that point.
     async fn is_captured(&mut self, relation: &Relation, settings: &ConnectorSettings) -> Result<bool> {
         let Relation { id, schema, name, .. } = relation;
+        if settings.tables.matches(schema, name) && settings.tables.guard.is_waiting() {
+            observe_lineage(&self.catalog_session, relation, self.processor.record_factory()).await?;
+        }
         if !settings.tables.includes(schema, name) {
             return Ok(false);
         }
@@ -243,12 +262,27 @@ impl StreamReader {
         let (wanted, mut lost): (Vec<usize>, Vec<usize>) = omitted_positions(event).into_iter().partition(is_wanted);
 
         if !wanted.is_empty() {
-            let failure = match self.reselect(event, &relation, &wanted).await {
-                Ok(true) => None,
-                Ok(false) if self.can_wait().await? => return Ok(false),
-                Ok(false) => Some("the transaction waits for the connector as a synchronous standby".to_owned()),
-                Err(error) if error.is_retriable() => return Err(error.into()),
-                Err(error) => Some(format!("the query failed with SQLSTATE {}", error.sqlstate())),
+            // A consumer has no earlier value to keep for a row that is new to it.
+            let is_optional = settings.reselection.is_default && !needs_all;
+            let is_known_row = is_optional && !changes_key(event, records.key_positions());
+            let version = if is_known_row { RowVersion::Own } else { RowVersion::Latest };
+
+            let failure = if is_optional && self.read_failures.is_paused(relation.id) {
+                Some("an earlier query has failed".to_owned())
+            } else {
+                match self.reselect(event, &relation, &wanted, version, is_optional).await {
+                    Ok(Reading::Done) => None,
+                    Ok(Reading::Locked) if is_optional && !self.read_failures.on_failure(relation.id, true) => {
+                        Some("the table is locked".to_owned())
+                    }
+                    Ok(_) if self.can_wait().await? => return Ok(false),
+                    Ok(_) => Some("the transaction waits for the connector as a synchronous standby".to_owned()),
+                    Err(error) if error.is_retriable() => return Err(error.into()),
+                    Err(error) => {
+                        self.read_failures.on_failure(relation.id, false);
+                        Some(format!("the query failed with SQLSTATE {}", error.sqlstate()))
+                    }
+                }
             };
 
             if settings.reselection.is_strict && omitted_positions(event).len() > lost.len() {
@@ -275,51 +309,107 @@ impl StreamReader {
         Ok(true)
     }
 
-    /// Reads omitted values for this update and for the next ones of its table. Returns `false` if its transaction is
-    /// not visible yet, or the table is locked.
+    /// Reads omitted values for this update and for the next ones of its table. If those are `optional`, they get only
+    /// the versions that their transactions have certainly written.
     async fn reselect(
         &mut self,
         event: &mut Event,
         relation: &Arc<Relation>,
         positions: &[usize],
-    ) -> connect_sql::Result<bool> {
-        let mut bytes: usize = self.lookahead.iter().map(|message| message.event.text_bytes()).sum();
-        while self.lookahead.len() < LOOKAHEAD_MAX
-            && bytes < BATCH_BYTES_MAX
-            && let Some(message) = self.changes.try_recv()
-        {
+        version: RowVersion,
+        is_optional: bool,
+    ) -> connect_sql::Result<Reading> {
+        self.read_ahead();
+
+        if version == RowVersion::Own && is_rewritten(event, self.events_ahead(0)) {
+            return Ok(Reading::Done);
+        }
+        if !self.commit_wait.is_visible(&self.catalog_session).await? {
+            return Ok(Reading::Uncommitted);
+        }
+
+        let following = self.following_updates(relation, positions[0], is_optional);
+        let updates = following.iter().map(|(index, _)| &self.lookahead[*index].event);
+        let updates: Vec<&Event> = [&*event].into_iter().chain(updates).collect();
+
+        let reading = reselect::read(&self.catalog_session, relation, positions, &updates, version == RowVersion::Own);
+        let rows = match reading.await {
+            Err(error) if error.reason() == ErrorReason::Contention => {
+                self.backfill.on_locked_table(relation.id, &mut self.processor);
+                return Ok(Reading::Locked);
+            }
+            rows => rows?,
+        };
+        self.read_failures.on_success(relation.id);
+
+        // A change that the query has seen may have arrived in the meantime.
+        let later_commits = if self.read_ahead() { self.transactions_ahead() } else { vec![] };
+        let transaction = self.commit_wait.transaction();
+        let (mut largest_row, mut is_batch_useful) = (0, !is_optional);
+
+        for row in rows {
+            let update = match row.index.checked_sub(1).and_then(|index| following.get(index)) {
+                Some((_, transaction)) if is_optional && row.writer != *transaction => continue,
+                Some((index, _)) => &mut self.lookahead[*index].event,
+                None if version == RowVersion::Latest => &mut *event,
+                None if is_rewritten(event, self.events_ahead(0)) => continue,
+                None if !row.is_written_by(transaction, &later_commits) => continue,
+                None => &mut *event,
+            };
+
+            is_batch_useful |= row.index > 0 || row.writer == transaction;
+            row.fill(update, positions);
+            largest_row = largest_row.max(update.text_bytes());
+        }
+
+        let rows_max = if is_batch_useful { BATCH_ROWS_MAX } else { 1 };
+        self.reselect_rows_max = (BATCH_BYTES_MAX / largest_row.max(1)).min(rows_max);
+        Ok(Reading::Done)
+    }
+
+    /// Buffers the messages that have arrived. Returns whether there may be more than the buffer takes.
+    fn read_ahead(&mut self) -> bool {
+        let mut bytes: usize = self.events_ahead(0).map(Event::text_bytes).sum();
+
+        while self.lookahead.len() < LOOKAHEAD_MAX && bytes < BATCH_BYTES_MAX {
+            let Some(message) = self.changes.try_recv() else { return false };
+
             bytes += message.event.text_bytes();
             self.lookahead.push_back(message);
         }
+        true
+    }
 
-        if !self.commit_wait.is_visible(&self.catalog_session).await? {
-            return Ok(false);
-        }
+    fn events_ahead(&self, start: usize) -> impl Iterator<Item = &Event> {
+        self.lookahead.range(start..).map(|Message { event, .. }| event)
+    }
 
-        let mut updates = vec![event];
-        for message in &mut self.lookahead {
-            match &message.event {
-                _ if updates.len() >= self.reselect_rows_max => break,
+    fn transactions_ahead(&self) -> Vec<u32> {
+        let id = |event: &Event| if let Event::Begin { transaction, .. } = event { Some(*transaction) } else { None };
+
+        self.events_ahead(0).filter_map(id).collect()
+    }
+
+    /// Returns the index and the transaction of the next visible updates that omit the same value.
+    fn following_updates(&self, relation: &Arc<Relation>, position: usize, skips_rewritten: bool) -> Vec<(usize, u32)> {
+        let mut current = self.commit_wait.transaction();
+        let mut updates = vec![];
+
+        for (index, event) in self.events_ahead(0).enumerate() {
+            match event {
+                _ if updates.len() + 1 >= self.reselect_rows_max => break,
                 Event::Begin { transaction, .. } if !self.commit_wait.has_seen(*transaction) => break,
+                Event::Begin { transaction, .. } => current = *transaction,
                 Event::Update { relation: other, .. }
-                    if Arc::ptr_eq(other, relation) && omitted_positions(&message.event).contains(&positions[0]) =>
+                    if Arc::ptr_eq(other, relation)
+                        && omitted_positions(event).contains(&position)
+                        && !(skips_rewritten && is_rewritten(event, self.events_ahead(index + 1))) =>
                 {
-                    updates.push(&mut message.event);
+                    updates.push((index, current));
                 }
                 _ => {}
             }
         }
-
-        match reselect::fill(&self.catalog_session, relation, positions, &mut updates).await {
-            Err(error) if error.reason() == ErrorReason::Contention => {
-                self.backfill.on_locked_table(relation.id, &mut self.processor);
-                return Ok(false);
-            }
-            filled => filled?,
-        }
-
-        let largest_row = updates.iter().map(|update| update.text_bytes()).max().unwrap_or_default();
-        self.reselect_rows_max = (BATCH_BYTES_MAX / largest_row.max(1)).min(BATCH_ROWS_MAX);
-        Ok(true)
+        updates
     }
 }

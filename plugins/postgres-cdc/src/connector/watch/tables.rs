@@ -9,6 +9,7 @@ use tokio_postgres::types::Type;
 use crate::connector::definition::TABLE_EXCLUDE_LIST;
 use crate::connector::identity::Identity;
 use crate::connector::incremental::qualified;
+use crate::connector::insert_only;
 use crate::connector::membership::with_published;
 use crate::connector::publication::{ExistingPublication, Publication, TableName};
 use crate::connector::session::{SqlSession, get};
@@ -26,7 +27,7 @@ pub(in crate::connector) struct SelectedTable {
     pub is_partitioned: bool,
     pub identity: IdentityFacts,
     pub current_identity: Identity,
-    /// The identity that would use its key. Loaded only for copies and `replica.identity.automatic`.
+    /// The identity that would use its key.
     pub key_identity: Option<Identity>,
     pub is_in_extension: bool,
     /// The transaction that has last changed its row in `pg_class`.
@@ -47,6 +48,10 @@ pub(in crate::connector) struct SelectedTable {
     pub is_withheld: bool,
     /// Whether the publication of the partitions of split tables names it.
     pub is_in_parts: bool,
+    /// Whether the [`insert_only`] publication has it or a table above it, and the main one does not.
+    pub is_insert_only: bool,
+    /// Whether the server has counted an update or a delete on it or on a partition. Set only with that publication.
+    pub has_rewrites: bool,
     /// Whether its present replica identity lets a copy follow its changes.
     pub has_usable_key: bool,
     /// Whether it stores large values, and its key could be its identity. Set only for `replica.identity.prefer.key`.
@@ -69,8 +74,12 @@ impl SelectedTable {
         self.hazard.is_none()
     }
 
+    /// Returns whether it has rows whose updates and deletes are published.
     pub fn stores_published_rows(&self) -> bool {
-        !self.is_partitioned && !self.is_withheld && (self.is_published || self.has_published_ancestor)
+        !self.is_partitioned
+            && !self.is_withheld
+            && !self.is_insert_only
+            && (self.is_published || self.has_published_ancestor)
     }
 
     pub fn is_split(&self) -> bool {
@@ -136,7 +145,7 @@ impl SelectedTable {
 
         let foreign = || (!self.is_owned).then(|| self.not_captured(publication, "only its owner can publish it"));
 
-        self.identity_problem(publication, existing).or_else(foreign)
+        self.identity_problem(publication, existing).filter(|_| !existing.takes_only_inserts(self)).or_else(foreign)
     }
 
     /// Returns why the connector cannot publish this partition of a split table.
@@ -211,13 +220,16 @@ fn tables_query(version: u32, publication: &Publication) -> String {
          WHERE d.refclassid = 'pg_catalog.pg_extension'::regclass AND d.classid = 'pg_catalog.pg_class'::regclass \
          AND d.deptype = 'e'), c.oid IN (SELECT id FROM withheld), \
          c.oid IN (SELECT r.prrelid FROM pg_catalog.pg_publication_rel r WHERE r.prpubid = (SELECT parts FROM split)), \
-         {is_restricted_beyond_key}, {} \
+         {is_restricted_beyond_key}, {}, c.oid IN (SELECT r.prrelid FROM pg_catalog.pg_publication_rel r \
+         WHERE r.prpubid = (SELECT id FROM inserts) EXCEPT SELECT r.prrelid FROM pg_catalog.pg_publication_rel r \
+         WHERE r.prpubid = (SELECT id FROM pub)), CASE WHEN EXISTS (SELECT FROM inserts) THEN {} ELSE false END \
          FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
          LEFT JOIN published p ON p.id = c.oid WHERE c.relkind IN ({kinds}) AND c.relpersistence = 'p' ORDER BY 2, 3",
         with_published(version),
         IdentityFacts::select_list(version, publication.is_dedicated()),
-        Identity::select_list(version, publication.sets_identities || publication.is_for_copy),
+        Identity::select_list(version),
         has_large_values(publication),
+        insert_only::has_rewrites("c.oid"),
     )
 }
 
@@ -256,6 +268,8 @@ pub(in crate::connector) async fn list_tables(
             is_in_parts: get(row, 21)?,
             is_restricted_beyond_key: get(row, 22)?,
             is_full_expensive: get(row, 23)?,
+            is_insert_only: get(row, 24)?,
+            has_rewrites: get(row, 25)?,
             ..SelectedTable::default()
         };
         table.hazard = table.identity.hazard().map(|hazard| (table.name.clone(), hazard));
@@ -299,6 +313,8 @@ fn link_partitions(tables: &mut [SelectedTable], parents: &HashMap<u32, u32>) {
         for &ancestor in ancestors.filter_map(|oid| indexes.get(oid)) {
             tables[index].has_published_ancestor |= tables[ancestor].is_published;
             tables[ancestor].has_published_partition |= tables[index].is_published;
+            tables[index].is_insert_only |= tables[ancestor].is_insert_only;
+            tables[ancestor].has_rewrites |= tables[index].has_rewrites;
             tables[ancestor].has_unowned_partition |= is_unowned_leaf;
             tables[ancestor].partitions.push(oid);
 

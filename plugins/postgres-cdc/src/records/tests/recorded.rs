@@ -202,7 +202,9 @@ fn records_match_debezium_recording() {
         RowChange::Delete(&second),
     ];
 
-    let table = records([("topic.prefix", "typg")]).table(&relation(), &TypeCatalog::default()).unwrap();
+    let table = records([("topic.prefix", "typg"), ("interval.handling.mode", "numeric")])
+        .table(&relation(), &TypeCatalog::default())
+        .unwrap();
     assert!(table.omitted_columns().is_empty());
     let mut recorded = RECORDED.lines().map(|line| serde_json::from_str::<Json>(line).unwrap());
     let mut converter = JsonConverter::default();
@@ -241,7 +243,9 @@ fn blocks_have_the_same_values_of_every_type() {
     let (full, sparse) = (first_row(&[]), sparse_row(&[("id", "1"), ("c_serial", "1")]));
 
     for setting in [("exact.values", "false"), ("exact.values", "true"), ("time.precision.mode", "connect")] {
-        let table = records([setting]).table(&relation(), &TypeCatalog::default()).unwrap();
+        let table = records([setting, ("interval.handling.mode", "numeric")])
+            .table(&relation(), &TypeCatalog::default())
+            .unwrap();
 
         for change in [RowChange::Read(&full), RowChange::Update { old: Some(&full), new: &sparse }] {
             assert!(blocks::is_same_in_block(&table, change), "{setting:?}");
