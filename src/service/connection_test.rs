@@ -5,6 +5,7 @@
 //! except for a history entry if its result may quote a record.
 
 mod calls;
+mod hiding_rules;
 mod records;
 mod report;
 pub(super) mod routing;
@@ -124,6 +125,7 @@ impl RequestContext {
 
         let (of_plugin, of_converters) = match valid {
             Some(mut valid) => {
+                valid.settings.extend(self.stored_rules(name));
                 valid.has_offsets = run.findings.has_offsets().or(run.has_offsets(&valid).await);
                 valid.other_sinks = run.findings.other_sinks().to_vec();
                 let (of_plugin, of_converters) =

@@ -11,6 +11,7 @@ mod dates;
 mod debezium;
 mod defaults;
 pub(crate) mod fixture;
+mod hiding_rules;
 #[cfg(feature = "slow-tests")]
 mod log;
 #[cfg(feature = "slow-tests")]

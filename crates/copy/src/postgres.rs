@@ -11,7 +11,6 @@ pub const DEFAULT_SCHEMA: &str = "public";
 const GENERAL: Settings = &[
     ("plugin.name", "pgoutput"),
     ("publication.autocreate.mode", "filtered"),
-    ("publication.skip.keyless.tables", "true"),
     ("publish.via.partition.root", "true"),
     ("include.unknown.datatypes", "true"),
     // The default converts months to an average number of days.
