@@ -325,6 +325,7 @@ fn prepare_source(
     }
     let creation = topic_creation(deps, &connector_props, plan.topic_creation);
     let creation = creation.map_err(|error| Failure::new(Phase::Configure, &error))?;
+    let truncations = truncation_filter(deps, &connector_props);
     let skipped_records = control.phase.skipped.clone();
     let errors = error_handling::for_source(deps, &id, &connector_props, plan.errors, metrics.clone(), skipped_records);
     let (errors, queue) = errors.map_err(|error| Failure::new(Phase::Configure, &error))?;
@@ -354,6 +355,7 @@ fn prepare_source(
             converter,
             writable_topics,
             creation,
+            truncations,
             topics,
             transactions,
             delivery,
@@ -442,6 +444,19 @@ fn source_delivery(
     delivery.fit_batches_to_topics(admin, Box::new(move |bytes| open_sized(Some(bytes))));
 
     Ok((delivery, None))
+}
+
+/// An explicit `skipped.operations` is obeyed, even if a topic then rejects a truncation.
+fn truncation_filter(deps: &Deps, connector: &Props) -> Option<connect_pipeline::TruncationFilter> {
+    let registry = deps.registry();
+    let plugin = super::connector_plugin::find(&registry, connector).ok()?;
+    if connector.contains_key("skipped.operations") || registry.copy_source(plugin).is_none() {
+        return None;
+    }
+
+    let own_admin = clients::target_topic_admin(deps, connector).ok();
+    let admin = own_admin.or_else(|| Some(clients::target_cluster(deps, connector).ok()?.backend.admin()))?;
+    Some(connect_pipeline::TruncationFilter::new(admin))
 }
 
 /// Sets up the creation of missing topics for a source, if its connector enables that.

@@ -32,6 +32,7 @@ mod snapshots;
 mod surveys;
 #[cfg(feature = "slow-tests")]
 mod targets;
+mod truncations;
 #[cfg(feature = "slow-tests")]
 mod types;
 #[cfg(feature = "slow-tests")]

@@ -106,9 +106,10 @@ pub fn skipped_operations() -> ConfigKey {
         SKIPPED_OPERATIONS,
         Type::List,
         Low,
-        "Operations to skip: c (insert), u (update), d (delete), t (truncate), or none.",
+        "Operations to skip: c (insert), u (update), d (delete), t (truncate), or none. Unless you set this, a connector \
+         with an outbox router skips truncations, and one for a compacted topic only marks its table.",
     )
-    .default_value("t")
+    .default_value("none")
     .validator(operations)
 }
 

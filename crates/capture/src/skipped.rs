@@ -1,8 +1,9 @@
 //! Implements `skipped.operations`, which suppresses the records for some kinds of change.
 
-use connect_api::{Record, Value};
+use connect_api::{ParsedConfig, Props, Record, Value};
 use connect_change_events::Operation;
 
+use crate::definition::SKIPPED_OPERATIONS;
 use crate::envelope::{CREATE, DELETE, TRUNCATE, UPDATE};
 
 /// The operations to skip, as the `op` codes used in records.
@@ -15,6 +16,19 @@ impl SkippedOperations {
     /// Takes the setting's values, which its validator has already checked.
     pub fn new(operations: &[String]) -> SkippedOperations {
         SkippedOperations(operations.iter().filter(|operation| *operation != NONE).cloned().collect())
+    }
+
+    /// Reads the setting. An outbox router fails on a truncation, so it gets none by default.
+    pub fn from_config(config: &ParsedConfig, props: &Props) -> SkippedOperations {
+        let is_router = |alias: &str| {
+            props.get(&format!("transforms.{}.type", alias.trim())).is_some_and(|class| class.contains("EventRouter"))
+        };
+        let has_router = props.get("transforms").is_some_and(|aliases| aliases.split(',').any(is_router));
+
+        match has_router && !props.contains_key(SKIPPED_OPERATIONS) {
+            true => SkippedOperations(vec![TRUNCATE.to_owned()]),
+            false => SkippedOperations::new(config.list(SKIPPED_OPERATIONS)),
+        }
     }
 
     pub fn has(&self, code: &str) -> bool {

@@ -46,6 +46,7 @@ mod topic_tracker;
 mod transaction;
 mod transaction_init;
 mod transform_chain;
+mod truncations;
 mod yielding;
 
 pub use blocks::BlockRows;
@@ -81,3 +82,4 @@ pub use topic_tracker::TopicTracker;
 pub use transaction::TransactionBoundary;
 pub use transaction_init::{InitTransactions, InitTransactionsError, InitTransactionsFuture};
 pub use transform_chain::{ChainError, Finished, TransformChain};
+pub use truncations::TruncationFilter;

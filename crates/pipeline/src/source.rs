@@ -51,6 +51,7 @@ use super::topic_filter::TopicFilter;
 use super::topic_tracker::TopicTracker;
 use super::transaction::PollOrder;
 use super::transaction_init::InitTransactions;
+use super::truncations::TruncationFilter;
 use super::yielding::{consume_batch_budget, yield_stealable};
 pub use commits::flush_offsets;
 use connect_metrics::TaskMetrics;
@@ -80,6 +81,8 @@ pub struct SourceTaskRunner {
     pub writable_topics: TopicFilter,
     /// Creates the topics that the task writes to.
     pub creation: TopicCreation,
+    /// Set for a change capture source that sends truncations without having been told to.
+    pub truncations: Option<TruncationFilter>,
     /// Tracks the topics that the task writes to.
     pub topics: TopicTracker,
     /// Acquires the task's transactional id. Set only for a transactional task.

@@ -134,7 +134,7 @@ impl Settings {
         };
 
         let server_id = config.opt_long(DATABASE_SERVER_ID).and_then(|id| u32::try_from(id).ok());
-        let skipped = SkippedOperations::new(config.list(SKIPPED_OPERATIONS));
+        let skipped = SkippedOperations::from_config(config, props);
         let provides_definitions = config.bool(PROVIDE_TABLE_DEFINITIONS);
         let is_filtered = may_drop_records(props);
 

@@ -47,7 +47,8 @@ const MIRROR_SOURCE: [SafeDefault; 2] = [
     safe("replication.factor", "2", "a new copy gets the replication factor of its source"),
 ];
 
-const POSTGRES_SOURCE: [SafeDefault; 6] = [
+const POSTGRES_SOURCE: [SafeDefault; 7] = [
+    safe("skipped.operations", "t", "a truncation is sent, except to an outbox router or a compacted topic"),
     safe(
         "publication.autocreate.mode",
         "all_tables",

@@ -14,6 +14,7 @@ use crate::delivery::{Delivery, time_left, with_deadline};
 use crate::failure::Failure;
 use crate::outgoing::OutgoingRecord;
 use crate::phase::Phase;
+use crate::truncations::{Truncation, TruncationFilter};
 
 impl SourceTaskRunner {
     /// Waits until the writer has accepted all converted records. Returns `false` if the caller must check the
@@ -72,6 +73,7 @@ impl SourceTaskRunner {
         let rows: usize = records.iter().map(|source| blocks::rows_in_record(&source.record)).sum();
         self.metrics.count_read(rows as u64, 0);
         let retained = self.task.wants_commit_record().then(|| records.clone());
+        let truncations = if self.truncations.is_some() { TruncationFilter::find(&records) } else { Vec::new() };
         let converted = match bad.is_empty() {
             true => self.convert(records).await?,
             false => Box::pin(self.convert_skipping(records, bad)).await?,
@@ -102,6 +104,10 @@ impl SourceTaskRunner {
             self.delivery.mark_batch_discarded();
             return Ok(());
         }
+        if !truncations.is_empty() && !Box::pin(self.filter_truncations(truncations, &mut batch)).await? {
+            self.delivery.mark_batch_discarded();
+            return Ok(());
+        }
         if let Some(hooks) = &hooks
             && !Box::pin(self.run_hooks(Box::pin(hooks.assign_partitions(&mut batch)))).await?
         {
@@ -127,6 +133,24 @@ impl SourceTaskRunner {
             return Ok(false);
         }
         self.may_send_after_wait().await
+    }
+
+    /// Returns `false` only while the task is stopping, like [`Self::create_topics`].
+    async fn filter_truncations(
+        &mut self,
+        found: Vec<Truncation>,
+        batch: &mut [Option<OutgoingRecord>],
+    ) -> Result<bool, Failure> {
+        let SourceTaskRunner { truncations: Some(filter), control, delivery, metrics, .. } = self else {
+            return Ok(true);
+        };
+        let tables = metrics.health().tables();
+
+        let work = async {
+            filter.apply(found, batch, &tables).await;
+            Ok(())
+        };
+        Ok(await_before_sending(control, delivery, work).await? && self.may_send_after_wait().await?)
     }
 
     /// Holds a batch if the lease has expired or a pause has started while it was prepared. Returns whether the batch

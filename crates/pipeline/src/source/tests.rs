@@ -318,6 +318,7 @@ impl SourceFixture {
             converter,
             writable_topics: TopicFilter::default(),
             creation: creation(&backend),
+            truncations: None,
             topics: TopicTracker::disabled(),
             transactions: None,
             delivery: delivery.clone(),

@@ -4,7 +4,7 @@ use connect_api::{ConfigDef, ConfigKey, Importance, ParsedValue, Type, Validator
 use connect_capture::definition::{self as shared, choice, key, list, optional_choice};
 pub(super) use connect_capture::definition::{
     DATABASE_HOSTNAME, DATABASE_PASSWORD, DATABASE_PORT, DATABASE_USER, MAX_BATCH_SIZE, PROVIDE_TABLE_DEFINITIONS,
-    SKIPPED_OPERATIONS, SNAPSHOT_AUTOMATIC, SNAPSHOT_MODE, TABLE_EXCLUDE_LIST, TABLE_INCLUDE_LIST,
+    SNAPSHOT_AUTOMATIC, SNAPSHOT_MODE, TABLE_EXCLUDE_LIST, TABLE_INCLUDE_LIST,
 };
 use connect_sql::health::HEALTH_CHECKS_ENABLED;
 
@@ -524,7 +524,6 @@ mod tests {
             (PUBLICATION_NAME, "dbz_publication"),
             (SNAPSHOT_MODE, "initial"),
             (OFFSET_MISMATCH_STRATEGY, "no_validation"),
-            (SKIPPED_OPERATIONS, "t"),
             (HEARTBEAT_INTERVAL_MS, "0"),
             (INCREMENTAL_SNAPSHOT_CHUNK_SIZE, "1024"),
             ("tombstones.on.delete", "true"),

@@ -18,7 +18,7 @@ use super::definition::{
     MAX_QUEUE_SIZE, MAX_QUEUE_SIZE_IN_BYTES, OFFSET_MISMATCH_STRATEGY, PROVIDE_TABLE_DEFINITIONS,
     PROVIDE_TRANSACTION_METADATA, PUBLICATION_AUTOCREATE_MODE, PUBLICATION_NAME, PUBLICATION_SPLIT_TABLES,
     PUBLISH_VIA_PARTITION_ROOT, REPLICA_IDENTITY_AUTOMATIC, REPLICA_IDENTITY_PREFER_KEY, SIGNAL_DATA_COLLECTION,
-    SIGNAL_ENABLED_CHANNELS, SKIPPED_OPERATIONS, SLOT_DROP_ON_STOP, SLOT_FAILOVER, SLOT_FAILOVER_AUTOMATIC, SLOT_NAME,
+    SIGNAL_ENABLED_CHANNELS, SLOT_DROP_ON_STOP, SLOT_FAILOVER, SLOT_FAILOVER_AUTOMATIC, SLOT_NAME,
     SLOT_REPLACE_AUTOMATIC, SLOT_RETRY_DELAY_MS, SLOT_STREAM_PARAMS, SNAPSHOT_AUTOMATIC, SNAPSHOT_DELAY_MS,
     SNAPSHOT_INCLUDE_COLLECTION_LIST, SNAPSHOT_LOCK_TIMEOUT_MS, SNAPSHOT_LOCKING_MODE, SNAPSHOT_MAX_THREADS,
     SNAPSHOT_MODE, SNAPSHOT_SELECT_STATEMENT_OVERRIDES, SOURCE_CHANNEL, STATUS_UPDATE_INTERVAL_MS, STREAMING_DELAY_MS,
@@ -178,7 +178,7 @@ impl ConnectorSettings {
         let tables = TableFilter::new(config)?;
         let signals = signals(config, props, &tables)?;
         let flushes_lsn = text(LSN_FLUSH_MODE).map(|mode| !mode.eq_ignore_ascii_case("manual"));
-        let skipped = SkippedOperations::new(config.list(SKIPPED_OPERATIONS));
+        let skipped = SkippedOperations::from_config(config, props);
         let mut stream_options = stream_options(config)?;
         let has_copy_markers =
             config.bool(PROVIDE_TABLE_DEFINITIONS) && !may_drop_records(props) && !skipped.has_delete();
@@ -550,9 +550,18 @@ mod tests {
     }
 
     #[test]
+    fn outbox_router_gets_truncations_only_on_request() {
+        let router = [("transforms", "a, b"), ("transforms.b.type", "io.debezium.transforms.outbox.EventRouter")];
+        let skips = |settings: &[(&str, &str)]| parsed(settings).events.skipped.has_truncate();
+
+        assert!(skips(&router) && !skips(&[]));
+        assert!(!skips(&[router[0], router[1], ("skipped.operations", "none")]));
+    }
+
+    #[test]
     fn publication_needs_unskipped_operations_and_signals() {
         let needed = |settings: &[(&str, &str)]| parsed(settings).publication.operations.to_string();
-        assert_eq!(needed(&[]), "insert, update, delete");
+        assert_eq!(needed(&[]), "insert, update, delete, truncate");
         assert_eq!(needed(&[("skipped.operations", "c,d")]), "update, truncate");
         assert_eq!(needed(&[("skipped.operations", "c,d,t"), ("signal.data.collection", "a.b")]), "insert, update");
     }

@@ -219,6 +219,7 @@ impl TestCluster {
             converter: SourceConverter::new(TransformChain::default(), test_converters::converters()).into(),
             writable_topics: TopicFilter::default(),
             creation: TopicCreation::disabled(),
+            truncations: None,
             topics: TopicTracker::disabled(),
             transactions: Some(Box::new(open)),
             delivery,
