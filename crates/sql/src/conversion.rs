@@ -3,6 +3,7 @@
 use connect_api::{SchemaRef, Value};
 
 use crate::error::{Result, SqlError};
+use crate::rows::Loss;
 
 /// The result of converting a column value.
 pub(crate) type ConversionResult = std::result::Result<Value, ConversionError>;
@@ -10,8 +11,12 @@ pub(crate) type ConversionResult = std::result::Result<Value, ConversionError>;
 /// The reason why a value cannot be converted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ConversionError {
-    /// The value is replaced with null if the column is nullable.
+    /// The value is replaced with null if the column is nullable, which the row reports as a [`Loss`].
     UseNull(&'static str),
+    /// The value is the database's own substitute for null, so replacing it with null loses nothing.
+    MeansNull(&'static str),
+    /// An unsigned number of 2^63 or more. It is replaced with this negative one, which the row reports as a [`Loss`].
+    Wrapped(i64),
     /// The value must not be replaced with null, because a different setting or query would preserve it.
     Fatal(&'static str),
 }
@@ -34,11 +39,10 @@ pub(crate) const NOT_WIDE_DECIMAL: ConversionError = ConversionError::Fatal(
      as strings",
 );
 
-/// Replaces unconvertible values with null, as Java does, and logs a warning.
+/// Replaces unconvertible values, and remembers the first one of each row.
 #[derive(Default)]
 pub(crate) struct ConversionErrorHandler {
-    /// The indexes of the columns for which a warning has been logged.
-    warned_columns: Vec<usize>,
+    loss: Option<Box<Loss>>,
 }
 
 impl ConversionErrorHandler {
@@ -49,31 +53,32 @@ impl ConversionErrorHandler {
         converted.or_else(|error| self.null_or_error(schema, index, error))
     }
 
+    /// Ends a row, and returns its first value that was replaced with a different one.
+    pub fn take_loss(&mut self) -> Option<Box<Loss>> {
+        self.loss.take()
+    }
+
     #[cold]
     fn null_or_error(&mut self, schema: &SchemaRef, index: usize, error: ConversionError) -> Result<Value> {
         let field = &schema.fields()[index];
         let (table, column) = (schema.name().unwrap_or("the query"), &*field.name);
-        let reason = match error {
-            ConversionError::UseNull(reason) => reason,
+
+        let (value, reason) = match error {
             ConversionError::Fatal(reason) => {
                 return Err(SqlError::data(format!("column {column} of {table}: {reason}")));
             }
+            ConversionError::UseNull(reason) | ConversionError::MeansNull(reason) if !field.schema.is_optional() => {
+                return Err(SqlError::data(format!(
+                    "column {column} of {table}: {reason}. Use a query that casts the column to text"
+                )));
+            }
+            ConversionError::MeansNull(_) => return Ok(Value::Null),
+            ConversionError::UseNull(reason) => (Value::Null, reason),
+            ConversionError::Wrapped(number) => (Value::Int64(number), "the number is too large for INT64"),
         };
-        if !field.schema.is_optional() {
-            return Err(SqlError::data(format!(
-                "column {column} of {table}: {reason}. Use a query that casts the column to text"
-            )));
-        }
-        if !self.warned_columns.contains(&index) {
-            self.warned_columns.push(index);
-            tracing::warn!(
-                table,
-                column,
-                reason,
-                "cannot convert a value to the type of its column; using null instead"
-            );
-        }
-        Ok(Value::Null)
+
+        self.loss.get_or_insert_with(|| Box::new(Loss { column: index, reason }));
+        Ok(value)
     }
 }
 
@@ -90,6 +95,9 @@ mod tests {
         let mut handler = ConversionErrorHandler::default();
         assert_eq!(handler.resolve(&columns, 0, Ok(Value::Int32(1))), Ok(Value::Int32(1)));
         assert_eq!(handler.resolve(&columns, 0, Err("too large".into())), Ok(Value::Null));
+        assert_eq!(handler.take_loss().as_deref(), Some(&Loss { column: 0, reason: "too large" }));
+        assert_eq!(handler.resolve(&columns, 0, Err(ConversionError::MeansNull("zero"))), Ok(Value::Null));
+        assert_eq!(handler.take_loss(), None);
         let error = handler.resolve(&columns, 1, Err("too large".into())).unwrap_err();
         assert!(error.to_string().starts_with("column b of t: too large"), "{error}");
         let error = handler.resolve(&columns, 0, Err(NOT_WHOLE_DECIMAL)).unwrap_err().to_string();

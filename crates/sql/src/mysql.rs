@@ -35,6 +35,7 @@ const KEEPALIVE: Duration = Duration::from_secs(60);
 const SET_UTC_TIME_ZONE: &str = "SET time_zone = '+00:00'";
 /// Makes each standalone statement its own transaction, regardless of the server's default.
 const SET_AUTOCOMMIT: &str = "SET autocommit = 1";
+const SET_READ_UNCOMMITTED: &str = "SET SESSION TRANSACTION ISOLATION LEVEL READ UNCOMMITTED";
 /// Makes a string that is too long for its column an error instead of truncating it, as Java's drivers do.
 const SET_STRICT_MODE: &str = "SET sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'STRICT_TRANS_TABLES')";
 /// Skips foreign keys, keeps invalid dates and a zero in an `AUTO_INCREMENT` column, and limits the wait for a locked
@@ -115,6 +116,9 @@ impl Connection {
         if let Some(wait) = settings.lock_timeout {
             let statement = format!("SET lock_wait_timeout = {}", wait.as_secs().max(1));
             conn.query_drop(statement.as_str()).await.map_err(|error| to_sql_error(&error))?;
+        }
+        if settings.reads_uncommitted {
+            conn.query_drop(SET_READ_UNCOMMITTED).await.map_err(|error| to_sql_error(&error))?;
         }
         if settings.is_replica {
             conn.query_drop(SET_REPLICA).await.map_err(|error| to_sql_error(&error))?;

@@ -70,6 +70,17 @@ pub struct Row {
     /// The first non-null value among [`Select::timestamp_columns`], in microseconds since the epoch. A Connect
     /// Timestamp only holds milliseconds.
     pub timestamp_micros: Option<i64>,
+    /// The first value that differs from the database's.
+    pub loss: Option<Box<Loss>>,
+}
+
+/// A value that its Connect type cannot hold. The row has null instead, or a negative number for a large unsigned one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Loss {
+    /// The index of the value in the row.
+    pub column: usize,
+    /// Why the value does not fit.
+    pub reason: &'static str,
 }
 
 /// The result of a query, which is read in the background while the connector processes earlier batches.
@@ -249,7 +260,7 @@ mod tests {
     use super::*;
 
     fn row(number: i64) -> Row {
-        Row { values: vec![Value::Int64(number)], timestamp_micros: None }
+        Row { values: vec![Value::Int64(number)], timestamp_micros: None, loss: None }
     }
 
     fn numbers() -> SchemaRef {

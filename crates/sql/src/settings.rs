@@ -37,6 +37,8 @@ pub struct Settings {
     /// How long a statement waits for a table lock. `None` uses the server's timeout, which may be unlimited. SQLite
     /// uses `busy_timeout` from the URL instead.
     pub lock_timeout: Option<Duration>,
+    /// Whether MySQL's sessions also read the rows of open transactions.
+    pub reads_uncommitted: bool,
     /// Whether sessions write rows that another database has checked. They then skip foreign keys and, on PostgreSQL,
     /// triggers.
     pub is_replica: bool,
@@ -65,6 +67,7 @@ impl Settings {
             quote_identifiers: true,
             create_if_missing: true,
             lock_timeout: None,
+            reads_uncommitted: false,
             is_replica: false,
             owns_tables: false,
             has_server_text: Arc::default(),

@@ -19,15 +19,18 @@ mod health;
 mod lag;
 mod late_commits;
 mod monitored_tables;
+mod newest;
 mod offsets;
 mod other_tables;
 mod query;
 mod reader;
 mod selection;
 mod settings;
+mod shared_topics;
 mod task;
 #[cfg(all(test, feature = "sqlite"))]
 mod tests;
+mod uncommitted;
 mod user_query;
 
 use connect_api::Plugin;

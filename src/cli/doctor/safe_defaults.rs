@@ -112,6 +112,7 @@ fn of_connector(worker: &WorkerConfig, class: &str, kind: ConnectorKind, connect
 
     let mut defaults = match simple_name(class).trim_end_matches("Connector") {
         "FileStreamSource" => FILE_SOURCE.to_vec(),
+        "JdbcSource" if is_confluents_or_aivens => vec![EXACT_VALUES],
         "MirrorSource" if connector.keys().any(|name| name.ends_with("isolation.level")) => MIRROR_SOURCE.to_vec(),
         "MirrorSource" => [&MIRROR_SOURCE[..], &[MIRRORS_COMMITTED]].concat(),
         "Postgres" if connector.get("plugin.runtime").is_none_or(|it| it.trim() != "java") => POSTGRES_SOURCE.to_vec(),
@@ -247,6 +248,14 @@ mod tests {
         source
             .extend(found.iter().filter_map(|it| it.split_once('=')).map(|(name, value)| (name.into(), value.into())));
         assert_eq!(values(class, ConnectorKind::Source, &source), [""; 0]);
+    }
+
+    #[test]
+    fn jdbc_source_is_listed_unless_it_replaces_values() {
+        let class = "io.confluent.connect.jdbc.JdbcSourceConnector";
+        let source = props([("value.converter", "StringConverter")]);
+
+        assert_eq!(values(class, ConnectorKind::Source, &source), ["strict=false"]);
     }
 
     #[test]

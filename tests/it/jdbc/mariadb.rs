@@ -158,7 +158,48 @@ async fn server_time_zone_does_not_delay_rows() {
     datetime_db.server.run("SET GLOBAL time_zone = 'SYSTEM'");
 }
 
-/// Without the delay, the source would read the newer row immediately and skip the late one permanently.
+/// Row 2 commits after row 3. The user has no privilege but `SELECT`.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn late_committed_row_is_not_skipped() {
+    let insert = |id: u32| format!("INSERT INTO orders (id, changed) VALUES ({id}, '2024-02-29 12:00:00.00{id}')");
+    let by_id = [("mode", "incrementing"), ("incrementing.column.name", "id")];
+    let query = [("query", "SELECT id, changed FROM orders"), ("incrementing.column.name", "id")];
+    let own_condition = [("query", "SELECT id FROM orders WHERE id > ? ORDER BY id LIMIT 10 --")];
+
+    for settings in [
+        INCREMENTING,
+        TIMESTAMP,
+        TIMESTAMP_AND_INCREMENTING,
+        &[TIMESTAMP_AND_INCREMENTING, &query].concat(),
+        &[&by_id[..], &own_condition].concat(),
+    ] {
+        let db = MariaDbFixture::new(&[ORDERS, &insert(1)]).await;
+        let late = db.session();
+        late.run(&["BEGIN", &insert(2)]).await;
+        db.session().run(&[&insert(3)]).await;
+
+        let mut source = db.source(settings).await;
+        assert_eq!(next_ids(&mut source, 1).await, [1], "{settings:?}");
+        late.run(&["COMMIT"]).await;
+        assert_eq!(next_ids(&mut source, 2).await, [2, 3], "{settings:?}");
+    }
+}
+
+/// The uncommitted update of row 2 leaves as many rows with the second timestamp as are committed.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn update_does_not_hide_late_row_with_same_timestamp() {
+    let insert = |id: u32, ms: u32| format!("INSERT INTO orders VALUES ({id}, '', '2024-02-29 12:00:00.00{ms}')");
+    let db = MariaDbFixture::new(&[ORDERS, &insert(1, 1), &insert(2, 2)]).await;
+    let late = db.session();
+    late.run(&["BEGIN", &insert(3, 2), "UPDATE orders SET changed = '2024-02-29 12:00:00.003' WHERE id = 2"]).await;
+
+    let mut source = db.source(TIMESTAMP).await;
+    assert_eq!(next_ids(&mut source, 1).await, [1]);
+    late.run(&["COMMIT"]).await;
+    assert_eq!(next_ids(&mut source, 2).await, [3, 2]);
+}
+
+/// The newer row is younger than the delay, so only the late one is read.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn timestamp_delay_covers_late_commit() {
     let db = MariaDbFixture::new(&[ORDERS]).await;

@@ -314,6 +314,16 @@ async fn numeric_incrementing_column_works_with_each_mapping() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tables_that_would_share_a_topic_are_not_read() {
+    let other = "CREATE SCHEMA eu; CREATE TABLE eu.orders (id int); CREATE TABLE users (id int)";
+    let db = SourceDatabase::new(&[ORDERS, other]).await;
+
+    let settings = props([("connection.url", &*db.url("postgres")), ("mode", "bulk")]);
+    let configs = task_configs(JdbcSourceConnector::default(), settings, 1).await.unwrap();
+    assert_eq!(configs[0]["tables"], r#""public"."users""#);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn system_tables_are_not_read() {
     let db = SourceDatabase::new(&[ORDERS, "INSERT INTO orders DEFAULT VALUES"]).await;
     let mut source = db.source(&[("mode", "bulk"), ("schema.pattern", "%")]).await;
@@ -535,6 +545,7 @@ pub(super) async fn assert_matches_java(url: &str, recorded: &str, null_in_java:
         ("mode", "incrementing"),
         ("incrementing.column.name", "id"),
         ("topic.prefix", "java-"),
+        ("strict", "false"),
         ("poll.interval.ms", "20"),
         ("value.converter", "org.apache.kafka.connect.json.JsonConverter"),
         ("value.converter.schemas.enable", "true"),

@@ -208,7 +208,7 @@ impl RowDecoder {
             bytes += if let MySqlValue::Bytes(bytes) = &raw { bytes.len() } else { size_of::<i64>() };
             values.push(error_handler.resolve(&self.schema, index, decode_value(*spec, raw, zone))?);
         }
-        Ok((Row { values, timestamp_micros }, bytes))
+        Ok((Row { values, timestamp_micros, loss: error_handler.take_loss() }, bytes))
     }
 }
 

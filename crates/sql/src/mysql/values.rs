@@ -6,7 +6,7 @@ use mysql_async::Value as MySqlValue;
 
 use super::columns::ColumnSpec;
 use crate::connect_type::ConnectType;
-use crate::conversion::ConversionResult;
+use crate::conversion::{ConversionError, ConversionResult};
 use crate::decimal::parse_decimal;
 use crate::zone::{MICROS_PER_DAY, Zone};
 
@@ -21,8 +21,9 @@ pub(super) fn decode_value(spec: ColumnSpec, raw: MySqlValue, zone: &Zone) -> Co
         (ConnectType::Date, MySqlValue::UInt(year)) => day(year as i64, 1, 1),
         (ConnectType::Boolean, MySqlValue::Int(number)) => Ok(Value::Boolean(number != 0)),
         (ConnectType::Boolean, MySqlValue::UInt(number)) => Ok(Value::Boolean(number != 0)),
-        // Values of 2^63 or more wrap to negative numbers.
-        (connect_type, MySqlValue::UInt(number)) => integer(connect_type, number.cast_signed()),
+        (connect_type, MySqlValue::UInt(number)) => {
+            integer(connect_type, number.try_into().map_err(|_| ConversionError::Wrapped(number.cast_signed()))?)
+        }
         (connect_type, MySqlValue::Int(number)) => integer(connect_type, number),
         (_, MySqlValue::Float(number)) => Ok(Value::Float32(number)),
         (_, MySqlValue::Double(number)) => Ok(Value::Float64(number)),
@@ -37,6 +38,7 @@ pub(super) fn decode_value(spec: ColumnSpec, raw: MySqlValue, zone: &Zone) -> Co
             let text = ByteString::try_from(bytes).map_err(|_| "the string is not valid UTF-8")?;
             Ok(Value::String(text))
         }
+        (_, MySqlValue::Date(0, 0, 0, 0, 0, 0, 0)) => Err(ConversionError::MeansNull(ZERO_DATE_ERROR)),
         (ConnectType::Date, MySqlValue::Date(year, month, day_of_month, ..)) => day(year.into(), month, day_of_month),
         (ConnectType::PreciseTimestamp(granularity), date @ MySqlValue::Date(..)) => {
             granularity.value(decode_timestamp(spec, &date, zone)?, zone)
@@ -158,9 +160,9 @@ mod tests {
     }
 
     #[test]
-    fn unsigned_bigint_and_bit_values_are_preserved() {
+    fn bits_of_unsigned_bigint_and_bit_values_are_preserved() {
         let big = spec(ColumnType::MYSQL_TYPE_LONGLONG, ColumnFlags::UNSIGNED_FLAG, BINARY);
-        assert_eq!(decode_value(big, MySqlValue::UInt(u64::MAX), &Zone::UTC), Ok(Value::Int64(-1)));
+        assert_eq!(decode_value(big, MySqlValue::UInt(u64::MAX), &Zone::UTC), Err(ConversionError::Wrapped(-1)));
         let bits = spec(ColumnType::MYSQL_TYPE_BIT, ColumnFlags::UNSIGNED_FLAG, BINARY);
         assert_eq!(decode_value(bits, MySqlValue::Bytes(vec![0, 5]), &Zone::UTC), Ok(Value::Bytes(vec![0, 5].into())));
     }
@@ -209,6 +211,8 @@ mod tests {
         let hour = 3600 * MICROS_PER_SECOND;
         assert_eq!(micros(ColumnType::MYSQL_TYPE_TIMESTAMP) - micros(ColumnType::MYSQL_TYPE_DATETIME), hour);
         let date = spec(ColumnType::MYSQL_TYPE_DATE, NO_FLAGS, BINARY);
-        assert_eq!(decode_value(date, MySqlValue::Date(0, 0, 0, 0, 0, 0, 0), &Zone::UTC), Err(ZERO_DATE_ERROR.into()));
+        let in_year = |year| decode_value(date, MySqlValue::Date(year, 0, 0, 0, 0, 0, 0), &Zone::UTC);
+        assert_eq!(in_year(0), Err(ConversionError::MeansNull(ZERO_DATE_ERROR)));
+        assert_eq!(in_year(2024), Err(ConversionError::UseNull(ZERO_DATE_ERROR)));
     }
 }

@@ -219,7 +219,8 @@ impl RowDecoder {
             let Some(bytes) = column_bytes(raw_row, *index)? else { return Ok(None) };
             decode_timestamp(self.specs[*index].wire, bytes, zone).map(Some).map_err(SqlError::data)
         };
-        Ok(Row { values, timestamp_micros: first_timestamp(&self.timestamp_indexes, timestamp_at)? })
+        let timestamp_micros = first_timestamp(&self.timestamp_indexes, timestamp_at)?;
+        Ok(Row { values, timestamp_micros, loss: error_handler.take_loss() })
     }
 }
 

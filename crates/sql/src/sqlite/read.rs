@@ -214,6 +214,7 @@ impl RowDecoder {
             ValueRef::Null => Ok(None),
             raw => timestamp_micros(raw, zone).map(Some).map_err(SqlError::data),
         };
-        Ok((Row { values, timestamp_micros: first_timestamp(&self.timestamp_indexes, timestamp_at)? }, bytes))
+        let timestamp_micros = first_timestamp(&self.timestamp_indexes, timestamp_at)?;
+        Ok((Row { values, timestamp_micros, loss: error_handler.take_loss() }, bytes))
     }
 }

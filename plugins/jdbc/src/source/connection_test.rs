@@ -14,6 +14,7 @@ use super::definition::{
 use super::query::SourceInput;
 use super::reader::trial_query;
 use super::settings::SourceSettings;
+use super::shared_topics;
 
 /// The maximum number of tables that are checked one by one.
 const TABLES_MAX: usize = 100;
@@ -116,6 +117,12 @@ impl SourceTest<'_> {
     }
 
     fn check_topics(&self, tables: &[TableName]) {
+        let ambiguous = shared_topics::ambiguous_tables(tables, &self.settings);
+        if !ambiguous.is_empty() {
+            let (message, remedy) = shared_topics::describe(&ambiguous);
+            self.test.failed("topics", self.settings.selection.setting(), message, remedy);
+        }
+
         let mut topics = illegal_topics(&self.settings.topic_prefix, tables);
         topics.truncate(NAMES_MAX);
 

@@ -1,6 +1,5 @@
 //! Implements the source connector, which lists the tables and distributes them among tasks.
 
-use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,13 +9,14 @@ use connect_api::{
     SourceConnector, async_trait,
 };
 use connect_sql::health::outage;
-use connect_sql::{Database, Dialect, Settings, TableName};
+use connect_sql::{Database, Settings, TableName};
 use tokio::task::JoinSet;
 
 use super::connection_test;
 use super::definition::definition;
 use super::monitored_tables::MonitoredTables;
 use super::settings::{SourceSettings, validate};
+use super::shared_topics::{self, withheld_tables};
 use super::task::backoff;
 
 /// The task setting in which the connector lists the task's tables.
@@ -24,6 +24,8 @@ pub(super) const TABLES: &str = "tables";
 
 /// The key of the condition for a table list that cannot be refreshed.
 const LISTING: &str = "listing";
+/// The key of the condition for tables that would share a topic.
+const SHARED_TOPICS: &str = "shared topics";
 /// The maximum delay before a failed listing is retried, so that its condition ends soon after the outage.
 const LISTING_BACKOFF_MAX: Duration = Duration::from_secs(10);
 
@@ -58,12 +60,13 @@ impl Connector for JdbcSourceConnector {
         self.props = props;
         if settings.query.is_none() {
             let dialect = database.dialect();
-            let tables = tables(&database, &settings).await?;
-            report_table_problems(&context, &settings, &tables, dialect);
+            let listing = Listing::read(&context, &database, &settings, &[]).await?;
+            listing.report(&context, &settings);
+            let tables = listing.readable();
             let offsets = context.offset_storage_reader();
             let monitored = Arc::new(MonitoredTables::new(tables, dialect, settings.database.catalog(), offsets));
             self.tables = Some(monitored.clone());
-            self.monitor.spawn(monitor(context, database, settings, monitored));
+            self.monitor.spawn(monitor(context, database, settings, monitored, listing));
         }
         Ok(())
     }
@@ -111,13 +114,43 @@ fn missing_input(missing: &[&str], tables: &[TableName]) -> Option<String> {
     }
 }
 
-fn report_table_problems(
-    context: &ConnectorContext,
-    settings: &SourceSettings,
-    tables: &[TableName],
-    dialect: Dialect,
-) {
-    let missing = settings.selection.unmatched_allowlist_entries(tables, dialect);
+/// The tables that match the settings.
+#[derive(Default, PartialEq)]
+struct Listing {
+    tables: Vec<TableName>,
+    /// Those that are not read, because they would share a topic.
+    withheld: Vec<TableName>,
+}
+
+impl Listing {
+    async fn read(
+        context: &ConnectorContext,
+        database: &Database,
+        settings: &SourceSettings,
+        being_read: &[TableName],
+    ) -> connect_sql::Result<Listing> {
+        let tables = tables(database, settings).await?;
+        let withheld = withheld_tables(&tables, being_read, settings, &*context.offset_storage_reader()).await?;
+
+        Ok(Listing { tables, withheld })
+    }
+
+    fn readable(&self) -> Vec<TableName> {
+        self.tables.iter().filter(|table| !self.withheld.contains(table)).cloned().collect()
+    }
+
+    fn report(&self, context: &ConnectorContext, settings: &SourceSettings) {
+        report_table_problems(context, settings, &self.tables);
+
+        match shared_topics::condition(&self.withheld) {
+            Some(condition) => context.health().set(SHARED_TOPICS, condition),
+            None => context.health().clear(SHARED_TOPICS),
+        }
+    }
+}
+
+fn report_table_problems(context: &ConnectorContext, settings: &SourceSettings, tables: &[TableName]) {
+    let missing = settings.selection.unmatched_allowlist_entries(tables, settings.database.dialect());
     context.set_missing_input(missing_input(&missing, tables).as_deref());
     if !missing.is_empty() {
         tracing::warn!(
@@ -137,10 +170,6 @@ fn report_table_problems(
              RegexRouter, or exclude the tables with table.blacklist"
         );
     }
-    let shared = duplicate_names(tables);
-    if !shared.is_empty() {
-        tracing::warn!(?shared, "tables in different schemas have the same name and will share a topic");
-    }
 }
 
 /// Returns the topic names that Kafka would reject.
@@ -150,12 +179,6 @@ pub(super) fn illegal_topics(prefix: &str, tables: &[TableName]) -> Vec<String> 
     topics.filter(|topic| !topic.chars().all(is_legal)).collect()
 }
 
-/// Returns the table names that occur in several schemas. Such tables share a topic.
-fn duplicate_names(tables: &[TableName]) -> BTreeSet<&str> {
-    let mut seen = HashSet::new();
-    tables.iter().map(|table| table.name.as_str()).filter(|name| !seen.insert(*name)).collect()
-}
-
 /// Polls the table list, and requests task reconfiguration if tables were added or dropped. It also does so if the
 /// stored offsets were unreadable when [`MonitoredTables`] last chose the table names for the tasks.
 async fn monitor(
@@ -163,6 +186,7 @@ async fn monitor(
     database: Database,
     settings: SourceSettings,
     monitored: Arc<MonitoredTables>,
+    mut reported: Listing,
 ) {
     let mut failed_attempts = 0_u32;
     loop {
@@ -170,14 +194,15 @@ async fn monitor(
             if failed_attempts == 0 { Duration::MAX } else { backoff(failed_attempts, LISTING_BACKOFF_MAX) };
         tokio::time::sleep(settings.table_poll_interval.min(retry_delay)).await;
 
-        match tables(&database, &settings).await {
-            Ok(current_tables) => {
+        match Listing::read(&context, &database, &settings, &monitored.tables()).await {
+            Ok(listing) => {
                 failed_attempts = 0;
                 context.health().clear(LISTING);
 
-                let has_changed = monitored.replace(&current_tables);
-                if has_changed {
-                    report_table_problems(&context, &settings, &current_tables, database.dialect());
+                let has_changed = monitored.replace(&listing.readable());
+                if listing != reported {
+                    listing.report(&context, &settings);
+                    reported = listing;
                 }
                 if has_changed || monitored.are_names_unverified() {
                     context.request_task_reconfiguration();
@@ -230,7 +255,7 @@ mod tests {
             Arc::new(MonitoredTables::new(found, database.dialect(), Some("shop"), Arc::new(FailingOffsetReader)));
         assert_eq!(monitored.names().await.len(), 1);
         let requests = ConnectorRequests::default();
-        tokio::spawn(monitor(requests.context(), database, settings, monitored));
+        tokio::spawn(monitor(requests.context(), database, settings, monitored, Listing::default()));
         let reconfigured = async {
             while requests.reconfigurations() == 0 {
                 tokio::task::yield_now().await;
@@ -270,13 +295,5 @@ mod tests {
             let settings = props([url, timestamp_column, ("topic.prefix", "a"), ("mode", mode)]);
             assert_eq!(JdbcSourceConnector::default().exactly_once_support(&settings), support, "{mode}");
         }
-    }
-
-    #[test]
-    fn tables_sharing_a_topic_are_detected() {
-        let tables = [("public", "orders"), ("public", "users"), ("sales", "orders")];
-        let tables = tables.map(|(schema, name)| TableName::new(Some(schema), name));
-        assert_eq!(duplicate_names(&tables), ["orders"].into());
-        assert!(duplicate_names(&tables[..2]).is_empty());
     }
 }

@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     fn row(timestamp: Option<i64>, id: i64) -> Row {
-        Row { values: vec![Value::Int64(id)], timestamp_micros: timestamp }
+        Row { values: vec![Value::Int64(id)], timestamp_micros: timestamp, loss: None }
     }
 
     fn tracker(incrementing_column: Option<&str>, mapping: NumericMapping) -> PositionTracker {

@@ -57,6 +57,8 @@ pub(super) const VALIDATE_NON_NULL: &str = "validate.non.null";
 pub(super) const TOPIC_PREFIX: &str = "topic.prefix";
 pub(super) const POLL_INTERVAL_MS: &str = "poll.interval.ms";
 pub(super) const BATCH_MAX_ROWS: &str = "batch.max.rows";
+/// Specific to connect-node.
+pub(super) const STRICT: &str = "strict";
 
 /// The value of `timestamp.granularity` that selects the Connect Timestamp type.
 const CONNECT_LOGICAL: &str = "connect_logical";
@@ -293,7 +295,7 @@ fn mode_keys() -> Vec<ConfigKey> {
             Low,
             "Before the connector reads new rows, it waits for open transactions to finish. This is the longest wait, \
              in milliseconds, for a transaction that has not written to the table. For one that has, the wait is \
-             unlimited. Applies only to PostgreSQL.",
+             unlimited, and the connector is stalled after this time.",
         )
         .default_value(DEFAULT_TRANSACTION_WAIT_MAX_MS)
         .validator(Validator::at_least(0)),
@@ -336,6 +338,14 @@ fn output_keys() -> Vec<ConfigKey> {
         )
         .default_value(1000)
         .validator(Validator::at_least(1)),
+        key(
+            STRICT,
+            Type::Boolean,
+            Low,
+            "Whether a row with a value that its Connect type cannot hold is a bad record. If false, the value becomes \
+             null, or a negative number if it is a large unsigned one.",
+        )
+        .default_value(true),
         key(
             HEALTH_CHECKS_ENABLED,
             Type::Boolean,

@@ -30,7 +30,7 @@ pub(super) fn obstacle_condition<'a>(
             Some(Obstacle::OpenTransaction(input)) => {
                 return Some(Condition::blocked(format!(
                     "new rows of {input} have waited for an open transaction for longer than \
-                     {TRANSACTION_WAIT_MAX_MS}. If it was abandoned, end it with pg_terminate_backend"
+                     {TRANSACTION_WAIT_MAX_MS}. If it was abandoned, end its session with pg_terminate_backend or KILL"
                 )));
             }
             Some(Obstacle::Skipped(reason)) => {

@@ -19,7 +19,7 @@ use super::query::SourceInput;
 use super::selection::format_task_table;
 
 /// If the offsets cannot be read within this time, tables are assigned without checking them.
-const OFFSET_READ_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const OFFSET_READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The table list, shared between the connector and its table monitor.
 pub(super) struct MonitoredTables {
@@ -71,6 +71,11 @@ impl MonitoredTables {
     /// Returns true if the last names were returned without checking the offsets.
     pub(super) fn are_names_unverified(&self) -> bool {
         self.lock().is_unverified
+    }
+
+    /// Returns the tables that the tasks read.
+    pub(super) fn tables(&self) -> Vec<TableName> {
+        self.lock().tables.clone()
     }
 
     /// Replaces the table list, and returns true if it changed.

@@ -79,16 +79,94 @@ impl SourceInput {
         after: ReadPosition,
         until: ReadPosition,
     ) -> (String, Vec<Param>) {
+        let (rows, params) = self.filter_new_rows(self.select_all(dialect), dialect, columns, after, until);
+        let order = sort_order(dialect, columns, |name| self.column(dialect, name));
+
+        match order.is_empty() || self.sql_with_offset_placeholders().is_some() {
+            true => (rows, params),
+            false => (format!("{rows} ORDER BY {} ASC", order.join(" ASC, ")), params),
+        }
+    }
+
+    /// Returns the statement that selects the positions of the same rows as [`SourceInput::select_new_rows`], in order.
+    /// The first column is the incrementing one, or else a checksum of the `key` columns of a MySQL table.
+    pub fn select_positions(
+        &self,
+        dialect: Dialect,
+        columns: &TrackingColumns,
+        key: &[String],
+        (after, until): (ReadPosition, ReadPosition),
+    ) -> (String, Vec<Param>) {
+        let first = match &columns.incrementing {
+            Some(name) => dialect.quote(name),
+            None if key.is_empty() => "0".to_owned(),
+            None => {
+                let parts: Vec<String> = key.iter().map(|name| format!("HEX({})", dialect.quote(name))).collect();
+                format!("CRC32(CONCAT_WS(',', {}))", parts.join(", "))
+            }
+        };
+        let selected = [format!("{first} AS connect_row")].into_iter();
+        let selected = selected.chain(columns.timestamps.iter().map(|name| dialect.quote(name)));
+
+        let (rows, params) = self.project_new_rows(selected.collect(), dialect, columns, after, until);
+        let order = sort_order(dialect, columns, |name| dialect.quote(name));
+        (format!("{rows} ORDER BY {}", order.join(", ")), params)
+    }
+
+    /// Returns the statement that selects the timestamp columns of the last row of [`SourceInput::select_new_rows`].
+    pub fn select_newest_timestamp(
+        &self,
+        dialect: Dialect,
+        columns: &TrackingColumns,
+        (after, until): (ReadPosition, ReadPosition),
+    ) -> (String, Vec<Param>) {
+        let selected: Vec<String> = columns.timestamps.iter().map(|name| dialect.quote(name)).collect();
+        let time = timestamp_expression(dialect, selected.iter().cloned());
+
+        let (rows, params) = self.project_new_rows(selected, dialect, columns, after, until);
+        (format!("{rows} ORDER BY {time} DESC LIMIT 1"), params)
+    }
+
+    /// Returns the statement that selects expressions from the new rows, in no order.
+    fn project_new_rows(
+        &self,
+        expressions: Vec<String>,
+        dialect: Dialect,
+        columns: &TrackingColumns,
+        after: ReadPosition,
+        until: ReadPosition,
+    ) -> (String, Vec<Param>) {
+        let select = format!("SELECT {} FROM", expressions.join(", "));
+
+        match self {
+            SourceInput::Table(table) => {
+                self.filter_new_rows(format!("{select} {}", dialect.quote_table(table)), dialect, columns, after, until)
+            }
+            SourceInput::Query(_) => {
+                let (rows, params) = self.filter_new_rows(self.select_all(dialect), dialect, columns, after, until);
+                (format!("{select} (\n{rows}\n) AS q"), params)
+            }
+        }
+    }
+
+    /// Restricts the statement `rows` to the new rows. A query with offset placeholders does that itself.
+    fn filter_new_rows(
+        &self,
+        rows: String,
+        dialect: Dialect,
+        columns: &TrackingColumns,
+        after: ReadPosition,
+        until: ReadPosition,
+    ) -> (String, Vec<Param>) {
         let mut params = ParamList { dialect, values: vec![] };
         if let Some(query) = self.sql_with_offset_placeholders() {
             return (bind_offset_placeholders(query, columns, after, until, &mut params), params.values);
         }
-        let mut sql = self.select_all(dialect);
         let incrementing = columns.incrementing.as_ref().map(|name| self.column(dialect, name));
         let timestamp =
             (!columns.timestamps.is_empty()).then(|| self.timestamp_expression(dialect, &columns.timestamps));
         let conditions = match (&timestamp, &incrementing) {
-            (None, None) => return (sql, params.values),
+            (None, None) => return (rows, params.values),
             (None, Some(incrementing)) => {
                 incrementing_range(incrementing, after.incrementing, until.incrementing, &mut params)
             }
@@ -101,10 +179,7 @@ impl SourceInput {
                     .collect()
             }
         };
-        let order: Vec<String> =
-            timestamp.into_iter().chain(incrementing).map(|column| format!("{column} ASC")).collect();
-        sql.push_str(&format!(" WHERE {} ORDER BY {}", conditions.join(" AND "), order.join(", ")));
-        (sql, params.values)
+        (format!("{rows} WHERE {}", conditions.join(" AND ")), params.values)
     }
 
     /// Returns the statement that selects the row with the latest timestamp.
@@ -145,11 +220,8 @@ impl SourceInput {
         }
     }
 
-    /// Returns the expression for a row's timestamp, which is the first non-null timestamp column.
     fn timestamp_expression(&self, dialect: Dialect, columns: &[String]) -> String {
-        let times: Vec<String> =
-            columns.iter().map(|name| comparable_timestamp(dialect, self.column(dialect, name))).collect();
-        if let [single] = &times[..] { single.clone() } else { format!("COALESCE({})", times.join(", ")) }
+        timestamp_expression(dialect, columns.iter().map(|name| self.column(dialect, name)))
     }
 
     /// Adds this input's name, and a hint if one applies, to the error of a generated statement.
@@ -188,6 +260,20 @@ impl SourceInput {
         let cast = if dialect.product == Product::Postgres { "::int8" } else { "" };
         (format!("SELECT max({column}){cast} FROM {rows}"), params.values)
     }
+}
+
+/// Returns the expression for a row's timestamp, which is the first of these columns that is not null.
+fn timestamp_expression(dialect: Dialect, columns: impl Iterator<Item = String>) -> String {
+    let times: Vec<String> = columns.map(|column| comparable_timestamp(dialect, column)).collect();
+    if let [single] = &times[..] { single.clone() } else { format!("COALESCE({})", times.join(", ")) }
+}
+
+/// Returns the expressions by which rows are sorted. `column` formats the name of a column.
+fn sort_order(dialect: Dialect, columns: &TrackingColumns, column: impl Fn(&str) -> String) -> Vec<String> {
+    let times = columns.timestamps.iter().map(|name| column(name));
+    let timestamp = (!columns.timestamps.is_empty()).then(|| timestamp_expression(dialect, times));
+
+    timestamp.into_iter().chain(columns.incrementing.as_deref().map(&column)).collect()
 }
 
 /// Returns the condition for rows after a timestamp position. With an incrementing column, it has the form `time >= T

@@ -1,24 +1,35 @@
 //! Implements the state machine that polls one table or query. A reader chooses an upper bound, waits for open
 //! transactions that may still write rows below that bound, and then reads the new rows.
+//!
+//! The bound starts as the current time or the greatest incrementing value. It is lowered to the
+//! [newest timestamp](super::newest), and on MySQL to the first [uncommitted row](super::uncommitted).
 
+use std::pin::Pin;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use connect_api::{ByteString, Record, SchemaAndValue, SchemaRef, SourceOffset, SourcePartition, SourceRecord, Struct};
+use connect_api::{
+    ByteString, ConnectError, Record, SchemaAndValue, SchemaRef, SourceOffset, SourcePartition, SourceRecord, Struct,
+};
 use connect_sql::login::explain_denial;
+use connect_sql::rows::Loss;
 use connect_sql::{
-    Database, ErrorReason, Product, Result, Row, Rows, Select, SqlError, TableFilter, TableKind, TableName, Zone,
-    to_incrementing_value,
+    Database, ErrorReason, Product, Result, Row, Rows, Select, Settings, SqlError, TableFilter, TableKind, TableName,
+    Zone, to_incrementing_value,
 };
 
 use super::clock::{ClockReadings, DstFallback, ServerClockState};
 use super::columns::{Mode, TrackingColumns};
 use super::cursor::PositionTracker;
+use super::definition::{QUERY, STRICT};
 use super::health::Obstacle;
 use super::lag::TableLag;
 use super::late_commits::{RUNNING_TRANSACTIONS, TimedOutTransactions, Transaction, TransactionWait, table_param};
+use super::newest::Newest;
 use super::offsets::ReadPosition;
 use super::query::SourceInput;
 use super::settings::SourceSettings;
+use super::uncommitted::{SafeRange, UncommittedSearch};
 
 /// How far the upper bound of a query stays behind the current time. In PostgreSQL, a transaction gets its timestamp
 /// shortly before it becomes visible as running. The gap is longer under CPU load.
@@ -27,10 +38,22 @@ const MICROS_PER_SECOND: i64 = 1_000_000;
 /// A reader yields to the task's other readers if no rows arrive for this long.
 const YIELD_TIMEOUT: Duration = Duration::from_millis(100);
 
+/// The number of positions in a batch of an [`UncommittedSearch`].
+const POSITION_BATCH_ROWS: usize = 10_000;
+
+/// A preliminary query, during which the reader can yield.
+type Lookup<T> = Pin<Box<dyn Future<Output = Result<T>> + Send>>;
+
 /// State shared by all readers of a task.
 pub(super) struct ReaderContext {
-    pub database: Database,
+    pub database: Arc<Database>,
+    /// The same database, with sessions that read uncommitted rows. It is only used for MySQL.
+    dirty_database: Arc<Database>,
     pub settings: SourceSettings,
+    /// The bad records among those that a reader has just returned, by index.
+    pub bad_records: Vec<(usize, ConnectError)>,
+    /// The offsets at which readers have started from the current time, until the runtime takes them.
+    pub start_offsets: Vec<(SourcePartition, SourceOffset)>,
     timed_out: TimedOutTransactions,
     /// Whether the warning that transactions cannot be listed has been logged.
     warned_cannot_list_transactions: bool,
@@ -45,11 +68,21 @@ pub(super) struct TableReader {
     position: ReadPosition,
     /// `position` in offset form.
     offset: SourceOffset,
-    /// Whether to start from the current time.
-    start_from_now: bool,
+    /// The moment from which to read, until it has become a position.
+    start_from: Option<Instant>,
     server_clock: ServerClockState,
     /// `None` if the columns still have to be resolved.
     columns: Option<TrackingColumns>,
+    /// The primary key of the table, if it has one.
+    key: Vec<String>,
+    /// The timestamps below this bound can no longer recur.
+    settled_until: Option<i64>,
+    /// The uncommitted row at which the last query had to end, and since when it has.
+    held_by: Option<(ReadPosition, Instant)>,
+    /// Whether a failed preliminary query has been logged.
+    warned_lookup: bool,
+    /// The indexes of the columns for which a replaced value has been logged.
+    warned_columns: Vec<usize>,
     /// Whether the input is a view that is read in incrementing mode.
     is_view: bool,
     /// Whether a warning about skipped rows or a skipped table has been logged.
@@ -71,8 +104,14 @@ pub(super) struct TableReader {
 
 enum ReaderState {
     Idle,
-    /// Waiting for transactions that may write rows below the upper bound, which is the first field.
+    /// Looking for the newest row below the upper bound, which is the first field here and in the next states.
+    FindingNewest(ReadPosition, Lookup<Vec<Row>>),
+    /// Waiting until no further row can get the newest timestamp.
+    Settling(ReadPosition),
+    /// Waiting for PostgreSQL's transactions that may write rows below the upper bound.
     AwaitingTransactions(ReadPosition, TransactionWait),
+    /// Looking for MySQL's uncommitted rows below the upper bound.
+    FindingUncommitted(ReadPosition, Lookup<SafeRange>),
     Reading(Rows, PositionTracker),
 }
 
@@ -95,9 +134,14 @@ impl TableReader {
             partition,
             position,
             offset: position.to_offset(),
-            start_from_now: stored_position.is_none() && settings.start_from_now,
+            start_from: (stored_position.is_none() && settings.start_from_now).then(Instant::now),
             server_clock: ServerClockState::default(),
             columns: None,
+            key: vec![],
+            settled_until: None,
+            held_by: None,
+            warned_lookup: false,
+            warned_columns: vec![],
             is_view: false,
             warned_skipped: false,
             warned_rejected: false,
@@ -132,12 +176,20 @@ impl TableReader {
 
     /// Returns true if the reader is waiting for its next poll, and not for rows or transactions.
     pub fn is_idle(&self) -> bool {
-        matches!(self.state, ReaderState::Idle)
+        matches!(self.state, ReaderState::Idle) && self.held_by.is_none()
+    }
+
+    /// Returns true if the reader has yet to turn the time of its start into a position.
+    pub fn is_starting(&self) -> bool {
+        self.start_from.is_some()
     }
 
     /// Returns true if a query is in progress.
     pub fn is_reading(&self) -> bool {
-        matches!(self.state, ReaderState::Reading(..))
+        matches!(
+            self.state,
+            ReaderState::FindingNewest(..) | ReaderState::FindingUncommitted(..) | ReaderState::Reading(..)
+        )
     }
 
     /// Returns the next records, which are empty if there are no new rows or the reader is waiting. After an error, the
@@ -178,7 +230,13 @@ impl TableReader {
         }
         let result = match state {
             ReaderState::Idle => self.start_query(context).await,
+            ReaderState::FindingNewest(until, lookup) => self.find_newest(until, lookup, context).await,
+            ReaderState::Settling(until) => {
+                self.settled_until = until.timestamp;
+                self.guard_late_commits(until, context).await
+            }
             ReaderState::AwaitingTransactions(until, wait) => self.check_transactions(until, wait, context).await,
+            ReaderState::FindingUncommitted(until, lookup) => self.find_uncommitted(until, lookup, context).await,
             ReaderState::Reading(rows, tracker) => self.read(rows, tracker, context).await,
         };
         let error = match result {
@@ -223,6 +281,7 @@ impl TableReader {
                         return Err(SqlError::settings(problem).with_context(&self.input));
                     }
                     self.is_view = rules.mode == Mode::Incrementing && context.is_view(name).await?;
+                    self.key = table.primary_key;
                     tracking_columns
                 }
             },
@@ -243,7 +302,13 @@ impl TableReader {
     async fn start_query(&mut self, context: &mut ReaderContext) -> Result<Vec<SourceRecord>> {
         self.started_at = Instant::now();
         let columns = self.columns.clone().unwrap_or_default();
-        let Some(until) = self.upper_bound(&columns, context).await? else {
+        let is_starting = self.is_starting();
+        let until = self.upper_bound(&columns, context).await?;
+        if is_starting {
+            // The start offset has to reach the runtime before the offset of any record.
+            return Ok(self.pause(ReaderState::Idle, Duration::ZERO));
+        }
+        let Some(until) = until else {
             // In timestamp modes, `None` means that reading is paused during a repeated daylight saving hour, so there
             // may be unread rows.
             if columns.timestamps.is_empty() {
@@ -252,14 +317,122 @@ impl TableReader {
             self.schedule_after(context.settings.poll_interval);
             return Ok(vec![]);
         };
-        let is_bulk = columns == TrackingColumns::default();
-        if is_bulk || context.database.dialect().product != Product::Postgres {
+        if columns == TrackingColumns::default() {
             return self.select(until, context).await;
         }
-        let running = context.running_transactions(&self.input).await?;
-        let is_incrementing_only = columns.timestamps.is_empty();
-        let wait = TransactionWait::new(&running, is_incrementing_only, &context.timed_out, Instant::now());
-        if wait.is_empty() { self.select(until, context).await } else { Ok(self.continue_waiting(until, wait)) }
+        if columns.timestamps.is_empty() || self.input.modifies_data() {
+            return self.guard_late_commits(until, context).await;
+        }
+
+        let database = context.database.clone();
+        let (sql, params) = self.input.select_newest_timestamp(database.dialect(), &columns, (self.position, until));
+        let select = Select { sql, params, timestamp_columns: columns.timestamps, ..Select::default() };
+        self.find_newest(until, Box::pin(async move { database.fetch_all(&select).await }), context).await
+    }
+
+    async fn find_newest(
+        &mut self,
+        until: ReadPosition,
+        mut lookup: Lookup<Vec<Row>>,
+        context: &mut ReaderContext,
+    ) -> Result<Vec<SourceRecord>> {
+        let Ok(rows) = tokio::time::timeout(YIELD_TIMEOUT, &mut lookup).await else {
+            return Ok(self.pause(ReaderState::FindingNewest(until, lookup), Duration::ZERO));
+        };
+        let newest = match self.tolerate_failure(rows)?.as_deref() {
+            Some([]) => {
+                self.held_by = None;
+                return Ok(self.finish_query(vec![], context));
+            }
+            Some([row, ..]) => Newest::of(row, context.database.dialect().product),
+            None => None,
+        };
+        let Some(Newest { end, tick }) = newest else { return self.guard_late_commits(until, context).await };
+
+        let until = ReadPosition { timestamp: until.timestamp.min(Some(end)), ..until };
+        if until.timestamp == self.settled_until {
+            return self.guard_late_commits(until, context).await;
+        }
+        Ok(self.pause(ReaderState::Settling(until), tick))
+    }
+
+    /// Starts the query in such a way that it skips no row of an open transaction.
+    async fn guard_late_commits(
+        &mut self,
+        until: ReadPosition,
+        context: &mut ReaderContext,
+    ) -> Result<Vec<SourceRecord>> {
+        let (columns, dialect) = (self.columns.clone().unwrap_or_default(), context.database.dialect());
+
+        match dialect.product {
+            Product::Postgres => {
+                let running = context.running_transactions(&self.input).await?;
+                let is_incrementing_only = columns.timestamps.is_empty();
+                let wait = TransactionWait::new(&running, is_incrementing_only, &context.timed_out, Instant::now());
+                if wait.is_empty() { self.select(until, context).await } else { Ok(self.continue_waiting(until, wait)) }
+            }
+            Product::MySql if !self.input.modifies_data() => {
+                let (sql, params) = self.input.select_positions(dialect, &columns, &self.key, (self.position, until));
+                let search = UncommittedSearch {
+                    database: context.database.clone(),
+                    dirty_database: context.dirty_database.clone(),
+                    has_incrementing: columns.incrementing.is_some(),
+                    select: Select {
+                        sql: with_suffix(sql, &self.input, &context.settings),
+                        params,
+                        schema_name: None,
+                        timestamp_columns: columns.timestamps,
+                        batch_rows: POSITION_BATCH_ROWS,
+                    },
+                };
+                self.find_uncommitted(until, Box::pin(search.run()), context).await
+            }
+            Product::MySql | Product::Sqlite => self.select(until, context).await,
+        }
+    }
+
+    async fn find_uncommitted(
+        &mut self,
+        until: ReadPosition,
+        mut lookup: Lookup<SafeRange>,
+        context: &mut ReaderContext,
+    ) -> Result<Vec<SourceRecord>> {
+        let Ok(range) = tokio::time::timeout(YIELD_TIMEOUT, &mut lookup).await else {
+            return Ok(self.pause(ReaderState::FindingUncommitted(until, lookup), Duration::ZERO));
+        };
+        let range = self.tolerate_failure(range)?;
+
+        let uncommitted = range.and_then(|range| range.uncommitted);
+        if uncommitted != self.held_by.map(|(position, _)| position) {
+            self.held_by = uncommitted.map(|position| (position, Instant::now()));
+        }
+
+        match range.map_or(Some(until), |range| range.limit(until)) {
+            Some(until) => self.select(until, context).await,
+            None => Ok(self.finish_query(vec![], context)),
+        }
+    }
+
+    /// Returns `None` if a preliminary query cannot work, for example on a procedure call. The query for the rows then
+    /// runs without it, and reports any error that is its own.
+    fn tolerate_failure<T>(&mut self, result: Result<T>) -> Result<Option<T>> {
+        match result {
+            Err(error) if !error.is_retriable() => {
+                if !std::mem::replace(&mut self.warned_lookup, true) {
+                    tracing::warn!(input = %self.input, %error, "cannot check the new rows before reading them: rows \
+                                                                 that are written late may be skipped");
+                }
+                Ok(None)
+            }
+            result => result.map(Some),
+        }
+    }
+
+    /// Continues in `state` after `delay`, and returns no records.
+    fn pause(&mut self, state: ReaderState, delay: Duration) -> Vec<SourceRecord> {
+        self.schedule_after(delay);
+        self.state = state;
+        vec![]
     }
 
     /// Returns the upper bound of the next query, or `None` if there is nothing to read. A default position means that
@@ -267,13 +440,16 @@ impl TableReader {
     async fn upper_bound(
         &mut self,
         columns: &TrackingColumns,
-        context: &ReaderContext,
+        context: &mut ReaderContext,
     ) -> Result<Option<ReadPosition>> {
         let is_postgres = context.database.dialect().product == Product::Postgres;
         if !columns.timestamps.is_empty() {
             let now = self.row_clock_time(columns, context).await?;
-            if std::mem::take(&mut self.start_from_now) {
-                self.set_position(ReadPosition { timestamp: Some(now), ..self.position });
+            if let Some(start) = self.start_from.take() {
+                // The server may have been unreachable since the task started.
+                let waited = i64::try_from((self.started_at - start).as_micros()).unwrap_or(0);
+                self.set_position(ReadPosition { timestamp: Some(now.saturating_sub(waited)), ..self.position });
+                context.start_offsets.push((self.partition.clone(), self.offset.clone()));
             }
             let margin = if is_postgres { CLOCK_MARGIN_MICROS } else { 0 };
             let cutoff = now.saturating_sub(context.settings.timestamp_delay_micros.saturating_add(margin));
@@ -375,7 +551,7 @@ impl TableReader {
         vec![]
     }
 
-    async fn select(&mut self, until: ReadPosition, context: &ReaderContext) -> Result<Vec<SourceRecord>> {
+    async fn select(&mut self, until: ReadPosition, context: &mut ReaderContext) -> Result<Vec<SourceRecord>> {
         let (settings, columns) = (&context.settings, self.columns.clone().unwrap_or_default());
         let select = new_rows_query(&self.input, &columns, self.position, until, settings);
         let rows = context.database.select(&select).await?;
@@ -388,7 +564,7 @@ impl TableReader {
         &mut self,
         mut rows: Rows,
         mut tracker: PositionTracker,
-        context: &ReaderContext,
+        context: &mut ReaderContext,
     ) -> Result<Vec<SourceRecord>> {
         loop {
             let Ok(batch) = tokio::time::timeout(YIELD_TIMEOUT, rows.next()).await else {
@@ -400,11 +576,9 @@ impl TableReader {
                 Some(batch) => tracker.push_rows(batch)?,
                 None => tracker.finish().into_iter().collect(),
             };
-            let records = self.build_records(rows.schema(), positioned)?;
+            let records = self.build_records(rows.schema(), positioned, context)?;
             if is_finished {
-                self.mark_caught_up();
-                self.schedule_after(context.settings.poll_interval);
-                return Ok(records);
+                return Ok(self.finish_query(records, context));
             }
             if !records.is_empty() {
                 self.obstacle = None;
@@ -422,6 +596,20 @@ impl TableReader {
     ) -> Vec<SourceRecord> {
         self.schedule_after(Duration::ZERO);
         self.state = ReaderState::Reading(rows, tracker);
+        records
+    }
+
+    /// Returns the last `records` of a query, and schedules the next query.
+    fn finish_query(&mut self, records: Vec<SourceRecord>, context: &ReaderContext) -> Vec<SourceRecord> {
+        match self.held_by {
+            None => self.mark_caught_up(),
+            Some((_, since)) => {
+                let is_overdue = since.elapsed() >= context.settings.transaction_wait;
+                self.obstacle = is_overdue.then(|| Obstacle::OpenTransaction(self.input.to_string()));
+            }
+        }
+
+        self.schedule_after(context.settings.poll_interval);
         records
     }
 
@@ -444,9 +632,36 @@ impl TableReader {
         }
     }
 
-    fn build_records(&mut self, schema: &SchemaRef, rows: Vec<(Row, ReadPosition)>) -> Result<Vec<SourceRecord>> {
+    /// Returns why a row with a replaced value is a bad record, or logs the replacement if the settings allow it.
+    fn check_loss(&mut self, loss: Loss, schema: &SchemaRef, settings: &SourceSettings) -> Option<ConnectError> {
+        let (input, column, reason) = (&self.input, &*schema.fields()[loss.column].name, loss.reason);
+
+        if settings.is_strict {
+            let message = format!(
+                "column {column} of {input}: {reason}. Set {QUERY} to a statement that casts the column to text, or set \
+                 {STRICT}=false to send another value in its place"
+            );
+            return Some(ConnectError::data(message).with_setting(STRICT));
+        }
+
+        if !self.warned_columns.contains(&loss.column) {
+            self.warned_columns.push(loss.column);
+            tracing::warn!(%input, column, reason, "replacing a value that does not fit the type of its column");
+        }
+        None
+    }
+
+    fn build_records(
+        &mut self,
+        schema: &SchemaRef,
+        rows: Vec<(Row, ReadPosition)>,
+        context: &mut ReaderContext,
+    ) -> Result<Vec<SourceRecord>> {
         let mut records = Vec::with_capacity(rows.len());
         for (row, position) in rows {
+            if let Some(error) = row.loss.and_then(|loss| self.check_loss(*loss, schema, &context.settings)) {
+                context.bad_records.push((records.len(), error));
+            }
             self.set_position(position);
             let value = Struct::from_values(schema.clone(), row.values);
             let value = value.map_err(|error| SqlError::data(error.to_string()))?;
@@ -463,10 +678,12 @@ impl TableReader {
 impl ReaderContext {
     /// Creates the context without connecting to the database.
     pub fn new(settings: SourceSettings) -> ReaderContext {
-        let database = Database::new(settings.database.clone());
         ReaderContext {
-            database,
+            database: Arc::new(Database::new(settings.database.clone())),
+            dirty_database: Arc::new(Database::new(Settings { reads_uncommitted: true, ..settings.database.clone() })),
             settings,
+            bad_records: vec![],
+            start_offsets: vec![],
             timed_out: TimedOutTransactions::default(),
             warned_cannot_list_transactions: false,
         }
@@ -525,19 +742,22 @@ fn new_rows_query(
     until: ReadPosition,
     settings: &SourceSettings,
 ) -> Select {
-    let (mut sql, params) = input.select_new_rows(settings.database.dialect(), columns, after, until);
-
-    // A query with its own offset placeholders ends with `--`. In Java's connector, that comments out the suffix, so
-    // the suffix is omitted here too.
-    if !settings.suffix.is_empty() && input.sql_with_offset_placeholders().is_none() {
-        sql = format!("{sql} {}", settings.suffix);
-    }
+    let (sql, params) = input.select_new_rows(settings.database.dialect(), columns, after, until);
+    let sql = with_suffix(sql, input, settings);
 
     let schema_name = match input {
         SourceInput::Table(table) => Some(table.name.clone()),
         SourceInput::Query(_) => None,
     };
     Select { sql, params, schema_name, timestamp_columns: columns.timestamps.clone(), batch_rows: settings.batch_rows }
+}
+
+/// Appends `query.suffix`. A query with its own offset placeholders ends with `--`. In Java's connector, that comments
+/// out the suffix, so the suffix is omitted here too.
+fn with_suffix(sql: String, input: &SourceInput, settings: &SourceSettings) -> String {
+    let has_suffix = !settings.suffix.is_empty() && input.sql_with_offset_placeholders().is_none();
+
+    if has_suffix { format!("{sql} {}", settings.suffix) } else { sql }
 }
 
 /// Builds a query like the first one of a reader, for the server to check.

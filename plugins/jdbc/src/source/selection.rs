@@ -150,6 +150,14 @@ impl TableSelection {
             }
         }
     }
+
+    /// Returns true if the settings list a selected table by its schema and name.
+    pub fn lists_with_schema(&self, table: &TableName, dialect: Dialect) -> bool {
+        match &self.names {
+            NameFilter::Allowlist(names) => names.iter().any(|name| dialect.parse_table_name(name) == *table),
+            NameFilter::Denylist(_) | NameFilter::Patterns { .. } => self.lists_by_name(table),
+        }
+    }
 }
 
 impl NameFilter {

@@ -12,9 +12,10 @@ use super::columns::ColumnRules;
 use super::definition::{
     AIVEN_CLASS, AIVEN_QUOTE_IDENTIFIERS, BATCH_MAX_ROWS, CONFLUENT_QUOTE_IDENTIFIERS, CONNECTION_ATTEMPTS,
     CONNECTION_BACKOFF_MS, CONNECTION_PASSWORD, CONNECTION_URL, CONNECTION_USER, DB_TIMEZONE, INCREMENTING_INITIAL,
-    NUMERIC_MAPPING, NUMERIC_PRECISION_MAPPING, POLL_INTERVAL_MS, QUERY, QUERY_MASKED, QUERY_SUFFIX, TABLE_BLACKLIST,
-    TABLE_EXCLUDE_LIST, TABLE_INCLUDE_LIST, TABLE_POLL_INTERVAL_MS, TABLE_WHITELIST, TIMESTAMP_DELAY_INTERVAL_MS,
-    TIMESTAMP_GRANULARITY, TIMESTAMP_INITIAL, TIMESTAMP_INITIAL_MS, TOPIC_PREFIX, TRANSACTION_WAIT_MAX_MS, definition,
+    NUMERIC_MAPPING, NUMERIC_PRECISION_MAPPING, POLL_INTERVAL_MS, QUERY, QUERY_MASKED, QUERY_SUFFIX, STRICT,
+    TABLE_BLACKLIST, TABLE_EXCLUDE_LIST, TABLE_INCLUDE_LIST, TABLE_POLL_INTERVAL_MS, TABLE_WHITELIST,
+    TIMESTAMP_DELAY_INTERVAL_MS, TIMESTAMP_GRANULARITY, TIMESTAMP_INITIAL, TIMESTAMP_INITIAL_MS, TOPIC_PREFIX,
+    TRANSACTION_WAIT_MAX_MS, definition,
 };
 use super::offsets::ReadPosition;
 use super::selection::TableSelection;
@@ -52,6 +53,8 @@ pub(super) struct SourceSettings {
     pub poll_interval: Duration,
     pub table_poll_interval: Duration,
     pub batch_rows: usize,
+    /// Whether a row is a bad record if one of its values had to be replaced.
+    pub is_strict: bool,
     /// Whether a task pings the server between its queries.
     pub checks_health: bool,
 }
@@ -139,6 +142,7 @@ impl SourceSettings {
             poll_interval: duration(config.int(POLL_INTERVAL_MS).into()),
             table_poll_interval: duration(config.long(TABLE_POLL_INTERVAL_MS)),
             batch_rows: usize::try_from(config.int(BATCH_MAX_ROWS)).unwrap_or(1),
+            is_strict: config.bool(STRICT),
             checks_health: config.bool(HEALTH_CHECKS_ENABLED),
         })
     }

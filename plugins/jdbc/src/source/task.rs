@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use connect_api::{
-    ConnectError, PluginMetrics, Props, Result, Severity, SourceRecord, SourceTask, SourceTaskContext, async_trait,
+    ConnectError, PluginMetrics, Props, Result, Severity, SourceOffset, SourcePartition, SourceRecord, SourceTask,
+    SourceTaskContext, async_trait,
 };
 use connect_sql::health::{CONNECTING, outage, report_connecting};
 use connect_sql::login::JDBC_LOGIN;
@@ -54,6 +55,10 @@ struct RunningTask {
     /// `None` if health checks are off.
     next_ping_at: Option<Instant>,
     lag_metrics: Arc<LagMetrics>,
+    /// Whether the runtime has taken a start offset that it should write at once.
+    wants_flush: bool,
+    /// Whether it has taken one since the last poll, so that the next poll and the flush must not wait.
+    is_storing_start: bool,
 }
 
 /// A retriable database error.
@@ -126,6 +131,8 @@ impl SourceTask for JdbcSourceTask {
             ping_failure: None,
             next_ping_at,
             lag_metrics,
+            wants_flush: false,
+            is_storing_start: false,
         });
         Ok(())
     }
@@ -137,8 +144,31 @@ impl SourceTask for JdbcSourceTask {
         }
     }
 
+    fn take_bad_records(&mut self) -> Vec<(usize, ConnectError)> {
+        self.running.as_mut().map(|running| std::mem::take(&mut running.reader_context.bad_records)).unwrap_or_default()
+    }
+
+    /// Stores where `timestamp.initial=-1` has started, because a restart would otherwise start from its own time.
+    fn reached(&mut self) -> Option<(SourcePartition, SourceOffset)> {
+        let running = self.running.as_mut()?;
+        let start = running.reader_context.start_offsets.pop()?;
+
+        (running.wants_flush, running.is_storing_start) = (true, true);
+        Some(start)
+    }
+
+    fn take_flush_request(&mut self) -> bool {
+        self.running.as_mut().is_some_and(|running| {
+            running.reader_context.start_offsets.is_empty() && std::mem::take(&mut running.wants_flush)
+        })
+    }
+
     fn poll_interval(&self) -> Duration {
-        self.running.as_ref().map_or(MAX_POLL_DURATION, RunningTask::time_until_next_request)
+        match &self.running {
+            Some(running) if running.is_storing_start => Duration::ZERO,
+            Some(running) => running.time_until_next_request(),
+            None => MAX_POLL_DURATION,
+        }
     }
 
     async fn stop(&mut self) -> Result<()> {
@@ -172,13 +202,22 @@ impl RunningTask {
     /// Advances the readers until one returns records, all are idle, or the maximum poll duration has passed.
     async fn poll(&mut self) -> Result<Vec<SourceRecord>> {
         let started_at = Instant::now();
+        self.is_storing_start = false;
+
         while let Some(index) = self.next_reader() {
+            // The runtime takes start offsets only after empty polls, and they must precede the records.
+            if !self.reader_context.start_offsets.is_empty() && !self.readers[index].is_starting() {
+                break;
+            }
             let records = self.advance_reader(index).await?;
             if !records.is_empty() || started_at.elapsed() >= MAX_POLL_DURATION {
                 return Ok(records);
             }
         }
 
+        if !self.reader_context.start_offsets.is_empty() {
+            return Ok(vec![]);
+        }
         let Some(failure) = self.failures.values().next() else {
             if self.next_ping_at.is_some_and(|ping_at| Instant::now() >= ping_at) {
                 self.ping().await;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use connect_api::testing::{ConnectorRequests, MemoryOffsets, SourceRunner, props, task_configs};
-use connect_api::{Connector, ErrorKind, FieldMap, Props, SourceRecord, Value};
+use connect_api::{Connector, ErrorKind, FieldMap, Props, SourceRecord, SourceTask, SourceTaskContext, Value};
 use connect_sql::{Database, JdbcUrl, Settings};
 use tempfile::TempDir;
 
@@ -154,6 +154,69 @@ async fn rows_with_same_timestamp_survive_restart() {
     db.run(&["UPDATE orders SET changed = '2024-02-29 12:00:02' WHERE id = 1"]).await;
     let mut source = source.restart(JdbcSourceTask::default()).await.unwrap();
     assert_eq!(ids(&poll_exactly(&mut source, 1).await), [1]);
+}
+
+/// The application's clock is years behind the server's, and has whole seconds.
+#[tokio::test]
+async fn newest_timestamp_is_held_back_while_it_can_recur() {
+    let db = TestDatabase::new(&[ORDERS, "INSERT INTO orders (id, changed) VALUES (1, 5000)"]).await;
+    let mut source = db.source(&[("mode", "timestamp"), ("timestamp.column.name", "changed")]).await;
+    assert!(source.poll().await.unwrap().is_empty());
+
+    db.run(&["INSERT INTO orders (id, changed) VALUES (2, 5000), (3, 6000)"]).await;
+    assert_eq!(ids(&poll_exactly(&mut source, 2).await), [1, 2]);
+
+    db.run(&["INSERT INTO orders (id, changed) VALUES (4, 6000)"]).await;
+    assert_eq!(ids(&poll_exactly(&mut source, 2).await), [3, 4]);
+}
+
+#[tokio::test]
+async fn start_from_current_time_survives_restart_before_first_row() {
+    const USERS: &str = "CREATE TABLE users (id INTEGER PRIMARY KEY, changed DATETIME NOT NULL)";
+    let db = TestDatabase::new(&[ORDERS, USERS, "INSERT INTO orders (id, changed) VALUES (1, 5000)"]).await;
+    let settings = [("mode", "timestamp"), ("timestamp.column.name", "changed"), ("timestamp.initial", "-1")];
+    let start_of = |table: &str| {
+        let partition = Arc::new(FieldMap::new().with("protocol", "1").with("table", table));
+        db.offsets.get(&partition)?.get("timestamp")?.as_i64()
+    };
+
+    let mut source = db.source(&settings).await;
+    let stored = async {
+        while start_of("orders").is_none() || start_of("users").is_none() {
+            assert!(source.poll().await.unwrap().is_empty());
+            source.commit().await.unwrap();
+        }
+    };
+    tokio::time::timeout(TIMEOUT, stored).await.expect("each table must get an offset");
+    source.stop().await.unwrap();
+
+    db.run(&[&format!("INSERT INTO orders (id, changed) VALUES (2, {})", start_of("orders").unwrap() + 1)]).await;
+    assert_eq!(ids(&poll_exactly(&mut db.source(&settings).await, 1).await), [2]);
+}
+
+#[tokio::test]
+async fn value_that_would_become_null_makes_bad_record_unless_allowed() {
+    let jobs = "CREATE TABLE jobs (id INTEGER PRIMARY KEY, took TIME)";
+    let db = TestDatabase::new(&[jobs, "INSERT INTO jobs VALUES (1, NULL), (2, 'long'), (3, '01:00:00')"]).await;
+
+    for (setting, expected) in [(None, &[2][..]), (Some(("strict", "false")), &[])] {
+        let settings = db.settings(&[&[("mode", "incrementing"), ("tables", "jobs")], setting.as_slice()].concat());
+        let mut task = JdbcSourceTask::default();
+        task.initialize(SourceTaskContext::new(Arc::new(MemoryOffsets::default()))).await.unwrap();
+        task.start(settings).await.unwrap();
+
+        let (mut count, mut bad_ids) = (0, vec![]);
+        while count < 3 {
+            let ids = ids(&task.poll().await.unwrap());
+            count += ids.len();
+
+            for (index, error) in task.take_bad_records() {
+                assert!(error.message().contains("column took") && error.message().contains("strict=false"), "{error}");
+                bad_ids.push(ids[index]);
+            }
+        }
+        assert_eq!(bad_ids, expected);
+    }
 }
 
 /// The second timestamp column is only a fallback for when the first is null. It may hold zero dates in MySQL, and
