@@ -2,6 +2,8 @@
 //!
 //! This implementation avoids two cases in which Debezium loses data: fields keep their values when their names are
 //! adjusted, and fields that appear in only some objects of an array are kept at any depth.
+//!
+//! JSON has one type for all numbers, so those of an array get the narrowest type that holds each of them exactly.
 
 use bytestring::ByteString;
 use connect_api::{ConnectError, Result, Schema, SchemaBuilder, SchemaRef, SchemaType, Struct, Value, schema};
@@ -31,7 +33,7 @@ pub struct JsonExpander {
 
 impl JsonExpander {
     /// Expands a JSON object into a struct. Returns an error if the input is not an object, or contains an array with
-    /// mixed element types.
+    /// elements that have no common type.
     pub fn read(&self, name: &str, text: &ByteString, schema_cache: &mut SchemaCache<SchemaRef>) -> Result<Struct> {
         let json = if text.starts_with('{') { Json::read(text.as_bytes()) } else { Ok(None) };
         let json = json.map_err(|error| ConnectError::data(error.to_string()))?;
@@ -105,7 +107,7 @@ impl JsonExpander {
                 let Json::Object(fields) = item else { return Err(mixed_types_error()) };
                 let next = self.object_schema(name, fields, depth + 1)?;
                 if next != merged_schema {
-                    merged_schema = merge_structs(&merged_schema, &next)?.try_build()?;
+                    merged_schema = merge_structs(&merged_schema, &next, NewFields::Add)?.try_build()?;
                     if count_fields(&merged_schema).saturating_mul(items.len()) > MAX_MERGED_VALUES {
                         return Err(ConnectError::data(format!(
                             "the payload contains an array of objects with different fields that would expand to \
@@ -116,19 +118,16 @@ impl JsonExpander {
             }
             return Ok(merged_schema);
         }
-        let schema = self.schema(None, first, depth)?;
+        let mut schema = self
+            .schema(None, first, depth)?
+            .ok_or_else(|| ConnectError::data("the payload contains an array whose element type cannot be inferred"))?;
+        // An element that does not fit the result is rejected when its value is built.
         for item in non_null_items {
-            let has_same_type = match (first, item) {
-                // Nested arrays may differ. The first one determines the element type for all of them.
-                (Json::Array(_), Json::Array(_)) => true,
-                (Json::Array(_), _) | (_, Json::Array(_)) => false,
-                _ => self.schema(None, item, depth)? == schema,
-            };
-            if !has_same_type {
-                return Err(mixed_types_error());
+            if let Some(next) = self.schema(None, item, depth)? {
+                schema = merge_schemas(&schema, &next, NewFields::Ignore)?;
             }
         }
-        schema.ok_or_else(|| ConnectError::data("the payload contains an array whose element type cannot be inferred"))
+        Ok(schema)
     }
 
     fn value(&self, json: &Json, schema: &SchemaRef) -> Result<Value> {
@@ -136,7 +135,8 @@ impl JsonExpander {
             (Json::Null, _) => Value::Null,
             (Json::Boolean(flag), SchemaType::Boolean) => Value::Boolean(*flag),
             (Json::Integer(number), SchemaType::Int32) if is_int32(*number) => Value::Int32(*number as i32),
-            (Json::Integer(number), SchemaType::Int64) if !is_int32(*number) => Value::Int64(*number),
+            (Json::Integer(number), SchemaType::Int64) => Value::Int64(*number),
+            (Json::Integer(number), SchemaType::Float64) if is_float64(*number) => Value::Float64(*number as f64),
             (Json::Fraction(text), SchemaType::Float64) => match text.parse() {
                 Ok(number) => Value::Float64(number),
                 Err(_) => return Err(conflicting_types_error()),
@@ -178,8 +178,12 @@ fn is_int32(number: i64) -> bool {
     i32::try_from(number).is_ok()
 }
 
+fn is_float64(number: i64) -> bool {
+    number as f64 as i128 == i128::from(number)
+}
+
 fn conflicting_types_error() -> ConnectError {
-    ConnectError::data("the payload contains an array of objects that use different types for the same field")
+    ConnectError::data("the payload contains an array whose elements, or a field of them, have no common type")
 }
 
 fn check_depth(depth: usize) -> Result<()> {
@@ -194,27 +198,40 @@ fn count_fields(schema: &Schema) -> usize {
     schema.fields().iter().map(|field| 1 + count_fields(&field.schema)).sum()
 }
 
-/// Merges two struct schemas into one with the fields of both.
-fn merge_structs(left: &Schema, right: &Schema) -> Result<SchemaBuilder> {
+/// Whether a merged struct gets the fields that only the second one has.
+#[derive(Clone, Copy, PartialEq)]
+enum NewFields {
+    Add,
+    /// For the objects in nested arrays, to which [`MAX_MERGED_VALUES`] does not extend.
+    Ignore,
+}
+
+/// Merges two struct schemas.
+fn merge_structs(left: &Schema, right: &Schema, new_fields: NewFields) -> Result<SchemaBuilder> {
     let mut fields = left.fields().to_vec();
     for field in right.fields() {
         match left.field(&field.name) {
-            Some((index, known)) => fields[index].schema = merge_field_schemas(&known.schema, &field.schema)?,
-            None => fields.push(field.clone()),
+            Some((index, known)) => fields[index].schema = merge_schemas(&known.schema, &field.schema, new_fields)?,
+            None if new_fields == NewFields::Add => fields.push(field.clone()),
+            None => {}
         }
     }
     let builder = copy_metadata(left, SchemaBuilder::new_struct());
     Ok(fields.into_iter().fold(builder, |builder, field| builder.field(field.name, field.schema)))
 }
 
-/// Merges the schemas of a field that two objects share. If the field is null in the first object, the second
-/// determines its type.
-fn merge_field_schemas(left: &SchemaRef, right: &SchemaRef) -> Result<SchemaRef> {
+/// Merges the schemas of two elements, or of a field that two objects share. If the first is null, the second
+/// determines the type. If they have no common type, the first does.
+fn merge_schemas(left: &SchemaRef, right: &SchemaRef, new_fields: NewFields) -> Result<SchemaRef> {
+    use SchemaType::{Array, Bytes, Float64, Int32, Int64, Struct};
+
     match (left.schema_type(), right.schema_type()) {
+        _ if left == right => Ok(left.clone()),
         // Only a null is inferred as BYTES.
-        (SchemaType::Bytes, _) => Ok(right.clone()),
-        (SchemaType::Struct(_), SchemaType::Struct(_)) if left != right => {
-            merge_structs(left, right)?.optional().try_build()
+        (Bytes, _) | (Int32, Int64) | (Int32 | Int64, Float64) => Ok(right.clone()),
+        (Struct(_), Struct(_)) => merge_structs(left, right, new_fields)?.optional().try_build(),
+        (Array(Some(left)), Array(Some(right))) => {
+            SchemaBuilder::array(merge_schemas(left, right, NewFields::Ignore)?).optional().try_build()
         }
         _ => Ok(left.clone()),
     }
@@ -246,6 +263,25 @@ mod tests {
             (r#"[{"a":1}]"#, None),
         ] {
             assert_eq!(read(&expander, text).as_deref(), data, "{text}");
+        }
+    }
+
+    #[test]
+    fn numbers_of_an_array_are_widened_if_that_is_exact() {
+        for (text, data) in [
+            (r#"{"a":[10,9.5,null]}"#, Some("Struct{a=[10.0, 9.5, null]}")),
+            (r#"{"a":[5000000000,1]}"#, Some("Struct{a=[5000000000, 1]}")),
+            (r#"{"a":[[1],[2.5]]}"#, Some("Struct{a=[[1.0], [2.5]]}")),
+            (r#"{"a":[{"b":10},{"b":9.5}]}"#, Some("Struct{a=[Struct{b=10.0}, Struct{b=9.5}]}")),
+            (
+                r#"{"a":[{"b":[{"c":1}]},{"b":[{"c":5000000000}]}]}"#,
+                Some("Struct{a=[Struct{b=[Struct{c=1}]}, Struct{b=[Struct{c=5000000000}]}]}"),
+            ),
+            (r#"{"a":[9007199254740993,0.5]}"#, None),
+            (r#"{"a":[9223372036854775807,0.5]}"#, None),
+            (r#"{"a":[1,"2"]}"#, None),
+        ] {
+            assert_eq!(read(&JsonExpander::default(), text).as_deref(), data, "{text}");
         }
     }
 
