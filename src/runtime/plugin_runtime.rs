@@ -100,7 +100,7 @@ pub fn select<'a>(
     }
     if connector_plugin::runtime(registry, props) == PluginRuntime::Auto
         && let Some(jar) = jar_implementation(registry, plugin)
-        && let Some(rejection) = connector_rejection(plugin, props)
+        && let Some(rejection) = connector_rejection(plugin, props).or_else(|| setting_kept_in_jar(props))
     {
         let plugin = registry.select_version_or_keep(jar, props.get(CONNECTOR_VERSION));
         return PluginSelection { plugin, rejection: Some(rejection), java_chain: None };
@@ -155,6 +155,14 @@ fn connector_rejection(plugin: &InstalledPlugin, props: &Props) -> Option<String
         _ => None,
     });
     values.ok()??.into_iter().flat_map(|value| value.errors).next()
+}
+
+/// Names a setting that an earlier release ran from the jar. The built-in connector creates other columns for it.
+fn setting_kept_in_jar(props: &Props) -> Option<String> {
+    const TIMESTAMP_FIELDS: &str = "timestamp.fields.list";
+
+    let is_set = props.get(TIMESTAMP_FIELDS).is_some_and(|fields| !fields.trim().is_empty());
+    is_set.then(|| format!("{TIMESTAMP_FIELDS} prefers an installed JAR"))
 }
 
 /// Returns the error with which a built-in converter, transformation or predicate rejects its settings.

@@ -14,7 +14,7 @@ pub mod server_types;
 mod tests;
 
 pub use alter::Alteration;
-pub use ddl::NewColumn;
+pub use ddl::{MICROSECONDS_PARAMETER, NewColumn};
 pub use native::{NativeTypes, Origin};
 
 use crate::table::TableName;

@@ -9,6 +9,7 @@ mod literals;
 mod params;
 mod read;
 mod script;
+mod session_zone;
 mod tls;
 mod values;
 mod write;
@@ -20,6 +21,7 @@ use std::time::Duration;
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, DriverError, Error, OptsBuilder, Row, SslOpts, Value};
 
+use self::session_zone::SessionOffset;
 use crate::error::{ErrorReason, Result, SqlError};
 use crate::settings::Settings;
 use crate::url::{Host, JdbcUrl, ServerConfig, TlsMode};
@@ -77,6 +79,7 @@ pub(crate) struct Connection {
     max_packet: usize,
     /// The session's `wait_timeout` outside of transactions, in seconds.
     wait_timeout: Option<u64>,
+    offset: SessionOffset,
     /// See [`server_identity`].
     server_id: Option<String>,
 }
@@ -127,7 +130,15 @@ impl Connection {
         let wait_timeout = row.as_ref().and_then(|row| text(row, 1)?.parse().ok());
         let max_packet = row.and_then(|row| text(&row, 0)?.parse().ok()).unwrap_or(usize::MAX);
         let server_id = server_identity(&mut conn).await;
-        Ok(Connection { conn, settings: settings.clone(), host: host.clone(), max_packet, wait_timeout, server_id })
+        Ok(Connection {
+            conn,
+            settings: settings.clone(),
+            host: host.clone(),
+            max_packet,
+            wait_timeout,
+            offset: SessionOffset::default(),
+            server_id,
+        })
     }
 
     pub fn watchdog(&self) -> Watchdog {

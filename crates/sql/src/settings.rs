@@ -23,6 +23,8 @@ pub struct Settings {
     pub backoff: Duration,
     /// `db.timezone`: the time zone assumed for timestamp columns that do not store a time zone.
     pub zone: Zone,
+    /// The time zone in which defaults and triggers see the current time.
+    pub session_zone: SessionZone,
     /// `numeric.mapping`.
     pub numeric_mapping: NumericMapping,
     /// Whether decimals are mapped as by Confluent's connector rather than Aiven's. Their schemas then include the
@@ -53,6 +55,15 @@ pub struct Settings {
     pub health: HealthReporter,
 }
 
+/// The time zone of a session.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum SessionZone {
+    /// This zone, whatever the server's is.
+    Fixed(Zone),
+    /// The zone that the server gives its other clients.
+    Server,
+}
+
 impl Settings {
     /// Creates settings with the defaults of Java's connectors.
     pub fn new(url: JdbcUrl) -> Self {
@@ -61,6 +72,7 @@ impl Settings {
             attempts: 3,
             backoff: Duration::from_secs(10),
             zone: Zone::UTC,
+            session_zone: SessionZone::Fixed(Zone::UTC),
             numeric_mapping: NumericMapping::None,
             include_precision: false,
             granularity: None,

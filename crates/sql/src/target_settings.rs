@@ -7,7 +7,7 @@ use std::time::Duration;
 use connect_api::{ConfigDef, ConfigKey, ConnectError, Importance, ParsedConfig, ParsedValue, Props, Type, Validator};
 
 use crate::database::SINK_LOCK_TIMEOUT;
-use crate::settings::{credentials_provider, grouped};
+use crate::settings::{SessionZone, credentials_provider, grouped};
 use crate::url::{UNIX_SOCKET, with_parameters};
 use crate::{JdbcUrl, Settings, Zone};
 
@@ -45,11 +45,20 @@ pub(crate) fn renames_tables(config: &ParsedConfig, props: &Props) -> bool {
 pub fn database(config: &ParsedConfig, props: &Props) -> connect_api::Result<Settings> {
     let url = url(config, props).map_err(|error| ConnectError::config(format!("{URL}: {error}")).with_setting(URL))?;
     let is_replica = replicates(props);
+    let zone = Zone::parse(config.string(ZONE))?;
+
+    // A replica's rows must not depend on the target's settings.
+    let session_zone = match (is_replica, props.contains_key(ZONE)) {
+        (true, _) => SessionZone::Fixed(Zone::UTC),
+        (false, true) => SessionZone::Fixed(zone.clone()),
+        (false, false) => SessionZone::Server,
+    };
 
     Ok(Settings {
         attempts: config.int(ATTEMPTS).unsigned_abs(),
         backoff: Duration::from_millis(config.long(BACKOFF_MS).unsigned_abs()),
-        zone: Zone::parse(config.string(ZONE))?,
+        zone,
+        session_zone,
         quote_identifiers: config.bool(AIVEN_QUOTE_IDENTIFIERS)
             && !config.string(CONFLUENT_QUOTE_IDENTIFIERS).eq_ignore_ascii_case("never"),
         is_replica,
@@ -112,7 +121,8 @@ pub fn database_keys() -> Vec<ConfigKey> {
             ZONE,
             Type::String,
             Medium,
-            "The time zone to use for timestamp columns that have no time zone.",
+            "The time zone to use for timestamp columns that have no time zone. If it is set, defaults and triggers \
+             also use it instead of the server's.",
         )
         .default_value("UTC")
         .validator(Validator::text("a time zone name such as UTC or Europe/Berlin", is_zone)),

@@ -91,10 +91,31 @@ impl Zone {
         self.0.as_ref().map_or(instant, |zone| instant.saturating_add(offset_micros(zone, instant)))
     }
 
+    /// Returns the zone that always has this offset. An offset that no zone can have gives UTC.
+    pub(crate) fn fixed(offset_seconds: i32) -> Zone {
+        Zone(Offset::from_seconds(offset_seconds).ok().filter(|offset| !offset.is_zero()).map(TimeZone::fixed))
+    }
+
+    /// Returns the zone's name for PostgreSQL, which counts fixed offsets to the west.
+    pub(crate) fn postgres_name(&self) -> String {
+        match self.0.as_ref().map(TimeZone::iana_name) {
+            None => "UTC".to_owned(),
+            Some(Some(name)) => name.to_owned(),
+            Some(None) => format!("UTC{}", offset_text(-self.offset_seconds(0))),
+        }
+    }
+
     /// Returns the zone's UTC offset in seconds at an instant given in microseconds.
     pub(crate) fn offset_seconds(&self, instant: i64) -> i64 {
         self.0.as_ref().map_or(0, |zone| offset_micros(zone, instant) / MICROS_PER_SECOND)
     }
+}
+
+/// Formats an offset in seconds as `+02:00`.
+pub(crate) fn offset_text(seconds: i64) -> String {
+    let (sign, minutes) = (if seconds < 0 { '-' } else { '+' }, seconds.abs() / 60);
+
+    format!("{sign}{:02}:{:02}", minutes / 60, minutes % 60)
 }
 
 /// Rounds a timestamp in microseconds down to midnight.

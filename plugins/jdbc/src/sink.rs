@@ -33,6 +33,7 @@ mod capacity;
 mod cells;
 mod claims;
 mod connection_test;
+mod epoch_fields;
 mod evolution;
 mod generated;
 mod grouping;

@@ -38,6 +38,8 @@ const MIRRORS_COMMITTED: SafeDefault = safe("source.consumer.isolation.level", "
 const CONTEXT_HEADERS: SafeDefault =
     safe("errors.deadletterqueue.context.headers.enable", "false", "dead letters get Kafka's context headers");
 
+const SERVER_ZONE: SafeDefault = safe("db.timezone", "UTC", "defaults and triggers see the time in the server's zone");
+
 const FILE_SOURCE: [SafeDefault; 2] = [
     safe("behavior.on.invalid.bytes", "replace", "a line with invalid bytes is a bad record"),
     safe("incomplete.line.timeout.ms", "-1", "a last line without a terminator is sent after a minute"),
@@ -116,6 +118,7 @@ fn of_connector(worker: &WorkerConfig, class: &str, kind: ConnectorKind, connect
         "MirrorSource" if connector.keys().any(|name| name.ends_with("isolation.level")) => MIRROR_SOURCE.to_vec(),
         "MirrorSource" => [&MIRROR_SOURCE[..], &[MIRRORS_COMMITTED]].concat(),
         "Postgres" if connector.get("plugin.runtime").is_none_or(|it| it.trim() != "java") => POSTGRES_SOURCE.to_vec(),
+        "JdbcSink" if is_confluents_or_aivens && has_postgres_session(connector) => vec![NULLS, SERVER_ZONE],
         "JdbcSink"
         | "S3Sink"
         | "AivenKafkaConnectS3Sink"
@@ -140,6 +143,13 @@ fn of_connector(worker: &WorkerConfig, class: &str, kind: ConnectorKind, connect
     }
 
     defaults
+}
+
+/// Returns whether a JDBC sink has sessions that Java would give the worker's time zone, which is usually UTC.
+fn has_postgres_session(connector: &Props) -> bool {
+    let has = |name: &str, start: &str| connector.get(name).is_some_and(|value| value.trim().starts_with(start));
+
+    has("connection.url", "jdbc:postgresql:") && !has("insert.mode", "replicate")
 }
 
 fn of_converter(class: &str, is_key: bool, kind: ConnectorKind, settings: &Props) -> Vec<SafeDefault> {

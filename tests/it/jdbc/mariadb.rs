@@ -303,6 +303,24 @@ async fn sink_writes_rows_in_each_insert_mode() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn default_has_time_of_db_timezone_while_instants_stay() {
+    const TABLE: &str = "CREATE TABLE readings (id BIGINT, taken TIMESTAMP(6) NULL, loaded DATETIME DEFAULT NOW())";
+    const ROW: &str = "SELECT CONCAT(UNIX_TIMESTAMP(taken), ' ', ROUND(TIMESTAMPDIFF(MINUTE, UTC_TIMESTAMP(), loaded) \
+                       / 60)) FROM readings";
+    let (db, setup, topic) = (MariaDbFixture::new(&[TABLE]).await, setup(), unique("readings"));
+    let node = setup.start().await;
+    setup.create_topic(&topic, 1).await;
+    setup.write(&[record(&topic, 0, 1, json!({"id": 1, "taken": 1_700_000_000_123_456_i64}))]).await;
+
+    let settings =
+        [("table.name.format", "readings"), ("db.timezone", "Asia/Tokyo"), ("timestamp.fields.list", "taken")];
+    db.sink(&node, "readings", &topic, &settings).await;
+    node.until("the row arrives", async || !db.query(ROW).is_empty()).await;
+    assert_eq!(db.query(ROW), "1700000000.123456 9");
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tombstones_delete_rows() {
     let db = MariaDbFixture::new(&[]).await;
     let (setup, topic) = (setup(), unique("orders"));

@@ -130,6 +130,42 @@ pub(super) fn setup() -> Setup {
     Setup::memory().with("key.converter.schemas.enable", "true").with("value.converter.schemas.enable", "true")
 }
 
+/// `taken` counts microseconds, and the database fills in `loaded`.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn times_follow_db_timezone_or_else_the_server() {
+    const ROW: &str = "SELECT taken || ' ' || round(extract(epoch FROM loaded - (now() AT TIME ZONE 'UTC')) / 3600)";
+    let server = tokio::task::spawn_blocking(postgres).await.unwrap();
+    let (db, setup, topic) = (SinkDatabase::Postgres(server), setup(), unique("readings"));
+    let user = topic.replace('-', "_");
+    db.run(&format!("CREATE ROLE {user} SUPERUSER LOGIN; ALTER ROLE {user} SET timezone = 'Asia/Tokyo'"));
+
+    let node = setup.start().await;
+    setup.create_topic(&topic, 1).await;
+    setup.write(&[record(&topic, 0, 1, json!({"id": 1, "taken": 1_700_000_000_123_456_i64}))]).await;
+
+    for (index, (zone, expected)) in [
+        (None, "2023-11-14 22:13:20.123456 9"),
+        (Some("America/Lima"), "2023-11-14 17:13:20.123456 -5"),
+        (Some("GMT+02:00"), "2023-11-15 00:13:20.123456 2"),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let table = format!("{user}_{index}");
+        db.run(&format!("CREATE TABLE {table} (id bigint, loaded timestamp DEFAULT now())"));
+
+        let mut settings =
+            vec![("connection.user", &*user), ("table.name.format", &table), ("timestamp.fields.list", "taken")];
+        settings.extend(zone.map(|zone| ("db.timezone", zone)));
+        db.create_sink(&node, &table, &topic, &settings).await;
+
+        let row = || db.try_run(&format!("{ROW} FROM {table}")).unwrap_or_default();
+        node.until("the row arrives", async || !row().is_empty()).await;
+        assert_eq!(row(), expected);
+    }
+    node.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_rows_in_each_insert_mode() {
     let setup = setup();

@@ -19,6 +19,9 @@ const SHORT_TEXT: &str = "VARCHAR(256)";
 const MYSQL_SCALE_MAX: i32 = 30;
 const MARIADB_SCALE_MAX: i32 = 38;
 
+/// The parameter of a Timestamp schema whose column must hold microseconds.
+pub const MICROSECONDS_PARAMETER: &str = "connect.node.microseconds";
+
 /// A column to create.
 #[derive(Debug, Clone, PartialEq)]
 pub struct NewColumn {
@@ -107,6 +110,7 @@ impl Dialect {
                 }
                 Logical::Date => "DATE",
                 Logical::Time => "TIME(3)",
+                Logical::Timestamp if schema.parameters().get(MICROSECONDS_PARAMETER).is_some() => "DATETIME(6)",
                 Logical::Timestamp => "DATETIME(3)",
             },
             (Product::Sqlite, Some(_)) => "NUMERIC",

@@ -39,8 +39,8 @@ pub(super) fn param(
     }
 }
 
-/// Encodes a column value. Timestamps are converted to local time in `zone`, which must be UTC for a `TIMESTAMP`
-/// column.
+/// Encodes a column value. Timestamps are converted to local time in `zone`, which must be the session's for a
+/// `TIMESTAMP` column.
 pub(super) fn encode_value(value: &Value, zone: &Zone) -> Result<MySqlValue> {
     Ok(match value {
         Value::Null => MySqlValue::NULL,

@@ -7,6 +7,7 @@ use mysql_async::{Params, Value as MySqlValue};
 use super::Connection;
 use super::errors::{to_sql_error, to_write_error};
 use super::params::encode_value;
+use super::session_zone::from_utc_text;
 use crate::dialect::Dialect;
 use crate::error::{Result, SqlError};
 use crate::settings::Settings;
@@ -48,6 +49,8 @@ pub(super) struct PreparedWrite {
 
 impl Connection {
     pub async fn write(&mut self, writes: &[Write<'_>], end: TransactionEnd) -> Result<()> {
+        Box::pin(self.update_time_zone()).await.map_err(SqlError::into_non_row_error)?;
+
         let prepared = self.prepare_all(writes)?;
         // A single statement is atomic without an explicit transaction.
         let is_single_statement = prepared.len() == 1 && prepared.iter().all(|(statement, _)| !statement.is_per_row);
@@ -68,7 +71,7 @@ impl Connection {
     pub(super) fn prepare_all<'a>(&self, writes: &'a [Write<'a>]) -> Result<Vec<(PreparedWrite, &'a Write<'a>)>> {
         let mut prepared = vec![];
         for write in writes {
-            let statements = prepare(write, &self.settings, self.max_packet);
+            let statements = prepare(write, &self.settings, &self.offset.zone, self.max_packet);
             let statements =
                 statements.map_err(|error| error.with_context(format_args!("table {}", write.table.name)))?;
             prepared.extend(statements.into_iter().map(|statement| (statement, write)));
@@ -78,7 +81,7 @@ impl Connection {
 
     /// Encodes the values of a write and has the server check its statements, without running them.
     pub async fn check_write(&mut self, write: &Write<'_>) -> Result<()> {
-        for PreparedWrite { sql, .. } in prepare(write, &self.settings, self.max_packet)? {
+        for PreparedWrite { sql, .. } in prepare(write, &self.settings, &self.offset.zone, self.max_packet)? {
             self.conn.prep(sql).await.map_err(|error| to_sql_error(&error))?;
         }
         Ok(())
@@ -150,7 +153,7 @@ fn without_zero_dates(row: &[MySqlValue], positions: &[usize]) -> Option<Vec<MyS
 
 /// Splits a write into statements. The server closes the connection if the SQL or the values of a statement exceed
 /// `max_packet` bytes.
-fn prepare(write: &Write<'_>, settings: &Settings, max_packet: usize) -> Result<Vec<PreparedWrite>> {
+fn prepare(write: &Write<'_>, settings: &Settings, session: &Zone, max_packet: usize) -> Result<Vec<PreparedWrite>> {
     let (columns, dialect) = (write.columns()?, settings.dialect());
     let order = Dialect::param_order(write.action, write.keys.len(), write.non_keys.len());
     let uses = |index: usize| match write.action {
@@ -169,7 +172,9 @@ fn prepare(write: &Write<'_>, settings: &Settings, max_packet: usize) -> Result<
     let (mut chunk, mut bytes) = (vec![], 0);
     for row in write.rows() {
         let values = order.iter().map(|&index| {
-            let value = encode_for_column(columns[index], row[index], &settings.zone);
+            // The server reads the value of a `TIMESTAMP` column in the session's zone.
+            let zone = if is_timestamp(columns[index]) { session } else { &settings.zone };
+            let value = encode_for_column(columns[index], row[index], zone);
             value.map_err(|error| error.with_context(format_args!("column {}", columns[index].name)))
         });
         let values = values.collect::<Result<Vec<_>>>()?;
@@ -263,7 +268,10 @@ fn encode_for_column(column: &Column, value: &Value, zone: &Zone) -> Result<MySq
             let excess = (number.scale - DECIMAL_PLACES_MAX).unsigned_abs() as usize;
             Ok(MySqlValue::Bytes(digits.as_bytes()[..digits.len() - excess].to_vec()))
         }
-        _ => encode_value(value, column_zone(column, zone)),
+        Value::String(text) if is_timestamp(column) => {
+            Ok(MySqlValue::Bytes(from_utc_text(text, zone).unwrap_or_else(|| text.to_string()).into_bytes()))
+        }
+        _ => encode_value(value, zone),
     }
 }
 
@@ -272,10 +280,8 @@ pub(super) fn is_exact_number(column: &Column) -> bool {
     types.iter().any(|name| column.base_type.starts_with(name))
 }
 
-/// Returns the time zone of a column's values. `TIMESTAMP` columns use the session time zone, which is UTC.
-fn column_zone<'a>(column: &Column, zone: &'a Zone) -> &'a Zone {
-    const UTC: &Zone = &Zone::UTC;
-    if column.base_type.starts_with("timestamp") { UTC } else { zone }
+fn is_timestamp(column: &Column) -> bool {
+    column.base_type.starts_with("timestamp")
 }
 
 pub(super) fn row_size(values: &[MySqlValue]) -> usize {
@@ -319,6 +325,7 @@ mod tests {
         prepare(
             &Write { table: &table, action, keys: &keys, non_keys: &non_keys, values: &values },
             &settings,
+            &Zone::UTC,
             max_packet,
         )
     }
@@ -386,7 +393,7 @@ mod tests {
         let write =
             Write { table: &table, action: WriteAction::DeleteOne, keys: &keys, non_keys: &[], values: &values };
         let settings = Settings::new(JdbcUrl::parse("jdbc:mysql://db1/shop", None, None).unwrap());
-        let statement = prepare(&write, &settings, usize::MAX).unwrap().remove(0);
+        let statement = prepare(&write, &settings, &Zone::UTC, usize::MAX).unwrap().remove(0);
 
         assert_eq!(
             statement.sql,

@@ -4,6 +4,7 @@
 //! between transactions, so a session-level `SET` would affect those clients, and might be missing from our next
 //! transaction. The only exception is in [`set_up_replica`].
 
+use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 
@@ -14,12 +15,12 @@ use tokio_postgres::Client;
 use super::errors::to_sql_error;
 use super::pooler;
 use crate::error::Result;
-use crate::settings::Settings;
+use crate::settings::{SessionZone, Settings};
 use crate::url::JdbcUrl;
 
 /// Makes the text form of values independent of the server's defaults.
-const OUTPUT_FORMATS: [(&str, &str); 4] =
-    [("TimeZone", "UTC"), ("DateStyle", "ISO"), ("IntervalStyle", "iso_8601"), ("extra_float_digits", "1")];
+const OUTPUT_FORMATS: [(&str, &str); 3] =
+    [("DateStyle", "ISO"), ("IntervalStyle", "iso_8601"), ("extra_float_digits", "1")];
 /// Makes the server's own text of any value parse to the same value.
 const SERVER_TEXT_FORMATS: [(&str, &str); 4] =
     [("lc_monetary", "C"), ("xmloption", "content"), ("array_nulls", "on"), ("extra_float_digits", "3")];
@@ -52,10 +53,15 @@ pub(super) async fn set_up_replica(client: &Client) -> SessionState {
     SessionState { is_direct: is_true(0), has_replica_role: is_true(0) && is_true(1) }
 }
 
-fn formats(settings: &Settings) -> impl Iterator<Item = (&'static str, &'static str)> {
+fn formats(settings: &Settings) -> impl Iterator<Item = (&'static str, Cow<'static, str>)> {
     let has_server_text = settings.has_server_text.load(Ordering::Relaxed);
+    let fixed = OUTPUT_FORMATS.into_iter().chain(SERVER_TEXT_FORMATS.into_iter().filter(move |_| has_server_text));
 
-    OUTPUT_FORMATS.into_iter().chain(SERVER_TEXT_FORMATS.into_iter().filter(move |_| has_server_text))
+    let zone = match &settings.session_zone {
+        SessionZone::Fixed(zone) => Some(("TimeZone", zone.postgres_name().into())),
+        SessionZone::Server => None,
+    };
+    zone.into_iter().chain(fixed.map(|(name, value)| (name, value.into())))
 }
 
 /// Returns an expression that changes a setting until the end of the current transaction.

@@ -142,6 +142,7 @@ mod tests {
             delete_enabled: true,
             nulls: Default::default(),
             string_column: "text".to_owned(),
+            epoch_fields: Default::default(),
         };
         let schemas = RecordSchemas { key: Some(&schema::INT32), value: Some(&schema::STRING) };
         let layout = RowLayout::new(&mapping, schemas).unwrap();

@@ -10,6 +10,7 @@ use connect_sql::{Column, Product, Result, SqlError, ZERO_DATE_PARAMETER};
 use super::capacity::Capacity;
 use super::layout::ColumnField;
 use super::mysql_dates;
+use super::settings::TIMESTAMP_FIELDS;
 
 /// A field, and the column to which it is written.
 #[derive(Clone, Copy)]
@@ -30,6 +31,9 @@ impl<'a> Binding<'a> {
     pub fn needs_conversion(&self, replicates: bool) -> bool {
         let schema = &self.field.schema;
 
+        if self.field.epoch_format.is_some() {
+            return true;
+        }
         if replicates {
             return !match self.field.field_type {
                 FieldType::Int16 | FieldType::Int32 | FieldType::Int64 | FieldType::ServerText(_) => true,
@@ -62,6 +66,13 @@ impl<'a> Binding<'a> {
     }
 
     pub fn convert(&self, value: &Value) -> Result<Value> {
+        if let Some(format) = &self.field.epoch_format {
+            return format.convert(value, self.product, self.column).ok_or_else(|| {
+                let message = format!("column {}: the value is not a count of the time since 1970", self.column.name);
+                SqlError::data(message).with_setting(TIMESTAMP_FIELDS)
+            });
+        }
+
         self.convert_as(&self.field.field_type, value).ok_or_else(|| {
             let type_name = self.field.schema.name().unwrap_or(value.type_name());
             SqlError::data(format!("column {}: the value is not a valid {type_name}", self.column.name))
@@ -138,6 +149,10 @@ impl<'a> Binding<'a> {
             (Value::String(text), Capacity::Time(_) | Capacity::Timestamp(_)) if is_mysql => {
                 Value::text(text.trim_end_matches("+00:00"))
             }
+            // Without an offset, the server would take the time for one in the session's zone.
+            (Value::String(text), _) if self.gives_zone_to(field_type) && !text.ends_with("infinity") => {
+                format!("{text}{}", if text.ends_with("BC") { " +00" } else { "+00" }).into()
+            }
             (Value::String(json), Capacity::Other)
                 if *field_type == FieldType::Json && self.column.type_word() == "hstore" =>
             {
@@ -159,6 +174,11 @@ impl<'a> Binding<'a> {
             (Value::Float32(number), _) if is_sqlite => Value::Float64(number.to_string().parse().ok()?),
             _ => value,
         })
+    }
+
+    /// Returns whether a timestamp without a time zone is written to a PostgreSQL column that has one.
+    fn gives_zone_to(&self, field_type: &FieldType) -> bool {
+        matches!(field_type, FieldType::Timestamp(_)) && self.column.base_type.starts_with("timestamp with time zone")
     }
 
     fn not_finite(&self, number: f64) -> Value {

@@ -6,6 +6,8 @@ use connect_converters::nulls::NullPolicy;
 use connect_sql::dialect::postgres_names::renamed_columns;
 use connect_sql::{Dialect, NewColumn, Result, SqlError};
 
+use super::epoch_fields::{EpochFields, EpochFormat};
+
 /// The default key column names for `pk.mode=kafka`.
 const KAFKA_KEYS: [&str; 3] = ["__connect_topic", "__connect_partition", "__connect_offset"];
 
@@ -52,6 +54,8 @@ pub(super) struct RecordMapping {
     pub nulls: NullPolicy,
     /// `string.output.value.column.name`: the column for record values that are plain strings.
     pub string_column: String,
+    /// `timestamp.fields.list` and `timestamp.precision.mode`.
+    pub epoch_fields: EpochFields,
 }
 
 /// The schemas that determine a record's columns.
@@ -145,6 +149,8 @@ pub(super) struct ColumnField {
     pub field_type: FieldType,
     /// Whether the column is part of the key.
     pub is_key: bool,
+    /// Set if the values count the time since 1970. `schema` then describes the column instead of the values.
+    pub epoch_format: Option<EpochFormat>,
     source: ValueSource,
 }
 
@@ -152,7 +158,23 @@ impl ColumnField {
     fn new(name: &str, schema: &SchemaRef, is_key: bool, source: ValueSource) -> ColumnField {
         let field_type = FieldType::of(schema);
 
-        ColumnField { name: name.to_owned(), renamed_from: None, schema: schema.clone(), field_type, is_key, source }
+        ColumnField {
+            name: name.to_owned(),
+            renamed_from: None,
+            schema: schema.clone(),
+            field_type,
+            is_key,
+            epoch_format: None,
+            source,
+        }
+    }
+
+    fn apply_epoch_fields(&mut self, epoch_fields: &EpochFields) {
+        if let Some(format) = epoch_fields.format_of(&self.name, &self.schema) {
+            self.schema = format.column_schema(&self.schema);
+            self.field_type = FieldType::of(&self.schema);
+            self.epoch_format = Some(format.clone());
+        }
     }
 
     /// Describes a column of the source without a record, so the field has no values.
@@ -239,6 +261,10 @@ impl RowLayout {
         if fields.is_empty() {
             return Err(SqlError::data("the record has no fields to write"));
         }
+        for field in &mut fields {
+            field.apply_epoch_fields(&mapping.epoch_fields);
+        }
+
         let mut creation_order: Vec<usize> = (0..fields.len()).collect();
         creation_order.sort_by_key(|position| column_sort_key(&fields[*position], schemas.value));
         Ok(RowLayout { fields, creation_order, nulls: mapping.nulls, image: None })
@@ -485,6 +511,7 @@ mod tests {
             delete_enabled: false,
             nulls: NullPolicy::Replace,
             string_column,
+            epoch_fields: EpochFields::default(),
         }
     }
 

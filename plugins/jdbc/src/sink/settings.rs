@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use connect_api::{
-    ConfigDef, ConfigKey, ConfigValue, ConnectError, Importance, ParsedConfig, ParsedValue, Props, Type, Validator,
-};
+use connect_api::{ConfigDef, ConfigKey, ConfigValue, ConnectError, Importance, ParsedConfig, Props, Type, Validator};
 use connect_change_events::Placeholder;
 use connect_converters::nulls::{NullPolicy, REPLACE_NULL};
 use connect_copy::sink_settings;
@@ -13,6 +11,7 @@ use connect_sql::health::HEALTH_CHECKS_ENABLED;
 use connect_sql::target_settings::{self, INSERT_MODE, TABLE_NAME_FORMAT, TABLE_NAME_NORMALIZE, URL, replicates};
 use connect_sql::{Settings, WriteAction, grouped};
 
+use super::epoch_fields::{EpochFields, EpochFormat, EpochUnit};
 use super::layout::{KeyMode, RecordMapping};
 use super::names::TableNameMapper;
 use super::tables::DdlPolicy;
@@ -25,7 +24,8 @@ const PK_MODE: &str = "pk.mode";
 const PK_FIELDS: &str = "pk.fields";
 const FIELDS_WHITELIST: &str = "fields.whitelist";
 const STRING_COLUMN: &str = "string.output.value.column.name";
-const TIMESTAMP_FIELDS: &str = "timestamp.fields.list";
+pub(super) const TIMESTAMP_FIELDS: &str = "timestamp.fields.list";
+const TIMESTAMP_PRECISION: &str = "timestamp.precision.mode";
 pub(super) const AUTO_CREATE: &str = "auto.create";
 pub(super) const AUTO_EVOLVE: &str = "auto.evolve";
 pub(super) const EVOLVE_EXISTING: &str = "auto.evolve.existing.columns";
@@ -118,6 +118,13 @@ impl SinkSettings {
             delete_enabled: config.bool(DELETE_ENABLED),
             nulls: NullPolicy::from_config(&config, false),
             string_column: config.string(STRING_COLUMN).to_owned(),
+            epoch_fields: EpochFields {
+                names: config.list(TIMESTAMP_FIELDS).to_vec(),
+                format: EpochFormat {
+                    unit: EpochUnit::from_name(config.string(TIMESTAMP_PRECISION)),
+                    zone: database.zone.clone(),
+                },
+            },
         };
 
         // A connector that skips rows may rely on the table to reject them.
@@ -230,6 +237,11 @@ fn cross_validate(config: &ParsedConfig, props: &Props) -> Vec<(&'static str, St
             replicates(props) && !config.bool(EVOLVE_EXISTING),
             EVOLVE_EXISTING,
             "must be true or unset with insert.mode=replicate, which never rounds a value",
+        ),
+        (
+            replicates(props) && !config.list(TIMESTAMP_FIELDS).is_empty(),
+            TIMESTAMP_FIELDS,
+            "must be empty with insert.mode=replicate, which keeps the types of the source",
         ),
         (
             needs_key && key_mode == KeyMode::None,
@@ -361,9 +373,11 @@ fn mapping_keys() -> Vec<ConfigKey> {
         .validator(Validator::non_empty()),
         list_key(
             TIMESTAMP_FIELDS,
-            "Not supported. Use the TimestampConverter transformation to convert numbers to timestamps.",
-        )
-        .validator(must_be_empty("empty (use the TimestampConverter transformation to convert numbers to timestamps)")),
+            "The INT64 and string fields that count the time since 1970, and are written as timestamps.",
+        ),
+        string_key(TIMESTAMP_PRECISION, Importance::Low, "The unit of the fields in timestamp.fields.list.")
+            .default_value("microseconds")
+            .validator(Validator::one_of_ignoring_case(&["microseconds", "nanoseconds"])),
     ]
 }
 
@@ -416,13 +430,6 @@ fn retry_keys() -> Vec<ConfigKey> {
             "The time to wait before retrying a write, in milliseconds.",
         ),
     ]
-}
-
-fn must_be_empty(expected: &'static str) -> Validator {
-    Validator::new(expected, move |_, value| match value {
-        Some(ParsedValue::List(elements)) if !elements.is_empty() => Err(format!("the value must be {expected}")),
-        _ => Ok(()),
-    })
 }
 
 #[cfg(test)]
@@ -503,7 +510,7 @@ mod tests {
             (props_with([("pk.mode", "kafka"), ("pk.fields", "a,b")]), "pk.fields: "),
             (props_with([("connection.url", "jdbc:oracle:thin:@db1")]), "connection.url: "),
             (props_with([("topics.to.tables.mapping", "orders")]), "topics.to.tables.mapping: "),
-            (props_with([("timestamp.fields.list", "at")]), "timestamp.fields.list: "),
+            (props_with([("timestamp.precision.mode", "seconds")]), "timestamp.precision.mode: "),
             (props_with([("db.timezone", "Mars")]), "db.timezone: "),
             (props_with([("jdbc.credentials.provider.class", "com.example.Iam")]), "jdbc.credentials.provider.class: "),
         ] {

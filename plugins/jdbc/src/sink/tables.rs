@@ -194,6 +194,7 @@ mod tests {
             delete_enabled: true,
             nulls: Default::default(),
             string_column: String::new(),
+            epoch_fields: Default::default(),
         };
         let value = fields.iter().fold(SchemaBuilder::new_struct(), |value, (name, schema)| {
             value.field((*name).to_owned(), (*schema).clone())
