@@ -18,7 +18,7 @@ use iceberg::spec::{FormatVersion, PartitionSpec, Schema, SortOrder, TableMetada
 use iceberg::{TableRequirement, TableUpdate};
 
 use self::escape::{escape, unescape};
-use self::versions::{Guard, METADATA, Version};
+use self::versions::{Guard, IfFull, METADATA, Version};
 use super::{Catalog, Table};
 use crate::error::{Error, ErrorKind, Result};
 use crate::settings::WAREHOUSE;
@@ -121,12 +121,12 @@ impl DirectoryCatalog {
     }
 
     /// Returns a guard for the next version, or `None` if the table is gone. It fails if the table has changed.
-    async fn guard_next(&self, table: &Table) -> Result<Option<Guard>> {
+    async fn guard_next(&self, table: &Table, if_full: IfFull) -> Result<Option<Guard>> {
         let name = &table.name;
         let base = table.metadata_location.rsplit('/').next().and_then(Version::parse).ok_or_else(|| conflict(name))?;
 
         let next = base.number.saturating_add(1);
-        let guard = self.run("write", name, move |directory| Guard::new(directory, next)).await?;
+        let guard = self.run("write", name, move |directory| Guard::new(directory, next, if_full)).await?;
 
         match self.read_newest(name).await? {
             Some((newest, metadata)) if newest == base && metadata.uuid() == table.metadata.uuid() => Ok(guard),
@@ -135,10 +135,20 @@ impl DirectoryCatalog {
         }
     }
 
-    async fn publish(&self, name: &TargetName, guard: Guard, metadata: TableMetadata) -> Result<Table> {
+    fn may_delete_versions(&self, metadata: &TableMetadata) -> bool {
         let keeps_all = metadata.properties().get(DELETE_AFTER_COMMIT).is_some_and(|v| v.eq_ignore_ascii_case("false"));
+
+        self.deletes_old_versions && !keeps_all
+    }
+
+    /// Returns what a write that helps to free space does on a full disk.
+    fn to_free_space(&self, metadata: &TableMetadata) -> IfFull {
+        if self.may_delete_versions(metadata) { IfFull::DeleteOldVersions } else { IfFull::Fail }
+    }
+
+    async fn publish(&self, name: &TargetName, guard: Guard, metadata: TableMetadata) -> Result<Table> {
         // The library has cut the log to `write.metadata.previous-versions-max`.
-        let kept_versions = (self.deletes_old_versions && !keeps_all).then(|| metadata.metadata_log().len() as u64);
+        let kept_versions = self.may_delete_versions(&metadata).then(|| metadata.metadata_log().len() as u64);
 
         let table = self.table(name, &guard.version(), Arc::new(metadata)).await?;
         let metadata = table.metadata.clone();
@@ -158,7 +168,11 @@ impl Catalog for DirectoryCatalog {
         };
 
         let table = self.table(name, &version, Arc::new(metadata)).await?;
-        self.run("update the hint in", name, move |directory| versions::repair_hint(directory, version.number)).await?;
+
+        // An expiry starts by loading its table.
+        let if_full = self.to_free_space(&table.metadata);
+        let repair = move |directory: &Path| versions::repair_hint(directory, version.number, if_full);
+        self.run("update the hint in", name, repair).await?;
 
         Ok(Some(table))
     }
@@ -180,7 +194,7 @@ impl Catalog for DirectoryCatalog {
         let path = format!("{}/{METADATA}", directory_of(name));
         self.store.run("create", &path, |tree, path| tree.create_directory(path)).await?;
 
-        let guard = self.run("write", name, |directory| Guard::new(directory, 1)).await?;
+        let guard = self.run("write", name, |directory| Guard::new(directory, 1, IfFull::Fail)).await?;
         match (guard, self.run("list", name, versions::newest).await?) {
             (Some(guard), None) => self.publish(name, guard, metadata).await,
             _ => Err(conflict(name)),
@@ -197,18 +211,21 @@ impl Catalog for DirectoryCatalog {
             requirement.check(Some(&table.metadata)).map_err(|_| conflict(&table.name))?;
         }
 
+        let is_expiry = updates.iter().any(|update| matches!(update, TableUpdate::RemoveSnapshots { .. }));
+        let if_full = if is_expiry { self.to_free_space(&table.metadata) } else { IfFull::Fail };
+
         let builder = TableMetadata::clone(&table.metadata).into_builder(Some(table.metadata_location.clone()));
         let builder = updates.into_iter().try_fold(builder, |builder, update| update.apply(builder))?;
         let metadata = builder.build()?.metadata;
 
-        let guard = self.guard_next(table).await?.ok_or_else(|| conflict(&table.name))?;
+        let guard = self.guard_next(table, if_full).await?.ok_or_else(|| conflict(&table.name))?;
         self.publish(&table.name, guard, metadata).await
     }
 
     async fn drop_table(&self, table: &Table) -> Result<()> {
         let name = &table.name;
 
-        if let Some(guard) = self.guard_next(table).await?
+        if let Some(guard) = self.guard_next(table, self.to_free_space(&table.metadata)).await?
             && !self.run("drop", name, move |_| guard.drop_table()).await?
         {
             return Err(conflict(name));

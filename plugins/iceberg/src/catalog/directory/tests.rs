@@ -37,7 +37,7 @@ impl Lake {
     }
 
     async fn guard(&self, table: &Table) -> Guard {
-        self.catalog.guard_next(table).await.unwrap().unwrap()
+        self.catalog.guard_next(table, IfFull::Fail).await.unwrap().unwrap()
     }
 
     fn hint_path(&self) -> PathBuf {
@@ -53,6 +53,47 @@ fn names_in(directory: &Path) -> Vec<String> {
     let mut names = versions::list(directory, |name| Some(name.to_owned())).unwrap();
     names.sort();
     names
+}
+
+/// The file in a table's directory that holds the size of its simulated disk.
+const DISK_SIZE: &str = ".disk-size";
+
+fn used_bytes(table: &Path) -> u64 {
+    fs::read_dir(table.join(METADATA)).unwrap().map(|file| file.unwrap().metadata().unwrap().len()).sum()
+}
+
+pub(super) fn check_space(table: &Path, bytes: usize) -> io::Result<()> {
+    match fs::read_to_string(table.join(DISK_SIZE)) {
+        Ok(size) if used_bytes(table) + bytes as u64 > size.parse().unwrap() => Err(io::ErrorKind::StorageFull.into()),
+        _ => Ok(()),
+    }
+}
+
+#[tokio::test]
+async fn only_an_expiry_gets_the_space_of_old_versions_on_a_full_disk() {
+    for deletes_versions in ["true", "false"] {
+        let lake = Lake::new();
+        let properties = [("write.metadata.previous-versions-max", "20"), (DELETE_AFTER_COMMIT, deletes_versions)];
+        let updates = properties.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+
+        let table = lake.create("orders").await.unwrap();
+        let mut table =
+            lake.catalog.commit(&table, vec![], vec![TableUpdate::SetProperties { updates }]).await.unwrap();
+        for _ in 0..8 {
+            table = lake.commit(&table).await.unwrap();
+        }
+        let size = used_bytes(&lake.orders);
+        fs::write(lake.orders.join(DISK_SIZE), size.to_string()).unwrap();
+
+        assert!(lake.commit(&table).await.is_err());
+        assert_eq!(used_bytes(&lake.orders), size);
+
+        let expiry = vec![TableUpdate::RemoveSnapshots { snapshot_ids: vec![1] }];
+        let expired = lake.catalog.commit(&table, vec![], expiry).await;
+        assert_eq!(expired.is_ok().to_string(), deletes_versions);
+        assert_eq!(lake.hint(), if expired.is_ok() { "11" } else { "10" });
+        assert!(lake.orders.join("metadata/v6.metadata.json").exists(), "only the needed space must be freed");
+    }
 }
 
 #[tokio::test]
@@ -79,7 +120,7 @@ async fn frozen_writer_cannot_restore_a_deleted_version_or_an_old_hint() {
         table = lake.commit(&table).await.unwrap();
     }
     assert!(!frozen.commit(b"stale", None).unwrap());
-    versions::repair_hint(&lake.orders, 3).unwrap();
+    versions::repair_hint(&lake.orders, 3, IfFull::Fail).unwrap();
 
     assert_eq!(names_in(&lake.orders.join(METADATA)), ["v3.metadata.json", "v4.metadata.json", "version-hint.text"]);
     assert_eq!(lake.hint(), "4");

@@ -7,10 +7,11 @@
 //! through that directory. The writer of a later version deletes the guard, after which the kernel rejects those paths.
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, Seek, Write};
 use std::path::{Path, PathBuf};
 
 use connect_object_store::store::local::{if_exists, rename_exclusively, sync_directory};
+use rustix::fs::{AtFlags, unlinkat};
 
 use crate::files::is_sink_file;
 
@@ -19,6 +20,45 @@ pub(super) const METADATA: &str = "metadata";
 const HINT: &str = "version-hint.text";
 const VERSION_SUFFIX: &str = ".metadata.json";
 const GUARD_PREFIX: &str = ".writer-";
+/// The versions that even a full disk keeps. A reader may have just found the previous one in the hint.
+const VERSIONS_KEPT_MIN: usize = 2;
+
+/// What a write does if the disk is full.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum IfFull {
+    Fail,
+    /// Deletes the oldest versions until it succeeds. This is for the writes without which no space can be freed. Other
+    /// writes would use that reserve up.
+    DeleteOldVersions,
+}
+
+impl IfFull {
+    fn write<T>(self, table: &Path, mut write: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+        loop {
+            let error = match write() {
+                Err(error) if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => error,
+                result => return result,
+            };
+
+            if self == IfFull::Fail || !delete_oldest(table)? {
+                return Err(error);
+            }
+        }
+    }
+}
+
+/// Deletes the oldest version, and returns `false` if all are needed. A guard would need space, so an open directory
+/// keeps this from a new table of the same name.
+fn delete_oldest(table: &Path) -> io::Result<bool> {
+    let path = table.join(METADATA);
+    let directory = File::open(&path)?;
+
+    let versions = list(&path, Version::parse)?;
+    let Some(oldest) = versions.iter().min().filter(|_| versions.len() > VERSIONS_KEPT_MIN) else { return Ok(false) };
+
+    if_exists(unlinkat(directory, &oldest.file_name, AtFlags::empty()).map_err(io::Error::from))?;
+    Ok(true)
+}
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Version {
@@ -76,7 +116,7 @@ pub(super) fn find_foreign_file(table: &Path) -> io::Result<Option<String>> {
 }
 
 /// Completes the commit of a version, in case its writer has crashed.
-pub(super) fn repair_hint(table: &Path, number: u64) -> io::Result<()> {
+pub(super) fn repair_hint(table: &Path, number: u64, if_full: IfFull) -> io::Result<()> {
     let (path, expected) = (table.join(METADATA).join(HINT), number.to_string());
 
     let is_plausible = path.symlink_metadata().is_ok_and(|file| file.is_file() && file.len() == expected.len() as u64);
@@ -84,7 +124,7 @@ pub(super) fn repair_hint(table: &Path, number: u64) -> io::Result<()> {
         return Ok(());
     }
 
-    match Guard::new(table, number)? {
+    match Guard::new(table, number, if_full)? {
         Some(guard) => unless_revoked(guard.announce(None)).map(drop),
         None => Ok(()),
     }
@@ -108,15 +148,16 @@ pub(super) struct Guard {
     table: PathBuf,
     path: PathBuf,
     number: u64,
+    if_full: IfFull,
 }
 
 impl Guard {
     /// Returns `None` if the table has no directory.
-    pub fn new(table: &Path, number: u64) -> io::Result<Option<Guard>> {
+    pub fn new(table: &Path, number: u64, if_full: IfFull) -> io::Result<Option<Guard>> {
         let path = table.join(format!("{GUARD_PREFIX}{number}-{:016x}", fastrand::u64(..)));
-        let created = if_exists(fs::create_dir(&path))?;
+        let created = if_exists(if_full.write(table, || fs::create_dir(&path)))?;
 
-        Ok(created.map(|()| Guard { table: table.to_owned(), path, number }))
+        Ok(created.map(|()| Guard { table: table.to_owned(), path, number, if_full }))
     }
 
     pub fn version(&self) -> Version {
@@ -189,10 +230,16 @@ impl Guard {
 
     fn stage(&self, name: &str, contents: &[u8]) -> io::Result<PathBuf> {
         let path = self.path.join(name);
-        let mut file = File::create_new(&path)?;
+        let mut file = self.if_full.write(&self.table, || File::create_new(&path))?;
 
-        file.write_all(contents)?;
-        file.sync_data()?;
+        self.if_full.write(&self.table, || {
+            #[cfg(test)]
+            super::tests::check_space(&self.table, contents.len())?;
+
+            file.rewind()?;
+            file.write_all(contents)?;
+            file.sync_data()
+        })?;
         Ok(path)
     }
 
