@@ -3,6 +3,8 @@
 
 #[cfg(feature = "mirror")]
 mod batches;
+#[cfg_attr(not(feature = "mirror"), allow(dead_code))]
+mod compression;
 #[cfg(feature = "mirror")]
 mod logins;
 #[cfg(feature = "mirror")]
@@ -21,6 +23,7 @@ use connect_converters::byte_array::CLASS as BYTE_ARRAY_CONVERTER;
 use connect_metrics::TaskMetrics;
 use connect_pipeline::{Control, Delivery, TopicTracker};
 
+pub use self::compression::Compression;
 use crate::plugins::InstalledPlugin;
 use crate::runtime::plugin_runtime::DefaultConverters;
 #[cfg(not(feature = "mirror"))]
@@ -61,11 +64,16 @@ pub struct TaskParts<'a> {
     pub is_rate_limited: bool,
 }
 
-/// Gives a task the parts of its runner, once they exist.
-pub type Attach = Box<dyn FnOnce(TaskParts<'_>) + Send>;
+/// What joins a task to its runner.
+pub struct Attachment {
+    /// Gives the task the parts of its runner, once they exist.
+    pub attach: Box<dyn FnOnce(TaskParts<'_>) + Send>,
+    /// Applies to the producer that writes the task's records.
+    pub compression: Compression,
+}
 
 /// A task of the source connector.
-pub type UnattachedTask = (Box<dyn SourceTask>, Attach);
+pub type UnattachedTask = (Box<dyn SourceTask>, Attachment);
 
 /// The default converters of the built-in connectors, which leave keys, values and headers unchanged.
 pub const DEFAULT_CONVERTERS: DefaultConverters<'static> = [Some((BYTE_ARRAY_CONVERTER, None)); 3];

@@ -283,7 +283,7 @@ struct NewSourceTask {
     /// Replaces the default of `buffer.memory`, for at-least-once delivery.
     buffer_bytes: Option<usize>,
     /// Set for the task that copies topics.
-    attach_mirror: Option<mirror::Attach>,
+    attach_mirror: Option<mirror::Attachment>,
 }
 
 fn prepare_source(
@@ -300,17 +300,17 @@ fn prepare_source(
     control: Control,
 ) -> Result<PreparedRunner, Failure> {
     let TaskInputs { id, props, connector_props, topics, task_set, task_count, .. } = inputs;
-    let producer = TaskProducer {
-        client: plan.producer,
-        boundary: plan.boundary,
-        buffer_bytes,
-        copies_topics: attach_mirror.is_some(),
-    };
+    let mut client = plan.producer;
+    if let Some(attachment) = &attach_mirror {
+        attachment.compression.apply(&mut client.settings);
+    }
+    let producer =
+        TaskProducer { client, boundary: plan.boundary, buffer_bytes, copies_topics: attach_mirror.is_some() };
     let (delivery, transactions) = source_delivery(deps, &id, &connector_props, task_set, producer, metrics.clone())?;
     if let Some(hooks) = hooks {
         delivery.set_hooks(hooks);
     }
-    if let Some(attach) = attach_mirror {
+    if let Some(mirror::Attachment { attach, .. }) = attach_mirror {
         attach(mirror::TaskParts {
             config: &deps.config,
             name: &id.connector,

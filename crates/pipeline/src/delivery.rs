@@ -286,7 +286,7 @@ impl Delivery {
 
         match inner.suspensions.as_ref().map(|suspensions| suspensions.gate.clone()) {
             _ if inner.batch_discarded => {}
-            Some(gate) => inner.submit_through(&*gate, batch),
+            Some(gate) => inner.submit_through(&*gate, batch)?,
             None => {
                 for outgoing in batch {
                     inner.submit(outgoing);

@@ -33,7 +33,7 @@ pub struct Failure {
     ///
     /// * The plugin's JVM exited, and the plugin is not known to have caused that.
     /// * The task's transaction was aborted, and the next run can read its records again.
-    /// * Kafka rejected a record as too large, and the next run can avoid it.
+    /// * A record is too large for Kafka, and the next run can avoid or compress it.
     pub restartable_cause: Option<String>,
     /// Whether the restart for `restartable_cause` is exempt from the restart limit. This is so for the loss of a shared
     /// JVM, which stops recurring once the connector that causes it has been isolated, and for a record that the

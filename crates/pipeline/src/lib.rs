@@ -65,7 +65,7 @@ pub use hooks::{
 };
 pub use lag::{LagMonitor, MonitoredSink};
 pub use offset_reader::WaitingOffsetReader;
-pub use partition_gate::PartitionGate;
+pub use partition_gate::{CompressedFit, PartitionGate};
 pub use phase::Phase;
 pub use phase_cell::PhaseCell;
 pub use record_error::{ChainStep, RecordError};

@@ -7,13 +7,29 @@
 use std::sync::Arc;
 
 use connect_api::FieldMap;
-use connect_backend::TopicRules;
+use connect_backend::{ProducerRecord, TopicRules};
 use futures_util::future::BoxFuture;
+
+/// Whether compression makes a record fit that is too large for its topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CompressedFit {
+    /// The record is too large anyway, or the producer must not compress it.
+    Never,
+    /// The producer compresses, and the record should fit.
+    Now,
+    /// The producer of the task's next run will compress, and the record should then fit.
+    AfterRestart,
+}
 
 /// The task's side of the suspensions. The methods are called from any thread, and must not block.
 pub trait PartitionGate: Send + Sync {
     /// Returns what a topic accepts, if that is known. A record that breaks these rules is never sent.
     fn rules(&self, topic: &str) -> Option<Arc<TopicRules>>;
+
+    /// Called for a record that exceeds its topic's limit of `max_bytes` uncompressed.
+    fn fit_by_compression(&self, _record: &ProducerRecord, _max_bytes: usize) -> CompressedFit {
+        CompressedFit::Never
+    }
 
     /// Suspends a source partition. The record with this offset is the first one that was withdrawn.
     fn suspend(&self, partition: &FieldMap, offset: &FieldMap, reason: &str);

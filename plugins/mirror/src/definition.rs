@@ -182,7 +182,7 @@ fn source() -> Vec<ConfigKey> {
             "use.defaults.from",
             Type::String,
             "The cluster whose defaults apply to the remote topics. Without it, the target's apply, except where they \
-             would keep fewer records than the source topic does. Kafka's default is target.",
+             would keep fewer or smaller records than the source topic does. Kafka's default is target.",
         )
         .validator(Validator::one_of_or_absent(&["source", "target"])),
         optional(

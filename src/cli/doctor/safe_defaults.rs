@@ -45,7 +45,7 @@ const FILE_SOURCE: [SafeDefault; 2] = [
     safe("incomplete.line.timeout.ms", "-1", "a last line without a terminator is sent after a minute"),
 ];
 const MIRROR_SOURCE: [SafeDefault; 2] = [
-    safe("use.defaults.from", "target", "a copy keeps its records at least as long as its source"),
+    safe("use.defaults.from", "target", "a copy has at least the retention and size limit of its source"),
     safe("replication.factor", "2", "a new copy gets the replication factor of its source"),
 ];
 

@@ -3,15 +3,17 @@
 use std::sync::Arc;
 
 use connect_api::{FieldMap, Props, Result};
-use connect_backend::TopicRules;
+use connect_backend::{ProducerRecord, TopicRules};
 use connect_config::client_settings::client_settings;
 use connect_config::{ClientKind, WorkerConfig};
 use connect_mirror::clients::default_isolation;
 use connect_mirror::{Gate, MirrorSourceTask, SOURCE_CONNECTOR, WORKER_TOPICS, Worker};
-use connect_pipeline::PartitionGate;
+use connect_pipeline::{CompressedFit, PartitionGate};
 use futures_util::future::BoxFuture;
 
-use super::{TaskParts, UnattachedTask, allow_large_records, batches, is_built_in, pin_cluster};
+use super::{
+    Attachment, Compression, TaskParts, UnattachedTask, allow_large_records, batches, is_built_in, pin_cluster,
+};
 use crate::plugins::InstalledPlugin;
 use crate::runtime::clients;
 use crate::runtime::deps::Deps;
@@ -70,8 +72,11 @@ pub fn source_task(
     let mut admin_settings = client_settings(ClientKind::Admin, &login)?.settings;
     pin_cluster(connector, &mut admin_settings);
 
+    let identity = format!("{} {} {name}", deps.config.bootstrap_servers, deps.config.group_id);
+    let compression = Compression::of(&identity, &producer);
+
     let (mut task, gate) = MirrorSourceTask::on_worker(Worker {
-        connector: format!("{} {} {name}", deps.config.bootstrap_servers, deps.config.group_id),
+        connector: identity,
         internal_topics: internal_topics(&deps.config, connector),
         producer_admin: clients::target_cluster(deps, connector)?.backend.admin_with(&admin_settings),
         is_transactional: deps.config.is_exactly_once(connector),
@@ -79,19 +84,24 @@ pub fn source_task(
     });
 
     let batch_offer = task.accept_batch_offer();
+    let gate = Arc::new(TaskGate(gate, compression.clone()));
     let attach = move |parts: TaskParts<'_>| {
-        parts.delivery.set_gate(Arc::new(TaskGate(gate)));
+        parts.delivery.set_gate(gate);
         _ = batch_offer.send(batches::setup(parts, producer));
     };
-    Ok(Some((Box::new(task), Box::new(attach))))
+    Ok(Some((Box::new(task), Attachment { attach: Box::new(attach), compression })))
 }
 
 /// Adapts the plugin's gate to the pipeline, which plugins do not depend on.
-struct TaskGate(Arc<Gate>);
+struct TaskGate(Arc<Gate>, Compression);
 
 impl PartitionGate for TaskGate {
     fn rules(&self, topic: &str) -> Option<Arc<TopicRules>> {
         self.0.rules(topic)
+    }
+
+    fn fit_by_compression(&self, record: &ProducerRecord, max_bytes: usize) -> CompressedFit {
+        self.1.fit(record, max_bytes)
     }
 
     fn suspend(&self, partition: &FieldMap, offset: &FieldMap, reason: &str) {

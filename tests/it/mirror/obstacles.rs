@@ -57,6 +57,26 @@ async fn large_and_old_records_are_copied() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: runs in .ci/full"]
+async fn record_that_fits_only_compressed_is_copied_record_by_record() {
+    for exactly_once in ["disabled", "enabled"] {
+        let flow = Flow::on_shared_broker(1).await;
+        set(&flow.source, &flow.topic, "max.message.bytes", "10000").await;
+
+        let mut records = flow.records(0..3);
+        records[1].key = Some(vec![0; 200_000].into());
+        let settings = ClientSettings::from([("compression.type".into(), "gzip".into())]);
+        let writer = flow.source.backend().writer(&settings, usize::MAX).unwrap();
+        assert_eq!(writer.send(&records).unwrap(), 3);
+        writer.flush(WAIT_TIMEOUT).await.unwrap();
+
+        let worker = flow.start_worker(&[("exactly.once.source.support", exactly_once)]).await;
+        flow.put(&worker, "Source", &[("copy.batches.enabled", "false")]).await;
+        assert_eq!(flow.wait_for_copies(&worker, 0..3).await, [0, 1, 2]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: runs in .ci/full"]
 async fn rejected_record_suspends_its_partition_until_the_topic_accepts_it() {
     for exactly_once in ["disabled", "enabled"] {
         let flow = Flow::on_shared_broker(2).await;
@@ -65,7 +85,8 @@ async fn rejected_record_suspends_its_partition_until_the_topic_accepts_it() {
         set(&flow.target, &remote, "max.message.bytes", "10000").await;
 
         let mut records = flow.records(0..6);
-        records[2] = ProducerRecord { key: Some(vec![0; 20_000].into()), ..records[2].clone() };
+        let incompressible = std::iter::repeat_with(|| fastrand::u8(..)).take(20_000).collect();
+        records[2] = ProducerRecord { key: Some(incompressible), ..records[2].clone() };
         flow.source.write(&records).await;
 
         let worker = flow.start_worker(&[("exactly.once.source.support", exactly_once)]).await;

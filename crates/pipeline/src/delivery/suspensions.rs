@@ -11,8 +11,9 @@ use connect_backend::{Ack, BackendError, TopicRules, Verdict};
 
 use super::{Delivery, Inner};
 use crate::outgoing::OutgoingRecord;
-use crate::partition_gate::PartitionGate;
+use crate::partition_gate::{CompressedFit, PartitionGate};
 use crate::submitted_records::SubmissionId;
+use crate::{Failure, Phase};
 
 pub(super) struct Suspensions {
     pub gate: Arc<dyn PartitionGate>,
@@ -35,8 +36,13 @@ impl Delivery {
 }
 
 impl Inner {
-    /// Queues the records that the gate admits, and suspends the partitions of those that Kafka would reject.
-    pub(super) fn submit_through(&mut self, gate: &dyn PartitionGate, batch: Vec<Option<OutgoingRecord>>) {
+    /// Queues the records that the gate admits, and suspends the partitions of those that Kafka would reject. Fails
+    /// if the task has to restart for a record, which is not queued, and neither are the later ones.
+    pub(super) fn submit_through(
+        &mut self,
+        gate: &dyn PartitionGate,
+        batch: Vec<Option<OutgoingRecord>>,
+    ) -> Result<(), Failure> {
         let now_ms = UNIX_EPOCH.elapsed().map_or(0, |elapsed| elapsed.as_millis() as i64);
         // The gate is asked once for each run of records with the same source partition or topic.
         let mut run_partition = None;
@@ -67,7 +73,18 @@ impl Inner {
                 rules = gate.rules(&record.topic);
             }
 
-            let is_uncertain = match rules.as_ref().map_or(Verdict::Accepted, |rules| rules.check(record, now_ms)) {
+            let mut verdict = rules.as_ref().map_or(Verdict::Accepted, |rules| rules.check(record, now_ms));
+            if let Verdict::TooLarge(_) = verdict
+                && let Some(max_bytes) = rules.as_ref().and_then(|rules| rules.max_batch_bytes())
+            {
+                match gate.fit_by_compression(record, max_bytes) {
+                    CompressedFit::Never => {}
+                    CompressedFit::Now => verdict = Verdict::Uncertain,
+                    CompressedFit::AfterRestart => return Err(restart_with_compression(&record.topic)),
+                }
+            }
+
+            let is_uncertain = match verdict {
                 Verdict::Accepted => false,
                 Verdict::Uncertain => true,
                 // The user has chosen to skip such records.
@@ -87,6 +104,7 @@ impl Inner {
         }
 
         self.report_left_out();
+        Ok(())
     }
 
     /// Reports the withheld records at once. They are in no transaction, so there may be no commit to wait for.
@@ -183,6 +201,16 @@ impl Inner {
         }
 
         self.report_left_out();
+    }
+}
+
+fn restart_with_compression(topic: &str) -> Failure {
+    let cause = format!("a record fits into topic {topic} only if it is compressed");
+
+    Failure {
+        restartable_cause: Some(cause.clone()),
+        is_restart_exempt: true,
+        ..Failure::from_message(Phase::Send, cause)
     }
 }
 

@@ -22,6 +22,9 @@ pub(super) const TOPICS_PER_ROUND: usize = 200;
 const TIMESTAMP_LIMITS: [(&str, i64); 2] =
     [("message.timestamp.before.max.ms", i64::MAX), ("message.timestamp.after.max.ms", 3_600_000)];
 
+/// The limit on the size of a batch.
+const SIZE_LIMIT: &str = "max.message.bytes";
+
 /// Starts the jobs that are enabled.
 pub fn start_sync_jobs(settings: &Settings) -> Result<Vec<Job>> {
     let replication = Arc::new(Replication::new(settings)?);
@@ -46,8 +49,8 @@ pub struct SettingsFilter {
 enum Defaults {
     Source,
     Target,
-    /// The target's default, but never a retention below the source's.
-    LongerRetention,
+    /// The target's default, but never a retention or a size limit below the source's.
+    LargerLimits,
 }
 
 impl SettingsFilter {
@@ -57,7 +60,7 @@ impl SettingsFilter {
             defaults: match settings.parsed.opt_string("use.defaults.from") {
                 Some("source") => Defaults::Source,
                 Some(_) => Defaults::Target,
-                None => Defaults::LongerRetention,
+                None => Defaults::LargerLimits,
             },
         })
     }
@@ -76,7 +79,9 @@ impl SettingsFilter {
                 (Defaults::Source, _) | (_, SettingSource::Topic | SettingSource::DynamicBroker) => {
                     Some(&setting.value)
                 }
-                (Defaults::LongerRetention, _) if retention::SETTINGS.contains(&name.as_str()) => return None,
+                (Defaults::LargerLimits, _) if name == SIZE_LIMIT || retention::SETTINGS.contains(&name.as_str()) => {
+                    return None;
+                }
                 (_, SettingSource::StaticBroker) => return None,
                 (_, SettingSource::Default) => None,
             };
@@ -107,17 +112,25 @@ impl SettingsFilter {
             }
         }
 
-        if self.defaults == Defaults::LongerRetention {
+        if self.defaults == Defaults::LargerLimits {
             let mut changed = remote.clone();
             changed.extend(source.clone().into_iter().filter(|(name, _)| changes.contains_key(name)));
 
-            let raised = retention::shorter_settings(source, changed).into_iter();
+            let size_limit = accepts_less(source, &changed).then_some(SIZE_LIMIT);
+            let raised = retention::shorter_settings(source, changed).into_iter().chain(size_limit);
             let raised = raised.filter(|name| !self.excluded.matches(name));
             changes.extend(raised.map(|name| (name.to_owned(), Some(source[name].value.clone()))));
         }
 
         changes
     }
+}
+
+/// Returns whether a remote topic rejects batches of a size that its source accepts.
+fn accepts_less(source: &TopicSettings, remote: &TopicSettings) -> bool {
+    let limit = |settings: &TopicSettings| settings.get(SIZE_LIMIT)?.value.trim().parse::<u64>().ok();
+
+    limit(remote).zip(limit(source)).is_some_and(|(remote, source)| remote < source)
 }
 
 fn is_inherited(setting: &TopicSetting) -> bool {
@@ -302,6 +315,23 @@ mod tests {
                 assert_eq!(changes.join(" "), expected);
                 assert!(explicit.changes(&source, &remote).values().all(Option::is_none));
             }
+        }
+    }
+
+    #[test]
+    fn inherited_size_limit_is_raised_but_never_lowered() {
+        use SettingSource::{Default, StaticBroker, Topic};
+        let unset = Settings::parse(&SOURCE, props([("source.cluster.alias", "a")])).unwrap();
+        let [by_default, explicit] = [unset, settings("target")].map(|it| SettingsFilter::new(&it).unwrap());
+        let source = topic(&[(SIZE_LIMIT, "5000", StaticBroker)]);
+
+        for (remote, origin, expected) in
+            [("1000", Default, Some("5000")), ("5000", Topic, None), ("9000", Topic, None)]
+        {
+            let remote = topic(&[(SIZE_LIMIT, remote, origin)]);
+
+            assert_eq!(by_default.changes(&source, &remote).remove(SIZE_LIMIT), expected.map(|it| Some(it.into())));
+            assert!(explicit.changes(&source, &remote).is_empty());
         }
     }
 
