@@ -4,6 +4,7 @@
 //! A runner that does not return in time is abandoned: it can no longer write, and its thread counts as a zombie until
 //! it returns.
 
+mod fencing;
 mod plugins;
 mod provided_values;
 mod stop_timer;
@@ -98,6 +99,7 @@ struct UnitStartup {
 }
 
 /// The startup data other than the unit's configuration.
+#[derive(Clone)]
 struct UnitResources {
     lease: Lease,
     /// The worker's source offset store.
@@ -233,7 +235,14 @@ impl UnitActor {
             self.note_missing_plugins(spec);
         }
 
-        match spec.and_then(|spec| self.try_start_runner(spec, resources, context.address().downgrade())) {
+        match spec {
+            Ok(spec) => self.start_fenced_if_possible(spec, resources, context),
+            Err(failure) => self.on_failed(failure, context),
+        }
+    }
+
+    fn launch(&mut self, spec: UnitSpec, resources: &UnitResources, context: &mut Context<Self>) {
+        match self.try_start_runner(spec, resources, context.address().downgrade()) {
             Ok(active) => self.runner = Some(active),
             Err(failure) => self.on_failed(failure, context),
         }

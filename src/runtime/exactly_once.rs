@@ -12,6 +12,7 @@
 //! The worker that takes over a task therefore acquires and releases the id early, while it has to wait anyway for the
 //! dead worker's lease to expire.
 
+pub mod by_default;
 mod producers;
 
 use std::sync::Arc;

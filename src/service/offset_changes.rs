@@ -50,6 +50,7 @@ use super::writes::require_connector;
 use crate::actors::queries::AreTasksStopped;
 use crate::plugins::{InstalledPlugin, PluginFactory};
 use crate::runtime::connector_plugin;
+use crate::runtime::exactly_once::by_default::DefaultFencing;
 use crate::runtime::exactly_once::fence_previous_tasks;
 use crate::runtime::limits::{TopicLimits, TopicUse};
 use crate::runtime::plugin_runtime::{default_converters, select};
@@ -237,9 +238,25 @@ impl RequestContext {
 
     /// Fences the previous tasks of an exactly-once source. Afterwards they cannot commit.
     async fn fence(&self, target: &TargetConnector) -> HerderResult<()> {
-        if target.is_sink() || !self.deps.config.is_exactly_once(&target.config) {
+        if target.is_sink() {
             return Ok(());
         }
+        if self.deps.config.is_exactly_once(&target.config) {
+            return self.fence_tasks(target).await;
+        }
+
+        // A source that is fenced by default may have lost its transactions since, which must not block the change.
+        let had_transactions = self.stores.config.snapshot().task_count_record(&target.name).is_some_and(|it| it > 0);
+        if had_transactions
+            && DefaultFencing::of(&self.deps.registry(), &self.deps.config, &target.config) == DefaultFencing::Wanted
+            && let Err(error) = self.fence_tasks(target).await
+        {
+            tracing::warn!(%error, "changing the offsets although the previous tasks are not fenced");
+        }
+        Ok(())
+    }
+
+    async fn fence_tasks(&self, target: &TargetConnector) -> HerderResult<()> {
         let fenced = fence_previous_tasks(&self.deps, &self.stores.config, &target.name, &target.config);
         let timed_out =
             |_| Err(InitTransactionsError::transient(format!("timed out after {} s", FENCE_TIMEOUT.as_secs())));

@@ -7,6 +7,7 @@ mod connection_test;
 mod copies;
 mod defaults;
 #[cfg(feature = "slow-tests")]
+mod fencing;
 mod followed_schemas;
 mod health;
 mod identities;

@@ -28,7 +28,7 @@ mod worker_defaults;
 use connect_api::{ConfigDef, Props};
 
 pub use definitions::shared_definition;
-pub use exactly_once::{definition as exactly_once_definition, enables_exactly_once};
+pub use exactly_once::{ENABLE as EXACTLY_ONCE_ENABLE, definition as exactly_once_definition, enables_exactly_once};
 pub use hints::{with_choices, with_labels};
 pub use java::{NAMES as JAVA_SETTINGS, definition as java_definition, prefers_java_plugin};
 pub use java_options::connector_options;

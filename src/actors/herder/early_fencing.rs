@@ -34,8 +34,13 @@ const MIN_REMAINING_MS: u64 = 50;
 impl Herder {
     /// Queues the early id acquisition for a unit that is claimed but is not allowed to start yet.
     pub(super) fn prepare_unit(&mut self, unit: Arc<str>, claim: u64, context: &mut Context<Self>) {
-        let connector = self.topic_state.state.connector(wanted::parse_unit_name(&unit).connector());
-        if connector.is_some_and(|connector| self.deps.config.is_exactly_once(&non_null_settings(&connector.config))) {
+        let (state, id) = (&self.topic_state.state, wanted::parse_unit_name(&unit));
+        let settings = state.connector(id.connector()).map(|connector| non_null_settings(&connector.config));
+
+        // A source that is fenced by default has a task count record if it has got transactions.
+        if settings.is_some_and(|settings| self.deps.config.is_exactly_once(&settings))
+            || state.task_count_record(id.connector()).is_some() && !state.is_fencing_pending(id.connector())
+        {
             self.background.early_ids.waiting.push_back((unit, claim));
             self.acquire_early_ids(context);
         }

@@ -51,6 +51,11 @@ impl TaskSetRef {
         self.commit_offset
     }
 
+    /// Returns why the worker has no transactions, without which it cannot record a fencing.
+    pub fn no_transactions(&self) -> Option<NoTransactions> {
+        self.config.no_transactions()
+    }
+
     /// Returns the latest state of the config topic, in which this set may have been replaced.
     pub fn state(&self) -> connect_storage::ClusterState {
         self.config.snapshot()

@@ -10,6 +10,7 @@ use connect_rest_model::Check;
 
 use crate::plugins::{PluginFactory, Registry};
 use crate::runtime::connector_plugin;
+use crate::runtime::exactly_once::by_default::DefaultFencing;
 use crate::runtime::plugin_runtime::NATIVE_ONLY_PACKAGE;
 
 const ORDERING: &str = "ordering";
@@ -32,7 +33,12 @@ pub fn check(registry: &Registry, worker: &WorkerConfig, connectors: impl Iterat
     let mut classes = BTreeSet::new();
     let mut remedy = FOR_EACH_SOURCE;
 
-    for settings in connectors.filter(|settings| !worker.is_exactly_once(settings)) {
+    // A source that is fenced by default reports in its own health if that fails.
+    let is_fenced = |settings: &Props| {
+        worker.is_exactly_once(settings) || DefaultFencing::of(registry, worker, settings) == DefaultFencing::Wanted
+    };
+
+    for settings in connectors.filter(|settings| !is_fenced(settings)) {
         let Some(class) = cdc_class(registry, &settings) else { continue };
 
         classes.insert(class);
@@ -105,6 +111,16 @@ mod tests {
 
             assert_eq!(check.remedy, expected);
         }
+    }
+
+    #[cfg(feature = "changes")]
+    #[test]
+    fn source_that_is_fenced_by_default_gets_no_warning() {
+        let postgres = ("connector.class", "io.debezium.connector.postgresql.PostgresConnector");
+        let brokers = ("bootstrap.servers", "a:1");
+
+        assert_eq!(warning(brokers, props([postgres])), None);
+        assert!(warning(brokers, props([postgres, ("errors.tolerance", "all")])).is_some());
     }
 
     #[test]

@@ -8,14 +8,16 @@ use connect_api::{ConfigDef, ConfigKey, Importance, Props, Type, Width};
 
 use super::ValidationResults;
 
-const ENABLE: &str = "exactly.once.enable";
+/// The name of the setting.
+pub const ENABLE: &str = "exactly.once.enable";
 const SUPPORT: &str = "exactly.once.support";
 
 /// Returns the definition of the setting. Kafka Connect does not have it, so it appears in a validation response only
 /// if set.
 pub fn definition() -> ConfigDef {
     let documentation = "Whether this source writes in transactions even if exactly.once.source.support is not \
-                         enabled on the workers. Needs exactly.once.support=required.";
+                         enabled on the workers. Needs exactly.once.support=required. If it is not set, a built-in \
+                         change capture source uses transactions where it can.";
 
     ConfigDef::new().define(
         ConfigKey::new(ENABLE, Type::Boolean, Importance::Medium, documentation).default_value("false").group(
