@@ -137,7 +137,6 @@ impl CdcDatabase {
         let settings = [
             ("publication.autocreate.mode", "filtered"),
             ("publication.name", self.name.as_str()),
-            ("publication.split.tables", "true"),
             ("provide.table.definitions", "true"),
             ("snapshot.automatic", "true"),
             ("column.propagate.source.type", ".*"),

@@ -17,7 +17,6 @@ pub const SKIPPED_OPERATIONS: &str = "skipped.operations";
 pub const PROVIDE_POSITIONS: &str = "provide.positions";
 pub const PROVIDE_TABLE_DEFINITIONS: &str = "provide.table.definitions";
 pub const PROVIDE_TABLE_SHAPES: &str = "provide.table.shapes";
-pub const SKIP_OVERSIZED_ROWS: &str = "skip.oversized.rows";
 pub const MAX_BATCH_SIZE: &str = "max.batch.size";
 pub const RECORD_FORMAT: &str = "record.format";
 /// The value of [`RECORD_FORMAT`] that enables blocks.
@@ -155,17 +154,6 @@ pub fn record_format() -> ConfigKey {
          require provide.positions and value.converter=connect.node.BlockConverter, and exclude transforms, \
          provide.transaction.metadata and signal.data.collection.",
     )
-}
-
-pub fn skip_oversized_rows() -> ConfigKey {
-    key(
-        SKIP_OVERSIZED_ROWS,
-        Type::Boolean,
-        Low,
-        "Whether a source with provide.table.definitions shortens or skips an event that Kafka rejects as too large, \
-         and marks its table. Blocks imply this. With errors.tolerance=all, only a source with blocks does so.",
-    )
-    .default_value(false)
 }
 
 pub fn max_batch_size() -> ConfigKey {

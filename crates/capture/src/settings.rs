@@ -4,7 +4,7 @@ use connect_api::{ConfigValue, ConnectError, ParsedConfig, Props};
 
 use crate::definition::{
     BLOCKS, FIELD_NAME_ADJUSTMENT_MODE, PROVIDE_POSITIONS, PROVIDE_TABLE_DEFINITIONS, PROVIDE_TABLE_SHAPES,
-    RECORD_FORMAT, SKIP_OVERSIZED_ROWS,
+    RECORD_FORMAT,
 };
 
 const BLOCK_CONVERTER: &str = "connect.node.BlockConverter";
@@ -96,7 +96,5 @@ fn tolerates_errors(props: &Props) -> bool {
 /// A source that tolerates errors leaves them to the worker, unless it writes blocks. The worker can also skip a record
 /// without a row, which the task cannot withhold.
 pub fn avoids_oversized_events(config: &ParsedConfig, props: &Props, writes_blocks: bool) -> bool {
-    let is_requested = config.bool(SKIP_OVERSIZED_ROWS) && config.bool(PROVIDE_TABLE_DEFINITIONS);
-
-    writes_blocks || (is_requested && !tolerates_errors(props))
+    writes_blocks || (config.bool(PROVIDE_TABLE_DEFINITIONS) && !tolerates_errors(props))
 }

@@ -132,7 +132,7 @@ impl CopySettings {
     /// Returns what the built-in CDC connectors have in common.
     pub fn built_in_source() -> CopySettings {
         CopySettings { required: &[(DEFINITIONS, "true"), (POSITIONS, "true")], ..CopySettings::new() }
-            .with_defaults(&[(SHAPES, "true"), (AUTOMATIC_COPIES, "true"), ("skip.oversized.rows", "true")])
+            .with_defaults(&[(SHAPES, "true"), (AUTOMATIC_COPIES, "true")])
             .with_initial(&[(HASH_SETTING, "true")])
     }
 

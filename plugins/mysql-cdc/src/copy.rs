@@ -13,9 +13,7 @@ use connect_database_url::{DatabaseUrl, DriverOptions, Product};
 
 use crate::connector::PLUGIN;
 use crate::moving::open_mover;
-use crate::settings::{
-    CASCADE_EVENTS, DATABASE_INCLUDE_LIST, LOGIN, MARK_INVALID_DATES, SNAPSHOT_MODE, unsupported_settings,
-};
+use crate::settings::{CASCADE_EVENTS, DATABASE_INCLUDE_LIST, LOGIN, SNAPSHOT_MODE, unsupported_settings};
 use crate::verification::verification_source;
 
 const PRODUCTS: [Product; 2] = [Product::MySql, Product::MariaDb];
@@ -47,9 +45,8 @@ impl CopyConnector for MySqlSource {
         Recommended::built_in_source()
     }
 
-    /// The sink stores an invalid date, or marks its table.
     fn copy_settings(&self, _is_same_product: bool) -> CopySettings {
-        CopySettings::built_in_source().with_defaults(&[(SNAPSHOT_MODE, WHEN_NEEDED), (MARK_INVALID_DATES, "false")])
+        CopySettings::built_in_source().with_defaults(&[(SNAPSHOT_MODE, WHEN_NEEDED)])
     }
 
     fn preset(&self) -> Option<Preset> {

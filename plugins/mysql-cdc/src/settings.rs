@@ -32,7 +32,6 @@ pub(crate) const DATABASE_INCLUDE_LIST: &str = "database.include.list";
 pub(crate) const DATABASE_EXCLUDE_LIST: &str = "database.exclude.list";
 pub(crate) const BIGINT_UNSIGNED_MODE: &str = "bigint.unsigned.handling.mode";
 pub(crate) const TINYINT_MODE: &str = "tinyint.handling.mode";
-pub(crate) const MARK_INVALID_DATES: &str = "mark.invalid.dates";
 pub(crate) const CASCADE_COPY_MAX_ROWS: &str = "cascade.copy.max.rows";
 pub(crate) const CASCADE_EVENTS: &str = "cascade.events";
 
@@ -102,10 +101,8 @@ pub(crate) struct RecordSettings {
     pub has_headers: bool,
     pub is_compact: bool,
     pub skips_unchanged: bool,
-    /// Whether a header has the invalid dates of an event.
+    /// Whether a header has the invalid dates of an event. The sink then marks a table that loses one.
     pub lists_invalid_dates: bool,
-    /// Whether the source marks their table even then. Older sinks ignore the header.
-    pub marks_invalid_dates: bool,
 }
 
 /// Validates the configuration and returns each setting with its errors.
@@ -203,7 +200,6 @@ impl RecordSettings {
             is_compact: config.bool(COMPACT_ENVELOPE),
             skips_unchanged: config.bool(SKIP_MESSAGES_WITHOUT_CHANGE),
             lists_invalid_dates: provides_positions(config)?,
-            marks_invalid_dates: config.bool(MARK_INVALID_DATES),
         })
     }
 }

@@ -15,7 +15,7 @@
 //! | `scan` | reads a table in ranges of pages on several sessions, for the snapshot and the backfill |
 //! | `incremental`, `chunk` | take incremental snapshots on request while streaming continues |
 //! | `offset`, `dedup` | track the WAL position, and skip events of a resent transaction that are already in Kafka |
-//! | `structure` | builds the shapes that a managed copy follows |
+//! | `structure` | builds the shapes that a copy follows |
 //! | `failover` | decides whether standbys get the slot |
 //! | `replay` | verifies after a server restart that the WAL is still the one that the offset belongs to |
 //! | `watch` | detects changes to the publication, and publishes new tables |

@@ -4,9 +4,7 @@ use connect_api::Props;
 use connect_copy::memo_keys::IDENTITY_PREFIX;
 use connect_copy::moving::OpenMover;
 use connect_copy::preset::Preset;
-use connect_copy::settings::{
-    AUTOMATIC_COPIES, CopySettings, DEFINITIONS, POSITIONS, Recommended, Settings, is_enabled,
-};
+use connect_copy::settings::{AUTOMATIC_COPIES, CopySettings, DEFINITIONS, POSITIONS, Recommended, is_enabled};
 use connect_copy::spec::ALTER_SOURCE;
 use connect_copy::{
     CopyConnector, CopySource, Endpoint, NewCopy, OpenSource, PlannedConnector, ReplicationDatabase, Unapplied,
@@ -20,13 +18,8 @@ use crate::connector::{
 use crate::records::{EXACT_VALUES, PROVIDE_COLLATIONS};
 
 const SOCKET: &str = "database.unix.socket";
-const PREFER_KEYS: &str = "replica.identity.prefer.key";
-const SPLIT_TABLES: &str = "publication.split.tables";
-const VERIFY_GENERATED: &str = "verify.generated.columns";
 const REPLACE_SLOT: &str = "slot.replace.automatic";
 pub(crate) const SKIP_NULLABLE_KEYS: &str = "message.key.skip.nullable.indexes";
-
-const GENERAL: Settings = &[("slot.failover.automatic", "true")];
 
 /// PostgreSQL as the source of a copy.
 pub struct PostgresSource;
@@ -49,11 +42,11 @@ impl CopyConnector for PostgresSource {
     }
 
     fn recommended(&self) -> Recommended {
-        postgres::recommended().with_general(GENERAL)
+        postgres::recommended()
     }
 
     fn copy_settings(&self, is_same_product: bool) -> CopySettings {
-        let enabled = [REPLACE_SLOT, PREFER_KEYS, SPLIT_TABLES, PROVIDE_COLLATIONS, VERIFY_GENERATED];
+        let enabled = [REPLACE_SLOT, PROVIDE_COLLATIONS];
         let settings = CopySettings::built_in_source()
             .with_permission()
             .with_defaults(&enabled.map(|setting| (setting, "true")))

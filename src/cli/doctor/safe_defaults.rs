@@ -49,7 +49,8 @@ const MIRROR_SOURCE: [SafeDefault; 2] = [
     safe("replication.factor", "2", "a new copy gets the replication factor of its source"),
 ];
 
-const POSTGRES_SOURCE: [SafeDefault; 7] = [
+const POSTGRES_SOURCE: [SafeDefault; 8] = [
+    safe("slot.failover", "false", "from PostgreSQL 17, the slot waits for the standbys that keep up"),
     safe("skipped.operations", "t", "a truncation is sent, except to an outbox router or a compacted topic"),
     safe(
         "publication.autocreate.mode",

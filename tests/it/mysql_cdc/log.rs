@@ -376,7 +376,7 @@ async fn row_that_a_broker_rejects_is_skipped_until_the_limit_is_raised() {
 
     pipeline.shop.run(TABLE);
     let limit = "--source-setting=topic.creation.default.max.message.bytes=50000";
-    pipeline.replicate(&[limit, "--source-setting=skip.oversized.rows=true"]).await;
+    pipeline.replicate(&[limit]).await;
     pipeline.await_target(IDS, "1").await;
 
     // The larger row fits, because it is compressed.

@@ -13,7 +13,6 @@ use super::{CdcDatabase, ORDERS, Runner, next_events};
 use crate::support::node::WAIT_TIMEOUT;
 
 const AUTOMATIC: &[(&str, &str)] = &[("replica.identity.automatic", "true"), ("publish.via.partition.root", "true")];
-const PREFER_KEY: &[(&str, &str)] = &[("replica.identity.prefer.key", "true")];
 
 const IDENTITIES: &str = "\
     SELECT string_agg(concat(relname, ':', relreplident), ' ' ORDER BY relname) FROM pg_class \
@@ -99,8 +98,7 @@ async fn table_with_a_preferred_key_is_copied_while_a_reader_delays_its_identity
     let reader = db.new_session();
     reader.run(&["BEGIN", "SELECT FROM orders"]).await;
 
-    let settings = [AUTOMATIC, PREFER_KEY].concat();
-    let mut source = db.start_source(&db.copy_settings(&settings), &MemoryOffsets::default()).await;
+    let mut source = db.start_source(&db.copy_settings(AUTOMATIC), &MemoryOffsets::default()).await;
     assert_eq!(next_events(&mut source, 2).await[..2].iter().filter(|event| event.starts_with("r ")).count(), 1);
     await_state(&mut source, "public.orders", TableState::Streaming).await;
 
@@ -131,8 +129,7 @@ async fn table_with_a_preferred_key_is_copied_while_a_reader_delays_its_identity
 
 /// Starts a source that prefers keys.
 async fn start_with_keys(db: &CdcDatabase) -> Runner {
-    let settings = [AUTOMATIC, PREFER_KEY].concat();
-    let mut source = db.start_source(&db.copy_settings(&settings), &MemoryOffsets::default()).await;
+    let mut source = db.start_source(&db.copy_settings(AUTOMATIC), &MemoryOffsets::default()).await;
 
     poll_until(&mut source, is_streaming).await;
     source

@@ -6,7 +6,6 @@ use crate::support::copy_worker::{CopyWorker, SOURCE};
 use crate::support::postgres::dedicated_postgres;
 
 const EXACTLY_ONCE: (&str, &str) = ("exactly.once.source.support", "enabled");
-const SKIP_ROWS: &str = "--source-setting=skip.oversized.rows=true";
 
 const REQUEST_BYTES: usize = 100_000;
 const REQUEST_LIMIT: &str = "--source-setting=producer.override.max.request.size=100000";
@@ -72,7 +71,6 @@ async fn copy_large_rows(copy: CopyWorker, limit: usize, options: &[&str]) {
 async fn large_rows_are_skipped_with_a_transformation() {
     let options = [
         REQUEST_LIMIT,
-        SKIP_ROWS,
         "--source-setting=transforms=tag",
         "--source-setting=transforms.tag.type=org.apache.kafka.connect.transforms.InsertHeader",
         "--source-setting=transforms.tag.header=origin",
@@ -87,7 +85,7 @@ async fn large_rows_are_skipped_with_a_transformation() {
 async fn large_rows_are_skipped_in_transactions() {
     let copy = CopyWorker::launch_with("public", None, &[EXACTLY_ONCE], "");
 
-    copy_large_rows(copy, REQUEST_BYTES, &[REQUEST_LIMIT, SKIP_ROWS]).await;
+    copy_large_rows(copy, REQUEST_BYTES, &[REQUEST_LIMIT]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -96,7 +94,7 @@ async fn rows_that_a_broker_rejects_are_skipped() {
     let broker = Broker::start().await;
     let copy = CopyWorker::launch_with("public", Some(broker.bootstrap()), &[], "");
 
-    copy_large_rows(copy, TOPIC_BYTES, &[TOPIC_LIMIT, SKIP_ROWS]).await;
+    copy_large_rows(copy, TOPIC_BYTES, &[TOPIC_LIMIT]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -105,5 +103,5 @@ async fn rows_that_a_broker_rejects_are_skipped_in_transactions() {
     let broker = Broker::start().await;
     let copy = CopyWorker::launch_with("public", Some(broker.bootstrap()), &[EXACTLY_ONCE], "");
 
-    copy_large_rows(copy, TOPIC_BYTES, &[TOPIC_LIMIT, SKIP_ROWS]).await;
+    copy_large_rows(copy, TOPIC_BYTES, &[TOPIC_LIMIT]).await;
 }

@@ -63,10 +63,7 @@ async fn copy_during_churn(has_permissions: bool) {
     };
 
     let copy = ManagedCopy::new(&TABLES.map(create).concat()).await;
-    let mut options = vec!["--source-setting=publication.split.tables=true"];
-    options.extend(if has_permissions { &[] } else { WITHHELD });
-
-    copy.replicate_with(&copy.url("target"), &options).await;
+    copy.replicate_with(&copy.url("target"), if has_permissions { &[] } else { WITHHELD }).await;
     copy.await_equal(ROWS).await;
 
     let application = CdcDatabase::connect(copy.postgres.port, "source".to_owned());

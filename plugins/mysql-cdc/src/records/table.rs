@@ -4,7 +4,7 @@ mod block_rows;
 
 use std::sync::{Arc, OnceLock};
 
-use connect_api::{ConnectError, Header, Record, Result, SchemaAndValue, SchemaBuilder, SchemaRef, Struct, Value};
+use connect_api::{ConnectError, Record, Result, SchemaAndValue, SchemaBuilder, SchemaRef, Struct, Value};
 use connect_capture::envelope::{CREATE, DELETE, Envelope, EventParts, READ, TRUNCATE, UPDATE};
 use connect_capture::{BlockTable, SkippedOperations, now_nanos};
 use connect_change_events::shape::ColumnShape;
@@ -33,7 +33,6 @@ pub(crate) struct TableRecords {
     skipped: SkippedOperations,
     skips_unchanged: bool,
     lists_invalid_dates: bool,
-    marks_invalid_dates: bool,
     /// The field of each column of the key.
     key_fields: Vec<String>,
 }
@@ -91,7 +90,6 @@ impl TableRecords {
             skipped: factory.skipped.clone(),
             skips_unchanged: settings.skips_unchanged,
             lists_invalid_dates: settings.lists_invalid_dates,
-            marks_invalid_dates: settings.marks_invalid_dates || !settings.lists_invalid_dates,
             key_fields: table.key.iter().map(|index| settings.field_names.field(&table.columns[*index].name)).collect(),
         })
     }
@@ -118,7 +116,7 @@ impl TableRecords {
         let is_lost = |index: &usize| {
             let Some(column) = self.columns.iter().find(|column| column.index == *index) else { return false };
 
-            self.marks_invalid_dates || column.is_changed || row.invalid_date(*index).is_none()
+            !self.lists_invalid_dates || column.is_changed || row.invalid_date(*index).is_none()
         };
 
         row.lossy_columns.iter().copied().find(is_lost)
@@ -192,15 +190,8 @@ impl TableRecords {
             EventPart::Before => EventParts::new(operation, key, row, Value::Null),
             _ => EventParts::new(operation, key, Value::Null, row),
         };
-        event.headers.extend(self.date_header(&dates));
+        event.headers.extend(InvalidDate::header(&dates));
         Ok(event)
-    }
-
-    fn date_header(&self, dates: &[InvalidDate]) -> Option<Header> {
-        // These are the dates that `lossy_column` finds. One that is only in the key is left to the sink.
-        let is_marked = |date: &InvalidDate| date.part == EventPart::After && date.text != InvalidDate::ZERO;
-
-        InvalidDate::source_header(dates, self.marks_invalid_dates && dates.iter().any(is_marked))
     }
 
     /// Returns the dates to list for a row and its key. Excluded and masked columns stay hidden.
@@ -236,8 +227,8 @@ impl TableRecords {
         match old_key {
             Some(old_key) => {
                 let [mut deletion, mut creation] = EventParts::key_change(old_key, key, before, after);
-                deletion.headers.extend(self.date_header(&old_dates));
-                creation.headers.extend(self.date_header(&new_dates));
+                deletion.headers.extend(InvalidDate::header(&old_dates));
+                creation.headers.extend(InvalidDate::header(&new_dates));
 
                 self.push(deletion, source.clone(), out)?;
                 self.push(creation, source, out)
@@ -248,7 +239,7 @@ impl TableRecords {
                 new_dates.append(&mut old_dates);
 
                 let mut event = EventParts::new(UPDATE, key, before, after);
-                event.headers.extend(self.date_header(&new_dates));
+                event.headers.extend(InvalidDate::header(&new_dates));
                 self.push(event, source, out)
             }
         }

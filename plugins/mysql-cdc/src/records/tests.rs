@@ -218,10 +218,8 @@ fn only_the_events_of_a_copy_list_their_visible_invalid_dates() {
 
     let deletion = "key day 0000-00-00, before day 0000-00-00".to_owned();
     let creation = "key day 2024-02-30, after day 2024-02-30, after born 2024-00-00".to_owned();
-    let leaves_marks_to_sink = [("mark.invalid.dates", "false")];
 
-    assert_eq!(listed("true", &leaves_marks_to_sink), (vec![deletion.clone(), creation.clone()], None));
-    assert_eq!(listed("true", &[]), (vec![deletion, creation], Some(0)));
-    assert_eq!(listed("false", &leaves_marks_to_sink), (vec![String::new()], Some(0)));
+    assert_eq!(listed("true", &[]), (vec![deletion, creation], None));
+    assert_eq!(listed("false", &[]), (vec![String::new()], Some(0)));
     assert_eq!(listed("true", &[("column.exclude.list", "s.t.day,s.t.born,s.t.hidden")]).1, None);
 }

@@ -9,8 +9,8 @@ use connect_sql::health::HEALTH_CHECKS_ENABLED;
 use super::unsupported::unsupported_keys;
 use super::{
     BIGINT_UNSIGNED_MODE, CASCADE_COPY_MAX_ROWS, CASCADE_EVENTS, DATABASE_EXCLUDE_LIST, DATABASE_HOSTNAME,
-    DATABASE_INCLUDE_LIST, DATABASE_PORT, DATABASE_SERVER_ID, DATABASE_SSL_MODE, DATABASE_USER, MARK_INVALID_DATES,
-    MESSAGE_KEY_COLUMNS, SKIP_MESSAGES_WITHOUT_CHANGE, SNAPSHOT_MODE, SnapshotMode, TINYINT_MODE,
+    DATABASE_INCLUDE_LIST, DATABASE_PORT, DATABASE_SERVER_ID, DATABASE_SSL_MODE, DATABASE_USER, MESSAGE_KEY_COLUMNS,
+    SKIP_MESSAGES_WITHOUT_CHANGE, SNAPSHOT_MODE, SnapshotMode, TINYINT_MODE,
 };
 use crate::records::{BigintMode, TinyintMode};
 
@@ -136,17 +136,6 @@ fn tables() -> Vec<ConfigKey> {
         shared::provide_table_shapes(),
         shared::provide_positions(),
         shared::record_format(),
-        shared::skip_oversized_rows(),
-        key(
-            MARK_INVALID_DATES,
-            Type::Boolean,
-            Low,
-            "Whether a date such as February 30 marks its table. With false and provide.positions=true, the sink \
-             decides whether it is lost, which needs the JDBC or Iceberg sink of release 0.6.0 or later. A new copy \
-             with private topics, or to MySQL or MariaDB, has false unless the group has an older worker. Remove it \
-             before a downgrade.",
-        )
-        .default_value(true),
     ]
 }
 

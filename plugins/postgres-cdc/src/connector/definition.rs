@@ -20,7 +20,6 @@ pub(super) const PLUGIN_NAME: &str = "plugin.name";
 pub(super) const SLOT_NAME: &str = "slot.name";
 pub(super) const SLOT_DROP_ON_STOP: &str = "slot.drop.on.stop";
 pub(super) const SLOT_FAILOVER: &str = "slot.failover";
-pub(super) const SLOT_FAILOVER_AUTOMATIC: &str = "slot.failover.automatic";
 pub(super) const SLOT_REPLACE_AUTOMATIC: &str = "slot.replace.automatic";
 pub(super) const SLOT_STREAM_PARAMS: &str = "slot.stream.params";
 pub(super) const SLOT_RETRY_DELAY_MS: &str = "slot.retry.delay.ms";
@@ -28,10 +27,8 @@ pub(super) const SLOT_RETENTION_WARNING_BYTES: &str = "slot.retention.warning.by
 pub(super) const OFFSET_MISMATCH_STRATEGY: &str = "offset.mismatch.strategy";
 pub(super) const PUBLICATION_NAME: &str = "publication.name";
 pub(super) const PUBLICATION_AUTOCREATE_MODE: &str = "publication.autocreate.mode";
-pub(super) const PUBLICATION_SPLIT_TABLES: &str = "publication.split.tables";
 pub(super) const PUBLISH_VIA_PARTITION_ROOT: &str = "publish.via.partition.root";
 pub(super) const REPLICA_IDENTITY_AUTOMATIC: &str = "replica.identity.automatic";
-pub(super) const REPLICA_IDENTITY_PREFER_KEY: &str = "replica.identity.prefer.key";
 pub(super) const REPLICA_IDENTITY_AUTOSET_VALUES: &str = "replica.identity.autoset.values";
 pub(super) const STATUS_UPDATE_INTERVAL_MS: &str = "status.update.interval.ms";
 pub(super) const LSN_FLUSH_MODE: &str = "lsn.flush.mode";
@@ -51,7 +48,6 @@ pub(super) const SCHEMA_INCLUDE_LIST: &str = "schema.include.list";
 pub(super) const SCHEMA_EXCLUDE_LIST: &str = "schema.exclude.list";
 pub(super) const MESSAGE_PREFIX_INCLUDE_LIST: &str = "message.prefix.include.list";
 pub(super) const MESSAGE_PREFIX_EXCLUDE_LIST: &str = "message.prefix.exclude.list";
-pub(super) const VERIFY_GENERATED_COLUMNS: &str = "verify.generated.columns";
 pub(super) const PROVIDE_TRANSACTION_METADATA: &str = "provide.transaction.metadata";
 
 pub(super) const SIGNAL_DATA_COLLECTION: &str = "signal.data.collection";
@@ -179,18 +175,10 @@ fn slot() -> Vec<ConfigKey> {
             SLOT_FAILOVER,
             Type::Boolean,
             Medium,
-            "Whether to make a new slot a failover slot, which is synchronized to standbys. Requires PostgreSQL 17 or \
-             later. With slot.failover.automatic, it also applies to an existing slot.",
+            "Whether the slot is a failover slot, which is synchronized to standbys. Requires PostgreSQL 17 or later. \
+             By default, it is one while no standby holds it back.",
         )
-        .default_value(false),
-        key(
-            SLOT_FAILOVER_AUTOMATIC,
-            Type::Boolean,
-            Low,
-            "Whether the slot is a failover slot while the server supports that and no standby holds it back. An \
-             explicit slot.failover takes precedence.",
-        )
-        .default_value(false),
+        .optional(),
         key(
             SLOT_REPLACE_AUTOMATIC,
             Type::Boolean,
@@ -231,15 +219,6 @@ fn slot() -> Vec<ConfigKey> {
         .optional()
         .validator(optional_choice(&["disabled", "all_tables", "filtered", "no_tables"])),
         key(
-            PUBLICATION_SPLIT_TABLES,
-            Type::Boolean,
-            Low,
-            "Whether a copy publishes partitions one by one. A new partition then cannot make updates and deletes fail, \
-             but its first changes arrive as read events. By default, that is done for a table without a primary key \
-             whose partitions get their identities from replica.identity.automatic.",
-        )
-        .optional(),
-        key(
             PUBLISH_VIA_PARTITION_ROOT,
             Type::Boolean,
             Medium,
@@ -253,14 +232,6 @@ fn slot() -> Vec<ConfigKey> {
             Medium,
             "Whether to set REPLICA IDENTITY FULL on each captured table where that is safe, so that it needs no \
              primary key. Updates and deletes then write more WAL.",
-        )
-        .default_value(false),
-        key(
-            REPLICA_IDENTITY_PREFER_KEY,
-            Type::Boolean,
-            Medium,
-            "Whether replica.identity.automatic leaves a key as the identity of a table that has large values or \
-             another owner, or while it is locked. With FULL, each update would write those values to the WAL.",
         )
         .default_value(false),
         list(
@@ -408,15 +379,6 @@ fn tables() -> Vec<ConfigKey> {
         shared::provide_table_shapes(),
         shared::provide_positions(),
         shared::record_format(),
-        shared::skip_oversized_rows(),
-        key(
-            VERIFY_GENERATED_COLUMNS,
-            Type::Boolean,
-            Low,
-            "Whether a verification compares the generated columns that the server does not publish, if the target \
-             has them.",
-        )
-        .default_value(false),
         key(
             POST_PROCESSORS,
             Type::String,

@@ -1,7 +1,7 @@
 //! Decides whether the slot is a failover slot, which standbys synchronize.
 //!
 //! The server sends a change from such a slot only after every standby in `synchronized_standby_slots` has received it.
-//! An absent standby therefore stalls the stream, and an automatic failover slot becomes a plain one until it returns.
+//! An absent standby therefore stalls the stream, so by default the slot becomes a plain one until it returns.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -35,14 +35,6 @@ const STATE: &str = "\
     pg_catalog.pg_current_wal_flush_lsn()::text \
     WHERE NOT pg_catalog.pg_is_in_recovery()";
 
-#[derive(Debug, Clone, Copy)]
-pub(super) struct FailoverSettings {
-    /// `slot.failover`, if it is set.
-    pub explicit: Option<bool>,
-    /// `slot.failover.automatic`
-    pub is_automatic: bool,
-}
-
 struct FailoverState {
     is_failover: bool,
     /// The entries of `synchronized_standby_slots` that no standby is reading in time.
@@ -51,15 +43,9 @@ struct FailoverState {
     is_absence_lasting: bool,
 }
 
-impl FailoverSettings {
-    fn wants_failover(self, state: &FailoverState) -> bool {
-        match self.explicit {
-            // An existing slot of an older configuration must not begin to wait for standbys.
-            _ if !self.is_automatic => state.is_failover,
-            Some(explicit) => explicit,
-            None if state.is_failover => !state.is_absence_lasting,
-            None => state.absent_standbys.is_empty(),
-        }
+impl FailoverState {
+    fn wants_failover(&self, explicit: Option<bool>) -> bool {
+        explicit.unwrap_or(if self.is_failover { !self.is_absence_lasting } else { self.absent_standbys.is_empty() })
     }
 }
 
@@ -84,7 +70,8 @@ impl WalEnds {
 /// Applies the settings to the slot of one task.
 pub(super) struct SlotFailover {
     slot: String,
-    settings: FailoverSettings,
+    /// `slot.failover`, if it is set.
+    explicit: Option<bool>,
     health: HealthReporter,
     /// Whether the server has rejected the last change, so that reconnecting for it is useless.
     was_rejected: AtomicBool,
@@ -92,10 +79,10 @@ pub(super) struct SlotFailover {
 }
 
 impl SlotFailover {
-    pub fn new(slot: &str, settings: FailoverSettings, health: HealthReporter) -> SlotFailover {
+    pub fn new(slot: &str, explicit: Option<bool>, health: HealthReporter) -> SlotFailover {
         SlotFailover {
             slot: slot.to_owned(),
-            settings,
+            explicit,
             health,
             was_rejected: AtomicBool::new(false),
             wal_ends: Mutex::default(),
@@ -104,21 +91,14 @@ impl SlotFailover {
 
     /// Returns whether a new slot is to be a failover slot.
     pub async fn is_wanted(&self, session: &SqlSession) -> Result<bool> {
-        if !self.settings.explicit.unwrap_or(self.settings.is_automatic) {
-            return Ok(false);
-        }
-
-        Ok(self
-            .load(session)
-            .await?
-            .is_some_and(|state| self.settings.explicit.unwrap_or_else(|| self.settings.wants_failover(&state))))
+        Ok(self.load(session).await?.is_some_and(|state| state.wants_failover(self.explicit)))
     }
 
     /// Makes the slot match the settings. No stream may be using it.
     pub async fn alter_slot(&self, session: &SqlSession, replication: &mut ReplicationSession) -> Result<()> {
         let slot = &self.slot;
         let state = self.load(session).await?;
-        if state.is_none() && self.settings.explicit == Some(true) {
+        if state.is_none() && self.explicit == Some(true) {
             tracing::warn!(slot, "{SLOT_FAILOVER} has no effect: it requires a primary running PostgreSQL 17 or later");
         }
 
@@ -149,11 +129,10 @@ impl SlotFailover {
     }
 
     fn differs(&self, state: &FailoverState) -> bool {
-        self.settings.wants_failover(state) != state.is_failover
+        state.wants_failover(self.explicit) != state.is_failover
     }
 
     fn condition(&self, state: &FailoverState) -> Option<Condition> {
-        let FailoverSettings { explicit, is_automatic } = self.settings;
         let cause = format!(
             "the standby of the slot {} is absent or late. Repair it, or remove it from synchronized_standby_slots",
             state.absent_standbys.first()?
@@ -161,11 +140,11 @@ impl SlotFailover {
 
         if !state.is_failover {
             let message = format!("the slot {} would not survive a failover, because {cause}", self.slot);
-            return (is_automatic && explicit.is_none()).then(|| Condition::info(message));
+            return self.explicit.is_none().then(|| Condition::info(message));
         }
 
         let message = format!("the failover slot {} gets no changes, because {cause}", self.slot);
-        Some(if is_automatic { Condition::warning(message) } else { Condition::info(message) })
+        Some(Condition::warning(message))
     }
 
     /// Returns `None` if the server cannot have failover slots.
@@ -192,12 +171,12 @@ mod tests {
     use super::*;
 
     /// Returns the decisions while the standby is present, briefly absent and gone.
-    fn decide(explicit: Option<bool>, is_automatic: bool, is_failover: bool) -> [bool; 3] {
+    fn decide(explicit: Option<bool>, is_failover: bool) -> [bool; 3] {
         [(0, false), (1, false), (1, true)].map(|(absent, is_absence_lasting)| {
             let state =
                 FailoverState { is_failover, absent_standbys: vec!["a".to_owned(); absent], is_absence_lasting };
 
-            FailoverSettings { explicit, is_automatic }.wants_failover(&state)
+            state.wants_failover(explicit)
         })
     }
 
@@ -214,18 +193,15 @@ mod tests {
 
     #[test]
     fn automatic_slot_waits_only_for_a_standby_that_has_just_left() {
-        assert_eq!(decide(None, true, true), [true, true, false]);
-        assert_eq!(decide(None, true, false), [true, false, false]);
+        assert_eq!(decide(None, true), [true, true, false]);
+        assert_eq!(decide(None, false), [true, false, false]);
     }
 
     #[test]
-    fn explicit_setting_wins_and_defaults_change_nothing() {
+    fn explicit_setting_wins() {
         for is_failover in [false, true] {
-            assert_eq!(decide(Some(true), true, is_failover), [true; 3]);
-            assert_eq!(decide(Some(true), false, is_failover), [is_failover; 3]);
-            assert_eq!(decide(Some(false), true, is_failover), [false; 3]);
-            assert_eq!(decide(None, false, is_failover), [is_failover; 3]);
-            assert_eq!(decide(Some(false), false, is_failover), [is_failover; 3]);
+            assert_eq!(decide(Some(true), is_failover), [true; 3]);
+            assert_eq!(decide(Some(false), is_failover), [false; 3]);
         }
     }
 }

@@ -104,13 +104,13 @@ pub(super) struct Publication {
     pub operations: Operations,
     /// `replica.identity.automatic`
     pub sets_identities: bool,
-    /// `replica.identity.prefer.key`
+    /// Whether a key is enough as an identity where `FULL` is expensive or impossible.
     pub prefers_keys: bool,
     pub is_named_after_slot: bool,
     /// Whether the connector feeds a copy of the database, which `provide.table.definitions` indicates.
     pub is_for_copy: bool,
-    /// Whether that copy is managed, which `provide.table.shapes` indicates.
-    pub is_managed: bool,
+    /// Whether it has exactly the selected tables, as with `provide.table.shapes`.
+    pub follows_selection: bool,
     /// Whether a new publication includes stored generated columns. Set by [`Publication::as_created`].
     pub has_generated_columns: bool,
 }
@@ -210,7 +210,7 @@ impl Publication {
             prefers_keys: false,
             is_named_after_slot: false,
             is_for_copy: false,
-            is_managed: false,
+            follows_selection: false,
             has_generated_columns: false,
         }
     }
@@ -278,8 +278,8 @@ impl Publication {
         self.is_dedicated() && self.via_partition_root && table.is_partitioned && table.is_owned && table.is_safe()
     }
 
-    /// Returns whether to suggest `--managed` for a table without a key.
-    pub fn suggests_managed(&self) -> bool {
+    /// Returns whether to suggest `--alter-source` for a table without a key.
+    pub fn suggests_alter_source(&self) -> bool {
         self.is_dedicated() && !self.sets_identities
     }
 

@@ -16,15 +16,13 @@ use super::definition::{
     DATABASE_DBNAME, DATABASE_INITIAL_STATEMENTS, FLUSH_LSN_SOURCE, HEARTBEAT_ACTION_QUERY, HEARTBEAT_INTERVAL_MS,
     INCREMENTAL_SNAPSHOT_CHUNK_SIZE, INCREMENTAL_SNAPSHOT_WATERMARKING_STRATEGY, LSN_FLUSH_MODE, MAX_BATCH_SIZE,
     MAX_QUEUE_SIZE, MAX_QUEUE_SIZE_IN_BYTES, OFFSET_MISMATCH_STRATEGY, PROVIDE_TABLE_DEFINITIONS,
-    PROVIDE_TRANSACTION_METADATA, PUBLICATION_AUTOCREATE_MODE, PUBLICATION_NAME, PUBLICATION_SPLIT_TABLES,
-    PUBLISH_VIA_PARTITION_ROOT, REPLICA_IDENTITY_AUTOMATIC, REPLICA_IDENTITY_PREFER_KEY, SIGNAL_DATA_COLLECTION,
-    SIGNAL_ENABLED_CHANNELS, SLOT_DROP_ON_STOP, SLOT_FAILOVER, SLOT_FAILOVER_AUTOMATIC, SLOT_NAME,
-    SLOT_REPLACE_AUTOMATIC, SLOT_RETRY_DELAY_MS, SLOT_STREAM_PARAMS, SNAPSHOT_AUTOMATIC, SNAPSHOT_DELAY_MS,
+    PROVIDE_TRANSACTION_METADATA, PUBLICATION_AUTOCREATE_MODE, PUBLICATION_NAME, PUBLISH_VIA_PARTITION_ROOT,
+    REPLICA_IDENTITY_AUTOMATIC, SIGNAL_DATA_COLLECTION, SIGNAL_ENABLED_CHANNELS, SLOT_DROP_ON_STOP, SLOT_FAILOVER,
+    SLOT_NAME, SLOT_REPLACE_AUTOMATIC, SLOT_RETRY_DELAY_MS, SLOT_STREAM_PARAMS, SNAPSHOT_AUTOMATIC, SNAPSHOT_DELAY_MS,
     SNAPSHOT_INCLUDE_COLLECTION_LIST, SNAPSHOT_LOCK_TIMEOUT_MS, SNAPSHOT_LOCKING_MODE, SNAPSHOT_MAX_THREADS,
     SNAPSHOT_MODE, SNAPSHOT_SELECT_STATEMENT_OVERRIDES, SOURCE_CHANNEL, STATUS_UPDATE_INTERVAL_MS, STREAMING_DELAY_MS,
-    VERIFY_GENERATED_COLUMNS, definition,
+    definition,
 };
-use super::failover::FailoverSettings;
 use super::filter::{TableFilter, message_filter};
 use super::identity::ReplicaIdentityRules;
 use super::ignored::{ignored_settings, without_empty_threads};
@@ -66,10 +64,9 @@ pub(super) struct ConnectorSettings {
     pub rules: StartupRules,
     pub drops_slot_on_stop: bool,
     pub replaces_lost_slot: bool,
-    pub failover: FailoverSettings,
+    /// `slot.failover`, if it is set.
+    pub failover: Option<bool>,
     pub publication: Publication,
-    /// `publication.split.tables`
-    pub splits_tables: Option<bool>,
     pub identities: ReplicaIdentityRules,
     pub tables: TableFilter,
     pub snapshot: SnapshotSettings,
@@ -78,7 +75,6 @@ pub(super) struct ConnectorSettings {
     pub provides_positions: bool,
     pub provides_shapes: bool,
     pub writes_blocks: bool,
-    pub verifies_generated_columns: bool,
     /// Whether sinks can empty one partition. Exact values are for a PostgreSQL target, and blocks rule out a sink of
     /// version 0.5.0.
     pub sinks_empty_partitions: bool,
@@ -210,10 +206,7 @@ impl ConnectorSettings {
             },
             drops_slot_on_stop: config.bool(SLOT_DROP_ON_STOP),
             replaces_lost_slot: config.bool(SLOT_REPLACE_AUTOMATIC) && is_automatic == Some(true),
-            failover: FailoverSettings {
-                explicit: props.contains_key(SLOT_FAILOVER).then(|| config.bool(SLOT_FAILOVER)),
-                is_automatic: config.bool(SLOT_FAILOVER_AUTOMATIC),
-            },
+            failover: config.opt_bool(SLOT_FAILOVER),
             publication: Publication {
                 name: config.string(PUBLICATION_NAME).to_owned(),
                 autocreate_mode: match config.opt_string(PUBLICATION_AUTOCREATE_MODE) {
@@ -224,16 +217,15 @@ impl ConnectorSettings {
                 operations: needed_operations(&skipped, signals.as_ref()),
                 sets_identities: config.bool(REPLICA_IDENTITY_AUTOMATIC),
                 // Only FULL has the old values of a key that the user has chosen.
-                prefers_keys: config.bool(REPLICA_IDENTITY_PREFER_KEY)
+                prefers_keys: config.bool(REPLICA_IDENTITY_AUTOMATIC)
                     && props.get(MESSAGE_KEY_COLUMNS).is_none_or(|columns| columns.trim().is_empty()),
                 is_named_after_slot: config.string(PUBLICATION_NAME) == config.string(SLOT_NAME),
                 is_for_copy: config.bool(PROVIDE_TABLE_DEFINITIONS),
-                is_managed: provides_shapes,
+                follows_selection: provides_shapes,
                 has_generated_columns: false,
             },
             identities: ReplicaIdentityRules::new(config)?,
             tables,
-            splits_tables: config.opt_bool(PUBLICATION_SPLIT_TABLES),
             snapshot: SnapshotSettings {
                 tables: patterns(config, SNAPSHOT_INCLUDE_COLLECTION_LIST)?,
                 queries: queries(config, props)?,
@@ -256,7 +248,6 @@ impl ConnectorSettings {
             // The rows of an incremental snapshot would not match the shapes.
             provides_shapes,
             writes_blocks,
-            verifies_generated_columns: config.bool(VERIFY_GENERATED_COLUMNS),
             sinks_empty_partitions: writes_blocks && config.bool(EXACT_VALUES),
             is_filtered: may_drop_records(props),
             reselection: Reselection::new(config, props)?,
@@ -415,16 +406,14 @@ mod tests {
     }
 
     #[test]
-    fn copy_avoids_large_events_on_request_unless_it_tolerates_errors() {
+    fn copy_avoids_large_events_unless_it_tolerates_errors() {
         let avoids = |settings: &[(&str, &str)]| {
             parsed(&[&[(PROVIDE_TABLE_DEFINITIONS, "true")], settings].concat()).avoids_oversized_events
         };
-        let skip = ("skip.oversized.rows", "true");
 
-        assert!(!avoids(&[]));
-        assert!(avoids(&[skip]));
-        assert!(!avoids(&[("provide.positions", "true"), ("provide.table.shapes", "true")]));
-        assert!(!avoids(&[skip, ("errors.tolerance", "all")]));
+        assert!(avoids(&[]));
+        assert!(!avoids(&[("errors.tolerance", "all")]));
+        assert!(!parsed(&[]).avoids_oversized_events);
     }
 
     #[test]

@@ -49,7 +49,7 @@ pub(super) async fn statuses(
     let mut insert_only = vec![];
     if state.operations.needs_replica_identity() {
         for (table, hazard) in publication.unsafe_tables(session).await? {
-            if publication.is_managed || !matches!(hazard, WriteHazard::ColumnList | WriteHazard::RowFilter) {
+            if publication.follows_selection || !matches!(hazard, WriteHazard::ColumnList | WriteHazard::RowFilter) {
                 let status = hazard.status(TableState::Streaming, &table, &publication.name);
                 statuses.push((table, status));
             } else if filter.includes(&table.0, &table.1) {

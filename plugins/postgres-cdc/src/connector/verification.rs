@@ -204,7 +204,7 @@ impl Source for SourceDatabase {
         };
         shape.estimated_rows = catalog::estimated_rows(&session, &[table.oid]).await?.remove(&table.oid);
 
-        if self.settings.verifies_generated_columns && !shape.generated_columns.is_empty() {
+        if !shape.generated_columns.is_empty() {
             generated::add_columns(&session, &self.records, &records, &mut shape).await?;
         }
 

@@ -8,7 +8,6 @@
 //! recorded in the offset, and published only once that offset is committed. Otherwise, a crash could leave the table
 //! published with no record that its backfill is still due.
 
-mod assigned;
 mod partial_rows;
 mod tables;
 
@@ -21,7 +20,6 @@ use connect_sql::ErrorReason;
 use tokio::time::Instant;
 use tokio_postgres::types::Type;
 
-use self::assigned::AssignedIdentities;
 use self::partial_rows::check_partial_rows;
 pub(super) use self::tables::{SelectedTable, assume_safe, has_large_values, list_tables};
 use super::filter::TableFilter;
@@ -101,12 +99,11 @@ pub(super) struct PublicationWatcher {
     awaiting_backfill: HashSet<u32>,
     /// The tables that had a column list or a row filter when they were last published.
     restricted: HashSet<u32>,
-    /// The tables that an administrator has removed. Only a managed copy publishes them again before a restart.
+    /// The tables that an administrator has removed. Only a source with shapes publishes them again before a restart.
     removed: HashSet<u32>,
     /// The tables that were published although they were unsafe, at the first check.
     unsafe_at_start: Option<HashSet<u32>>,
     identities: IdentitySetter,
-    assigned: AssignedIdentities,
     splitter: Splitter,
     /// Whether the last check has found a table to publish or to unpublish.
     has_work: bool,
@@ -179,14 +176,11 @@ impl PublicationWatcher {
         // The check continues after a change, because an application may create tables faster than it can be repeated.
         let has_altered = set_identities(&mut self.identities, session, opener, Some(&existing), &all_tables).await?;
         if has_altered {
-            self.assigned = AssignedIdentities::default();
-
             let Some(tables) = self.or_postpone(list_tables(session, publication).await, publication)? else {
                 return Ok(None);
             };
             all_tables = tables;
         }
-        self.assigned.apply(opener, &mut all_tables).await?;
         let awaited = awaited_identities(&self.identities, opener, &existing, &all_tables);
 
         let reporter = opener.ledger.reporter();
@@ -242,7 +236,7 @@ impl PublicationWatcher {
                 return true;
             }
             if !above_selected.contains(&table.oid) {
-                return publication.is_managed;
+                return publication.follows_selection;
             }
 
             // Without an excluded table, its partitions would be sent under their own names, which the filter accepts.
@@ -340,7 +334,9 @@ impl PublicationWatcher {
                                    publication. Add it again or exclude it: a restart publishes the whole table";
                     Some(TableStatus::new(TableState::NotCaptured).with_problem(problem))
                 }
-                None if !publication.is_managed && table.with_ancestors().any(|oid| self.removed.contains(&oid)) => {
+                None if !publication.follows_selection
+                    && table.with_ancestors().any(|oid| self.removed.contains(&oid)) =>
+                {
                     let reason =
                         "it was removed from the publication. Add it again or exclude it: a restart publishes it";
                     Some(table.not_captured(publication, reason))
@@ -628,8 +624,7 @@ pub(super) async fn publish_without_backfill(
 ) -> Result<()> {
     let ConnectorSettings { publication, tables: filter, snapshot, rules, .. } = &opener.settings;
     let loaded = load(session, publication).await?.filter(|(existing, _)| publication.adds_tables(Some(existing)));
-    let Some((existing, mut tables)) = loaded else { return Ok(()) };
-    AssignedIdentities::default().apply(opener, &mut tables).await?;
+    let Some((existing, tables)) = loaded else { return Ok(()) };
 
     let awaiting_identity = awaited_identities(&IdentitySetter::default(), opener, &existing, &tables).required;
     let backfills_at_start = snapshot.is_automatic && rules.mode != SnapshotMode::Never;

@@ -11,8 +11,7 @@ use crate::stream::identifier;
 pub(super) const GENERATED_MIN_VERSION: u32 = 18;
 pub(super) const PUBLISH_GENERATED: &str = "publish_generated_columns = stored";
 
-pub(super) const MANAGED_REMEDY: &str =
-    "With `connect-node replicate --managed`, the copy sets replica identities itself";
+pub(super) const ALTER_SOURCE_REMEDY: &str = "With --alter-source, the copy sets replica identities itself";
 
 /// The conditions on a table `c` for the [`IdentityFacts`]. A partition has the column names of its root, but not the
 /// numbers.

@@ -9,8 +9,6 @@ const PRICES: &str = "\
     CREATE TABLE prices (id int PRIMARY KEY, net int, gross numeric GENERATED ALWAYS AS (with_tax(net)) STORED, \
     hidden int GENERATED ALWAYS AS (with_tax(net)) STORED)";
 
-const VERIFY_GENERATED: &str = "--source-setting=verify.generated.columns=true";
-
 const COLLATIONS: &str = "\
     SELECT string_agg(attname || ' ' || collname, ',' ORDER BY attname) FROM pg_attribute \
     JOIN pg_collation l ON l.oid = attcollation WHERE attrelid = 'words'::regclass AND NOT attisdropped";
@@ -32,7 +30,7 @@ async fn copy_prices(node: &TestNode, options: &[&str]) -> [Database<'static>; 2
 #[tokio::test(flavor = "multi_thread")]
 async fn values_of_another_function_differ_until_it_is_replaced_from_postgres_12() {
     let node = Setup::memory().start().await;
-    let [_source, target] = copy_prices(&node, &[VERIFY_GENERATED]).await;
+    let [_source, target] = copy_prices(&node, &[]).await;
 
     node.wait_until_running("shop-sink", 1).await;
     verify(&node.url, &["--repair"]).await.expect(3, &["Columns that differ: gross\n", "generated columns"]);
@@ -45,25 +43,9 @@ async fn values_of_another_function_differ_until_it_is_replaced_from_postgres_12
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn unpublished_column_is_not_compared_by_default_from_postgres_12() {
-    let node = Setup::memory().start().await;
-    let source = Database::create(postgres(), &format!("{}; {PRICES}; INSERT INTO prices VALUES (1, 1)", tax(2)));
-    let target = Database::create(postgres(), &format!("{}; {PRICES}", tax(3)));
-
-    // From PostgreSQL 18, the copy's own publication would have the columns.
-    source.run("CREATE PUBLICATION plain FOR TABLE prices");
-    source.replicate(&node.url, &target.url(), &["--source-setting=publication.name=plain"]).await;
-
-    node.wait_until_running("shop-sink", 1).await;
-    verify(&node.url, &[]).await.expect(0, &["Columns not compared: gross"]);
-    delete_connectors(&node.url).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: runs in .ci/full"]
 async fn background_check_marks_generated_values_without_repairing_them_from_postgres_12() {
     let node = Setup::memory().start().await;
-    let _databases = copy_prices(&node, &[VERIFY_GENERATED, "--sink-setting=verify.interval.ms=2000"]).await;
+    let _databases = copy_prices(&node, &["--sink-setting=verify.interval.ms=2000"]).await;
     let result =
         async || node.get("/connectors/shop-sink/tables").await.body.json()["tables"][0]["verification"].clone();
 

@@ -10,7 +10,7 @@ use crate::connector::definition::{PUBLICATION_AUTOCREATE_MODE, PUBLICATION_NAME
 use crate::connector::identity::FULL_IS_SKIPPED;
 use crate::connector::publication::{AutocreateMode, ExistingPublication, Publication, TableName, table_list};
 use crate::connector::watch::{SelectedTable, wanted_members};
-use crate::connector::write_safety::{MANAGED_REMEDY, WriteHazard};
+use crate::connector::write_safety::{ALTER_SOURCE_REMEDY, WriteHazard};
 use crate::stream::identifier;
 
 /// The maximum number of tables in a statement that is suggested as a remedy.
@@ -307,8 +307,8 @@ impl Checks<'_> {
 
             let table = table_list(std::slice::from_ref(&first.name));
             let mut remedy = format!("Give each of them one, as in: ALTER TABLE {table} REPLICA IDENTITY FULL;");
-            if publication.suggests_managed() {
-                remedy += &format!(" {MANAGED_REMEDY}.");
+            if publication.suggests_alter_source() {
+                remedy += &format!(" {ALTER_SOURCE_REMEDY}.");
             }
 
             let message =

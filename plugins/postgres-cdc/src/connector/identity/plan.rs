@@ -1,7 +1,7 @@
 //! Chooses the replica identities for `replica.identity.automatic`.
 //!
 //! Even a table with a key gets `FULL`. A migration may drop the key and update the rows in one transaction, in which
-//! the connector cannot intervene. `replica.identity.prefer.key` gives that up where `FULL` is expensive or impossible.
+//! the connector cannot intervene. It gives that up where `FULL` is expensive or impossible.
 
 use std::collections::HashSet;
 

@@ -3,9 +3,7 @@
 use connect_api::{Condition, HealthReporter};
 use connect_capture::first_names;
 
-use crate::connector::definition::{
-    LSN_FLUSH_MODE, PUBLICATION_NAME, PUBLICATION_SPLIT_TABLES, PUBLISH_VIA_PARTITION_ROOT,
-};
+use crate::connector::definition::{LSN_FLUSH_MODE, PUBLICATION_NAME, PUBLISH_VIA_PARTITION_ROOT};
 
 /// Why a partitioned table is in the main publication.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,21 +14,19 @@ pub(super) enum Obstacle {
     Restriction,
     Ownership,
     SignalTable,
-    NotRequested,
     OtherReaders,
     Privileges,
     OpenTransactions,
     Lock,
 }
 
-const ALL: [Obstacle; 11] = [
+const ALL: [Obstacle; 10] = [
     Obstacle::ForeignPublication,
     Obstacle::PartitionNames,
     Obstacle::ManualFlush,
     Obstacle::Restriction,
     Obstacle::Ownership,
     Obstacle::SignalTable,
-    Obstacle::NotRequested,
     Obstacle::OtherReaders,
     Obstacle::Privileges,
     Obstacle::OpenTransactions,
@@ -58,10 +54,6 @@ impl Obstacle {
                 "grant the roles of their owners to that user",
             ),
             Obstacle::SignalTable => ("no signal may wait for its partition", "use a signal table without partitions"),
-            Obstacle::NotRequested => (
-                "publishing them one by one would replace their first changes with read events",
-                "set publication.split.tables=true",
-            ),
             Obstacle::OtherReaders => (
                 "other slots may read the publication",
                 "run `CREATE PUBLICATION SLOT_NAME` for each slot that does not read it. The connector then \
@@ -86,7 +78,6 @@ impl Obstacle {
             Obstacle::ForeignPublication => Some(PUBLICATION_NAME),
             Obstacle::PartitionNames => Some(PUBLISH_VIA_PARTITION_ROOT),
             Obstacle::ManualFlush => Some(LSN_FLUSH_MODE),
-            Obstacle::NotRequested => Some(PUBLICATION_SPLIT_TABLES),
             _ => None,
         }
     }

@@ -33,22 +33,13 @@ pub(in crate::connector) fn can_split(
     existing: &ExistingPublication,
     table: &SelectedTable,
 ) -> bool {
-    table.is_partitioned && lasting_obstacle(settings, existing, table).is_none()
-}
+    // Otherwise a user has to repair an interrupted read of a partition. That is worth it only to protect an application.
+    let repairs_itself =
+        settings.snapshot.is_automatic && !settings.snapshot.queries.contains_key(&table.qualified_name());
 
-/// Other readers of the topic lose the first changes to a new partition of a split table. Without a request, a table is
-/// therefore split only if the application is known to create unsafe partitions.
-fn is_split_wanted(settings: &ConnectorSettings, table: &SelectedTable) -> bool {
-    if table.has_safe_new_partitions() {
-        // Otherwise a user has to repair an interrupted read of a partition, which protects no application here.
-        let repairs_itself =
-            settings.snapshot.is_automatic && !settings.snapshot.queries.contains_key(&table.qualified_name());
-
-        return settings.splits_tables == Some(true) && repairs_itself;
-    }
-
-    let gets_unsafe_partitions = table.is_split() || table.has_assigned_identities;
-    settings.splits_tables.unwrap_or(settings.publication.sets_identities && gets_unsafe_partitions)
+    table.is_partitioned
+        && (repairs_itself || !table.has_safe_new_partitions())
+        && lasting_obstacle(settings, existing, table).is_none()
 }
 
 /// Returns why the settings or the catalog do not allow splitting the table.
@@ -68,7 +59,6 @@ pub(super) fn lasting_obstacle(
         (table.is_restricted, Obstacle::Restriction),
         (!table.is_owned || table.has_unowned_partition, Obstacle::Ownership),
         (settings.tables.signal_table() == Some(&table.name), Obstacle::SignalTable),
-        (!is_split_wanted(settings, table), Obstacle::NotRequested),
     ];
 
     obstacles.into_iter().find(|(applies, _)| *applies).map(|(_, obstacle)| obstacle)

@@ -14,7 +14,7 @@ use crate::connector::membership::with_published;
 use crate::connector::publication::{ExistingPublication, Publication, TableName};
 use crate::connector::session::{SqlSession, get};
 use crate::connector::startup::SourceOpener;
-use crate::connector::write_safety::{IdentityFacts, MANAGED_REMEDY, WriteHazard};
+use crate::connector::write_safety::{ALTER_SOURCE_REMEDY, IdentityFacts, WriteHazard};
 use crate::stream::identifier;
 
 /// A table that the configuration can select.
@@ -42,8 +42,6 @@ pub(in crate::connector) struct SelectedTable {
     pub partitions: Vec<u32>,
     /// Whether the user cannot publish one of its partitions by itself.
     pub has_unowned_partition: bool,
-    /// Whether the connector has set the identity of its latest partition. [`list_tables`] leaves this unset.
-    pub has_assigned_identities: bool,
     /// Whether it is a [split](crate::connector::split) table, or a partition of one whose changes the server does not send.
     pub is_withheld: bool,
     /// Whether the publication of the partitions of split tables names it.
@@ -54,7 +52,7 @@ pub(in crate::connector) struct SelectedTable {
     pub has_rewrites: bool,
     /// Whether its present replica identity lets a copy follow its changes.
     pub has_usable_key: bool,
-    /// Whether it stores large values, and its key could be its identity. Set only for `replica.identity.prefer.key`.
+    /// Whether it stores large values, and its key could be its identity. Set only if the connector prefers keys.
     pub is_full_expensive: bool,
     /// Whether the publication has a column list or a row filter for it.
     pub is_restricted: bool,
@@ -113,8 +111,8 @@ impl SelectedTable {
         let (part, hazard) = self.hazard.as_ref().filter(|_| existing.operations.needs_replica_identity())?;
 
         let mut status = hazard.status(TableState::NotCaptured, part, &publication.name);
-        if *hazard == WriteHazard::NoIdentity && publication.suggests_managed() {
-            status.problem = status.problem.map(|problem| format!("{problem}. {MANAGED_REMEDY}"));
+        if *hazard == WriteHazard::NoIdentity && publication.suggests_alter_source() {
+            status.problem = status.problem.map(|problem| format!("{problem}. {ALTER_SOURCE_REMEDY}"));
         }
         Some(status)
     }
