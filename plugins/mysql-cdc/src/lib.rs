@@ -24,4 +24,3 @@ mod verification;
 use connect_capture::hex;
 pub use connector::PLUGIN;
 pub use copy::MySqlSource;
-pub use verification::jar_verification_source;

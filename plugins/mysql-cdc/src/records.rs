@@ -4,7 +4,6 @@ mod audit;
 mod column;
 mod history;
 mod integers;
-mod modes;
 mod source;
 mod table;
 #[cfg(test)]
@@ -22,7 +21,6 @@ use self::column::RuledColumn;
 pub(crate) use self::column::{SentField, zero_value};
 use self::history::NameHistory;
 pub(crate) use self::integers::{BigintMode, IntegerDifference, IntegerModes, TinyintMode};
-pub(crate) use self::modes::ValueModes;
 use self::source::SourceFormat;
 pub(crate) use self::table::TableRecords;
 use crate::catalog::{CatalogTable, Description, GeneratedInputs};
@@ -37,7 +35,7 @@ pub(crate) const WITHHELD: &str = "it was renamed from a name in table.exclude.l
 /// Creates the records of one task.
 pub(crate) struct RecordFactory {
     /// Determines the schemas. The caller converts the values.
-    pub modes: ValueModes,
+    pub modes: IntegerModes,
     pub guard: RuleGuard,
     settings: Arc<RecordSettings>,
     filter: TableFilter,
@@ -65,7 +63,7 @@ impl RecordFactory {
         let source = SourceFormat::new(connector, &settings.topic_prefix, is_compact);
 
         RecordFactory {
-            modes: ValueModes::with_integers(settings.records.integers),
+            modes: settings.records.integers,
             guard: RuleGuard::new(&settings.records.rules, &settings.tables.tables.excluded),
             settings: settings.records.clone(),
             filter: settings.tables.clone(),

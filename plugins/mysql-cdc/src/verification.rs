@@ -1,10 +1,8 @@
 //! Lets a verification read the captured tables. It takes no row locks, and changes nothing on the server.
 //!
-//! `table` describes a table, `rows` reads it, and `cell` holds its values. `jar` adapts all this to a source that runs
-//! on Debezium's JARs.
+//! `table` describes a table, `rows` reads it, and `cell` holds its values.
 
 mod cell;
-mod jar;
 mod rows;
 mod table;
 
@@ -18,33 +16,24 @@ use connect_capture::envelope::{CREATE, DELETE, UPDATE};
 use connect_copy::{LogPosition, Source, SourceShape, SourceTable};
 use connect_sql::ErrorReason;
 
-use self::jar::JarSource;
 use self::rows::SessionPool;
 use self::table::CapturedTable;
 use crate::catalog::{self, CatalogTable};
 use crate::log::{self, FilePosition};
 use crate::offset::Offset;
 use crate::reader::wait_until_visible;
-use crate::records::RecordFactory;
+use crate::records::{IntegerModes, RecordFactory};
 use crate::session::{Flavor, Session};
 use crate::settings::{Settings, SnapshotMode, is_shadow_table};
 
 /// Returns the database of a source with these resolved settings and memos. It connects on demand.
 pub(crate) fn verification_source(props: &Props, memos: &BTreeMap<String, String>) -> Result<Box<dyn Source>> {
-    Ok(Box::new(SourceDatabase::new(Settings::parse(props)?, memos, None)))
-}
-
-/// Returns the database of Debezium's own connector for MySQL or MariaDB. It connects on demand.
-pub fn jar_verification_source(props: &Props, memos: &BTreeMap<String, String>) -> Result<Box<dyn Source>> {
-    let (jar, settings) = JarSource::parse(props)?;
-
-    Ok(Box::new(SourceDatabase::new(settings, memos, Some(jar))))
+    Ok(Box::new(SourceDatabase::new(Settings::parse(props)?, memos)))
 }
 
 struct SourceDatabase {
     settings: Settings,
     memos: BTreeMap<String, String>,
-    jar: Option<JarSource>,
     sessions: Arc<SessionPool>,
     /// Set once the tables are listed.
     records: Option<RecordFactory>,
@@ -52,10 +41,10 @@ struct SourceDatabase {
 }
 
 impl SourceDatabase {
-    fn new(settings: Settings, memos: &BTreeMap<String, String>, jar: Option<JarSource>) -> SourceDatabase {
+    fn new(settings: Settings, memos: &BTreeMap<String, String>) -> SourceDatabase {
         let sessions = SessionPool::new(&settings.server, false);
 
-        SourceDatabase { settings, memos: memos.clone(), jar, sessions, records: None, tables: BTreeMap::new() }
+        SourceDatabase { settings, memos: memos.clone(), sessions, records: None, tables: BTreeMap::new() }
     }
 
     /// A verification needs an event for every operation.
@@ -63,7 +52,7 @@ impl SourceDatabase {
         let settings = Settings { skipped: SkippedOperations::new(&[]), ..self.settings.clone() };
 
         let mut records = RecordFactory::new(&settings, flavor, &self.memos, TableReporter::default());
-        records.modes = self.jar.as_ref().map(|jar| jar.modes).unwrap_or_default();
+        records.modes = IntegerModes::default();
         records
     }
 
@@ -91,7 +80,7 @@ impl Source for SourceDatabase {
         let mut records = self.record_factory(session.server().flavor);
         self.sessions.put_back(session);
 
-        tables.retain(|name, _| self.jar.is_some() || !(is_shadow_table(name) || records.is_withheld(name)));
+        tables.retain(|name, _| !(is_shadow_table(name) || records.is_withheld(name)));
         tables.iter().for_each(|(name, table)| records.observe_generated(name, &table.generated_inputs));
         tables.values().flat_map(|table| &table.definition).for_each(|definition| records.observe(definition));
 
@@ -104,10 +93,6 @@ impl Source for SourceDatabase {
         let listed = self.tables.get(name).zip(self.records.as_ref());
         let (table, records) = listed.ok_or_else(|| ConnectError::data("the source does not capture it"))?;
         let definition = table.definition.clone().map_err(ConnectError::data)?;
-
-        if let Some(jar) = &self.jar {
-            jar.require_whole_snapshot(name)?;
-        }
 
         let shape = SourceShape {
             version: Some(format!("{definition:?}")),
@@ -134,13 +119,8 @@ impl Source for SourceDatabase {
     }
 
     async fn has_caught_up(&self, offset: &FieldMap, table: &str, position: &LogPosition) -> Result<bool> {
-        let end: FilePosition = position.0.parse().map_err(ConnectError::fatal)?;
         let mut session = self.sessions.take().await?;
-
-        let has_caught_up = match &self.jar {
-            Some(jar) => jar.has_sent(&mut session, offset, table, &end).await?,
-            None => self.has_sent(offset, table, position) && is_visible(&mut session, offset).await?,
-        };
+        let has_caught_up = self.has_sent(offset, table, position) && is_visible(&mut session, offset).await?;
 
         self.sessions.put_back(session);
         Ok(has_caught_up)

@@ -8,7 +8,7 @@ use connect_capture::{
 };
 use twox_hash::XxHash3_64;
 
-use super::ValueModes;
+use super::IntegerModes;
 use super::history::TableHistory;
 use crate::table::{Column, ColumnType, TableName};
 
@@ -23,7 +23,7 @@ pub(super) struct RuledColumn<'a> {
     /// The schema without the effects of the rules.
     pub schema: SchemaRef,
     type_name: String,
-    modes: ValueModes,
+    modes: IntegerModes,
 }
 
 /// A column that has a field in the events.
@@ -52,7 +52,7 @@ pub(crate) struct SentField {
 impl<'a> RuledColumn<'a> {
     pub fn new(
         rules: &'a ColumnRules,
-        modes: ValueModes,
+        modes: IntegerModes,
         history: &TableHistory,
         table: &TableName,
         column: &'a Column,
@@ -60,7 +60,7 @@ impl<'a> RuledColumn<'a> {
         let table = table.to_string();
         let origins = history.origins(rules, &table, &column.name);
         let type_name = type_name(&column.column_type);
-        let schema = modes.schema(column).build();
+        let schema = modes.column_schema(column).build();
 
         let name = ColumnName { table: &table, name: &column.name, type_name: &type_name, origins: Some(&origins) };
         let rule = rules.rule(name, *schema.schema_type() == SchemaType::Bytes);
@@ -89,7 +89,7 @@ impl<'a> RuledColumn<'a> {
         let rule = self.rule.map(|rule| &rule.transform);
         let transform = rule.filter(|it| it.changes(self.schema.schema_type()) && self.schema.logical().is_none());
 
-        let mut schema = self.modes.schema(self.column);
+        let mut schema = self.modes.column_schema(self.column);
         let mut size = size(&self.column.column_type);
 
         if transform.is_some() && size.length == ColumnSize::NO_LENGTH {

@@ -4,7 +4,7 @@ use connect_api::{SchemaBuilder, SchemaType, Value};
 use connect_capture::modes;
 
 use crate::settings::{BIGINT_UNSIGNED_MODE, TINYINT_MODE};
-use crate::table::ColumnType;
+use crate::table::{Column, ColumnType};
 
 const BIGINT_UNSIGNED: ColumnType = ColumnType::Integer { bytes: 8, is_unsigned: true };
 const TINYINT: ColumnType = ColumnType::Integer { bytes: 1, is_unsigned: false };
@@ -60,6 +60,12 @@ impl IntegerModes {
             TINYINT if self.tinyint.is_none() => Some(IntegerDifference::TINYINT),
             _ => None,
         }
+    }
+
+    pub(super) fn column_schema(self, column: &Column) -> SchemaBuilder {
+        let Some(schema) = self.schema(&column.column_type) else { return column.schema() };
+
+        if column.is_optional() { schema.optional() } else { schema }
     }
 
     /// Returns `None` if the column keeps its default type.

@@ -8,7 +8,7 @@ use connect_copy::{Content, EventKind, Form, Key, RowStream, SourceColumn, Sourc
 use super::cell::CellFormat;
 use super::rows::{Projection, SessionPool, TableRows};
 use crate::log::Origin;
-use crate::records::{RecordFactory, TableRecords, ValueModes, zero_value};
+use crate::records::{RecordFactory, TableRecords, zero_value};
 use crate::table::{Change, Column, ColumnType, Row, TableDefinition};
 
 /// The time of an [`EventKind::LaterUpdate`].
@@ -19,7 +19,6 @@ pub(super) struct CapturedTable {
     projection: Arc<Projection>,
     columns: Vec<(Column, CellFormat)>,
     records: TableRecords,
-    modes: ValueModes,
     shape: SourceShape,
 }
 
@@ -39,19 +38,18 @@ impl CapturedTable {
 
         let projection = Arc::new(Projection::new(&definition, &shape.fields));
         let columns = definition.columns.iter().map(|column| (column.clone(), CellFormat::new(column))).collect();
-        Ok(CapturedTable { sessions, projection, columns, records, modes: factory.modes, shape })
+        Ok(CapturedTable { sessions, projection, columns, records, shape })
     }
 
     fn value(&self, row: connect_copy::Row<'_>, index: usize) -> Option<Value> {
         let (column, format) = &self.columns[index];
 
-        let value = match row.cell(index) {
-            Some(cell) => format.decode(cell)?,
-            None if column.is_optional() => Value::Null,
+        match row.cell(index) {
+            Some(cell) => format.decode(cell),
+            None if column.is_optional() => Some(Value::Null),
             // The column is excluded, or the row is only a sample.
-            None => zero_value(&format.schema),
-        };
-        self.modes.convert(column, value)
+            None => Some(zero_value(&format.schema)),
+        }
     }
 }
 
