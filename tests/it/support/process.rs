@@ -18,8 +18,8 @@ use crate::scenarios::client::{Reply, call};
 const BINARY_VARIABLE: &str = "CONNECT_NODE_BIN";
 /// Environment variable that passes the properties file to a worker created by [`Worker::from_test_binary`].
 pub const PROPERTIES_VARIABLE: &str = "CONNECT_NODE_TEST_WORKER";
-/// Environment variable with a directory to which worker logs are copied when a test fails.
-const LOG_DIR_VARIABLE: &str = "CONNECT_NODE_TEST_KEPT_LOGS";
+/// The directory that keeps the worker logs of failed tests.
+const KEPT_LOGS: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/failed-workers");
 /// Default timeout for anything that a test waits for.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Settings that give a graceful shutdown enough time to commit, even if the process is starved of CPU for seconds. For
@@ -61,20 +61,20 @@ pub struct Worker {
     child: Option<Child>,
 }
 
-/// A worker's temporary directory, removed on drop. If the test fails and `LOG_DIR_VARIABLE` is set, the log is
-/// copied out first.
+/// A worker's temporary directory, removed on drop. If the test fails, the log is copied to [`KEPT_LOGS`] first.
 struct WorkerDir(TempDir);
 
 impl Drop for WorkerDir {
     fn drop(&mut self) {
-        if std::thread::panicking()
-            && let Some(destination) = std::env::var_os(LOG_DIR_VARIABLE)
-        {
-            let destination = Path::new(&destination).join(self.0.path().file_name().unwrap_or_default());
-            // Do not panic here: a second panic would abort the process and hide the first one.
-            if let Err(error) = fs::copy(self.0.path().join("worker.log"), &destination) {
-                println!("cannot copy the log to {}: {error}", destination.display());
-            }
+        if !std::thread::panicking() {
+            return;
+        }
+
+        let kept = Path::new(KEPT_LOGS).join(self.0.path().file_name().unwrap_or_default()).with_added_extension("log");
+        // Do not panic here: a second panic would abort the process and hide the first one.
+        match fs::create_dir_all(KEPT_LOGS).and_then(|()| fs::copy(self.0.path().join("worker.log"), &kept)) {
+            Ok(_) => println!("the worker's whole log is in {}", kept.display()),
+            Err(error) => println!("cannot copy the log to {}: {error}", kept.display()),
         }
     }
 }
