@@ -85,7 +85,10 @@ impl ValidConfig {
 
     /// Creates the input for the test of the plugin or of a converter.
     fn new_test(&self, topics: Vec<String>, samples: Vec<SinkRecord>) -> ConnectionTest {
-        ConnectionTest::new(topics, samples).for_sink(self.is_sink()).with_offsets(self.has_offsets).with_other_sinks(self.other_sinks.clone())
+        ConnectionTest::new(topics, samples)
+            .for_sink(self.is_sink())
+            .with_offsets(self.has_offsets)
+            .with_other_sinks(self.other_sinks.clone())
     }
 }
 
