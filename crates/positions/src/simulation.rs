@@ -508,6 +508,8 @@ async fn table_with_rows_from_elsewhere_waits_untouched_until_it_is_taken_over()
         assert_eq!(world.rows(KEYED), rows, "seed {seed}");
         assert!(is_explained, "seed {seed}");
 
+        // A copy is needed now, as after a harmful fault.
+        world.faults.push(Retention);
         world.settings.take_over.entries = vec![KEYED.to_owned()];
         world.replace_sink().await;
         assert_eq!(world.settle().await, Ok(()), "seed {seed}");

@@ -379,6 +379,8 @@ impl Planner<'_> {
         let marker = match CopyMarker::of(event.record) {
             None => None,
             Some(_) if self.partitions > 1 => {
+                step.progress.end_recopy(event.table);
+
                 if self.settings.deletes_stale_rows {
                     let cause = self.unordered(event);
                     let message = format!("a repeated copy did not remove stale rows, because {cause}");

@@ -23,7 +23,7 @@ pub(crate) use events::{MapEvent, QueryEvent, RowsEvent, RowsKind};
 pub(crate) use position::{FilePosition, LogOffset};
 pub(crate) use retention::retention;
 pub(crate) use servers::server_names;
-pub(crate) use status::{database_filters, end, files, is_visible};
+pub(crate) use status::{database_filters, end, is_visible};
 pub(crate) use stream::LogStream;
 
 #[derive(Debug)]

@@ -1,7 +1,7 @@
 //! Runs the built-in change capture sources in transactions where that works, although nobody has asked for them.
 //!
-//! After a failover, a request that the previous worker has already sent can arrive after the records of the new one. An
-//! old version of a row would then be the last. The brokers reject such a request only if its producer has been fenced.
+//! After a failover, a request that the previous worker has already sent can arrive after the records of the new one.
+//! An old version of a row would then be the last. The brokers reject such a request only if its producer is fenced.
 //!
 //! A default must not stop a source that works without it. A task therefore decides each time it starts, after trying
 //! with its own login, and says in its health if it runs unfenced.

@@ -8,6 +8,9 @@ use connect_postgres_cdc::records::{
 };
 use connect_postgres_cdc::{Column, ColumnDetails, Datum, Relation, ReplicaIdentity, TypeKind};
 
+/// By default, an interval with months is an error.
+const USUAL_SETTINGS: [(&str, &str); 2] = [("topic.prefix", "shop"), ("interval.handling.mode", "numeric")];
+
 /// Settings that select non-default value representations.
 const NON_DEFAULT_SETTINGS: [(&str, &str); 6] = [
     ("topic.prefix", "shop"),
@@ -19,7 +22,7 @@ const NON_DEFAULT_SETTINGS: [(&str, &str); 6] = [
 ];
 
 thread_local! {
-    static FACTORIES: [RecordFactory; 2] = [factory([("topic.prefix", "shop")]), factory(NON_DEFAULT_SETTINGS)];
+    static FACTORIES: [RecordFactory; 2] = [factory(USUAL_SETTINGS), factory(NON_DEFAULT_SETTINGS)];
 }
 
 fn factory<const N: usize>(settings: [(&str, &str); N]) -> RecordFactory {
@@ -30,7 +33,7 @@ fn factory<const N: usize>(settings: [(&str, &str); N]) -> RecordFactory {
     RecordFactory::new(settings, "postgres", "run")
 }
 
-/// Returns two records for an inserted row: one with the default settings and one with `NON_DEFAULT_SETTINGS`. `column`
+/// Returns two records for an inserted row: one with `USUAL_SETTINGS` and one with `NON_DEFAULT_SETTINGS`. `column`
 /// is `OID MODIFIER TYPE`, followed by the element OID for an array.
 pub fn records(column: &str, text: &Bytes) -> Vec<Record> {
     let Some(table) = table(column) else { return Vec::new() };

@@ -57,8 +57,8 @@ impl Connection {
     }
 }
 
-/// Converts the text of a time in UTC to the session's zone. Returns `None` for text that needs no conversion, because it
-/// has an offset or is no time.
+/// Converts the text of a time in UTC to the session's zone. Returns `None` for text that needs no conversion, because
+/// it has an offset or is no time.
 pub(super) fn from_utc_text(text: &str, session: &Zone) -> Option<String> {
     if *session == Zone::UTC || text.get("2024-02-29".len()..)?.contains(['+', '-', '[']) {
         return None;

@@ -23,7 +23,7 @@ pub(super) struct Newest {
 }
 
 impl Newest {
-    /// Parses the timestamp columns of the newest row. Returns `None` for dates, which are read once their day has ended.
+    /// Parses the timestamp columns of the newest row. Returns `None` for dates, which are read after their day.
     pub fn of(row: &Row, product: Product) -> Option<Newest> {
         if matches!(row.values.iter().find(|value| !value.is_null()), Some(Value::Date(_))) {
             return None;

@@ -638,8 +638,8 @@ impl TableReader {
 
         if settings.is_strict {
             let message = format!(
-                "column {column} of {input}: {reason}. Set {QUERY} to a statement that casts the column to text, or set \
-                 {STRICT}=false to send another value in its place"
+                "column {column} of {input}: {reason}. Set {QUERY} to a statement that casts the column to text, or \
+                 set {STRICT}=false to send another value in its place"
             );
             return Some(ConnectError::data(message).with_setting(STRICT));
         }

@@ -1,8 +1,8 @@
 //! Keeps a query on MySQL from moving past a row that has not been committed yet.
 //!
 //! Listing MySQL's transactions needs a privilege for the whole server, and a locking read would hold up the
-//! application. Any user can read uncommitted rows, though. The positions of the new rows are therefore read twice, with
-//! and without those of open transactions. The query then ends before the first row that only the former result has.
+//! application. Any user can read uncommitted rows, though. The positions of the new rows are therefore read twice,
+//! with and without those of open transactions. The query then ends before the first row that only the former has.
 
 use std::sync::Arc;
 use std::time::Duration;
