@@ -1,6 +1,6 @@
 // The form's requests. None of them asks for a stored secret.
 
-import { ApiError, api, isUnknownPath, path, request } from '../api/client';
+import { ApiError, api, path, request } from '../api/client';
 import { parseRecordsBody } from '../api/json';
 import type {
   ActiveTopics,

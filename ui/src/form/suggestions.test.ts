@@ -51,7 +51,6 @@ test('a JDBC sink of change events is offered all that it needs to copy the tabl
     'key.converter': JSON_CONVERTER,
     ...KEEP_NULL,
     'insert.mode': 'replicate',
-    'insert.mode': 'replicate',
     'table.name.format': `copy_\${source.schema}_\${source.table}`,
   };
   assert.deepEqual(suggested(SINK, CDC), changes);

@@ -1,6 +1,6 @@
 // Describes the health, the age and the verification of a copy.
 
-import type { CopySummary, CopyAge, CopyState, DifferingRow, Health, Verification, VerifiedTable } from '../api/types';
+import type { CopyAge, CopyState, CopySummary, DifferingRow, Health, Verification, VerifiedTable } from '../api/types';
 import { HEALTH, type Tone } from '../components/Tag';
 import { formatCount, formatDuration, plural } from '../format';
 
