@@ -216,6 +216,11 @@ pub trait Store: Send {
         false
     }
 
+    /// Returns the tables that such a run has written from the topic.
+    fn written_tables(&self, _topic: &str) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Returns whether a run without positions has left a repeated copy of the table unfinished.
     fn has_lost_backfill(&self, _table: &TargetName) -> bool {
         false

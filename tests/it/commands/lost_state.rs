@@ -247,7 +247,8 @@ async fn copy_without_permissions_ends_equal_after_its_store_is_restored() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn earlier_row_outlasts_a_restored_and_a_lost_store() {
-    let mut copy = Fixture::copied(Target::Postgres, WITHHELD).await;
+    let options = &["--alter-source=false", "--drop-in-target=false", "--source-setting=slot.replace.automatic=false"];
+    let mut copy = Fixture::copied(Target::Postgres, options).await;
 
     copy.run("stop copy-sink").await.expect(0, &[]);
     copy.query_target("INSERT INTO orders VALUES (99, 'old')").unwrap();

@@ -56,7 +56,7 @@ async fn rule_without_an_effect_creates_nothing() {
 
     for (option, code, text) in [
         ("--exclude-tables=typo", 3, "matches no table"),
-        ("--exclude-columns=people.typo", 3, "matches no captured column"),
+        ("--exclude-columns=people.typo", 3, "matches no column"),
         ("--exclude-columns=people.id", 3, "record keys"),
         ("--mask-columns=people.age", 3, "not strings"),
         ("--mask-columns=mail", 2, "TABLE.COLUMN"),

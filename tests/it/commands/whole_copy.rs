@@ -121,7 +121,7 @@ async fn commands_take_the_name_of_a_copy_unless_a_connector_has_it() {
     copy.run("describe shop").await.expect(0, &["shop: failed"]);
 
     let ended = copy.run("delete shop --yes --json").await.expect(0, &["Dropped"]).json();
-    assert_eq!(ended[0]["copy"]["topics"], json!(["shop.public.no_rows", "shop.public.orders"]));
+    assert_eq!(ended[0]["copy"]["topics"], json!(["shop.public.no_rows-480195be9c0a724f", "shop.public.orders"]));
     assert_eq!(copy.slots(), "0");
     assert_eq!(copy.sql("a", ROWS), copy.sql("", ROWS));
 }

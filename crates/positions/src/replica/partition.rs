@@ -421,6 +421,13 @@ impl Partition {
             }
         }
 
+        // A table that version 0.6 has written without positions enters the state only with its next record.
+        if progress.state.tables.is_empty() {
+            for name in store.written_tables(&self.name.topic).iter().filter(|name| tables.status(name).is_none()) {
+                tables.set(name, store.status(name, TableState::Streaming, &self.name.topic));
+            }
+        }
+
         let recopied = std::mem::take(&mut self.recopied);
         for table in &progress.state.tables {
             let name = table.target.to_string();

@@ -371,6 +371,10 @@ impl Store for SqlStore {
         self.written_topics.contains(topic)
     }
 
+    fn written_tables(&self, topic: &str) -> Vec<String> {
+        self.claims.topics().filter(|(_, claimed)| *claimed == topic).map(|(table, _)| table.to_owned()).collect()
+    }
+
     fn has_lost_backfill(&self, table: &TargetName) -> bool {
         self.lost_backfills.contains(table)
     }

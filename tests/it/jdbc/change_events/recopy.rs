@@ -227,7 +227,9 @@ async fn backfill_of_a_sink_without_positions_starts_again_and_doubles_no_row() 
 
     replica.skip_offsets(2);
     replica.offsets = replica.ends.clone();
+    replica.tables().remove("t");
     replica.restart().await;
+    assert_eq!(replica.tables().status("t").map(|status| status.state), Some(TableState::Streaming));
 
     replica.put(&[row("r", 2), backfill("a")[1].clone()]).await;
     replica.assert_rows("n", &["1", "2"]).await;
