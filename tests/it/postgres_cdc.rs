@@ -8,6 +8,7 @@ mod copies;
 mod defaults;
 #[cfg(feature = "slow-tests")]
 mod fencing;
+#[cfg(feature = "slow-tests")]
 mod followed_schemas;
 mod health;
 mod identities;
