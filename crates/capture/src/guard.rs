@@ -25,7 +25,7 @@ const ARBITRARY_NAME: &str = "zqxjkvw";
 
 /// A table as the catalog or the log shows it.
 pub struct GuardedTable<'a> {
-    /// Its schema and name, followed by those of the partitioned tables above it.
+    /// Its schema and name, followed by its partitioned ancestors' names.
     pub names: Vec<(&'a str, &'a str)>,
     pub columns: Vec<&'a str>,
     /// Whether the table filters select it.

@@ -66,7 +66,7 @@ pub struct Arguments {
     #[arg(long, value_name = "NAME", requires = "update")]
     #[arg(conflicts_with_all = ["source", "target", "name", "source_setting", "sink_setting", "prepare_schema"])]
     copy: Option<String>,
-    /// With --update, convert the topics of a copy from `replicate` to those of `copy`, without reading its tables
+    /// With --update, convert a copy's topics from `replicate`'s format to `copy`'s, without reading its tables
     /// again. Other programs can then no longer read them.
     #[arg(long, requires = "update")]
     private_topics: bool,

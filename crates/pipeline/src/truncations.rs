@@ -4,6 +4,7 @@
 //! It withholds such a record, and marks the table instead.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use connect_api::SourceRecord;
 use connect_api::tables::{Difference, TableReporter};
@@ -11,6 +12,8 @@ use connect_backend::TopicAdmin;
 use connect_change_events::{ChangeEvent, Operation};
 
 use crate::outgoing::OutgoingRecord;
+
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 pub struct TruncationFilter {
     admin: Arc<dyn TopicAdmin>,
@@ -58,17 +61,21 @@ impl TruncationFilter {
                 tables.mark(&table, Difference::ExtraRows, message);
             }
         }
-
-        if let Err(error) = tables.flush().await {
-            tracing::warn!(%error, "cannot store the marks of truncated tables yet");
-        }
     }
 
     async fn obstacle(&self, topic: &str) -> Option<&'static str> {
         const UNKNOWN: &str = "that event was withheld, because its topic may be compacted and cannot be described. \
                                Allow DescribeConfigs on the topic, or set skipped.operations=none";
 
-        match self.admin.describe_topic(topic).await {
+        // An outage says nothing about the topic, and must not cost the event.
+        let description = loop {
+            match self.admin.describe_topic(topic).await {
+                Err(error) if error.is_retriable() => tokio::time::sleep(RETRY_DELAY).await,
+                result => break result,
+            }
+        };
+
+        match description {
             Ok(None) => None,
             Ok(Some(description)) if description.settings.is_some() => description
                 .setting("cleanup.policy")
@@ -76,5 +83,26 @@ impl TruncationFilter {
                 .then_some("its topic is compacted, and accepts no event without a key"),
             Ok(Some(_)) | Err(_) => Some(UNKNOWN),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use connect_backend::memory;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn outage_delays_a_truncation_and_does_not_withhold_it() {
+        const CLUSTER: &str = "truncation-outage";
+        let filter = TruncationFilter::new(memory::open(CLUSTER).admin());
+
+        memory::faults(CLUSTER).set_down(true);
+        let recover = async {
+            tokio::time::sleep(Duration::from_mins(10)).await;
+            memory::faults(CLUSTER).set_down(false);
+        };
+
+        assert_eq!(tokio::join!(filter.obstacle("orders"), recover).0, None);
     }
 }

@@ -157,7 +157,7 @@ pub struct PlannedConnector {
     /// Sentences that say what an update changes.
     #[serde(default)]
     pub changes: Vec<String>,
-    /// Those of `changes` that remove data from the target, or reveal hidden values.
+    /// The entries in `changes` that remove data from the target, or reveal hidden values.
     #[serde(default)]
     pub destructive_changes: Vec<String>,
     pub checks: Vec<ConnectionCheck>,

@@ -26,7 +26,7 @@ use crate::runtime::{clients, connector_offsets, connector_plugin};
 
 const WORKER_SUPPORT: &str = "exactly.once.source.support";
 
-/// How long a task tries to get a transactional id before it runs without one.
+/// How long a task waits for the brokers to refuse its login before it starts with transactions.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 const PROBE_BACKOFF: Duration = Duration::from_millis(500);
 
@@ -107,7 +107,6 @@ pub async fn probe(deps: Arc<Deps>, id: ConnectorTaskId, connector: Props, set: 
     }
 
     let settings = clients::source_producer(&deps.config, &connector).map_err(|error| error.to_string())?.settings;
-    let mut last_error = format!("the brokers did not respond within {} s", PROBE_TIMEOUT.as_secs());
 
     let attempts = async {
         check_offset_topic(&deps, &connector).await?;
@@ -117,15 +116,18 @@ pub async fn probe(deps: Arc<Deps>, id: ConnectorTaskId, connector: Props, set: 
         loop {
             match open().await {
                 Ok(_) => return Ok(()),
-                Err(error) if error.is_transient => last_error = error.reason,
+                Err(error) if error.is_transient => sleep(PROBE_BACKOFF).await,
                 Err(error) => return Err(error.reason),
             }
-            sleep(PROBE_BACKOFF).await;
         }
     };
 
-    let result = timeout(PROBE_TIMEOUT, attempts).await;
-    result.unwrap_or(Err(last_error))
+    unless_refused(attempts).await
+}
+
+/// Slow brokers are no reason to run unfenced. The task then waits for them, and its health shows that.
+async fn unless_refused(attempts: impl Future<Output = Result<(), String>>) -> Result<(), String> {
+    timeout(PROBE_TIMEOUT, attempts).await.unwrap_or(Ok(()))
 }
 
 /// In a transaction, the task's producer writes the offsets, which the worker's does otherwise.
@@ -182,6 +184,12 @@ mod tests {
         ] {
             assert_eq!(fencing(worker, connector), DefaultFencing::NotApplicable, "{worker:?} {connector:?}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_refusal_makes_a_task_run_unfenced() {
+        assert_eq!(unless_refused(std::future::pending()).await, Ok(()));
+        assert!(unless_refused(async { Err("not authorized".to_owned()) }).await.is_err());
     }
 
     #[test]

@@ -568,10 +568,10 @@ pub(super) const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "rows wait for the second occurrence of a repeated local hour",
-        file: "plugins/jdbc/src/source/reader.rs",
+        file: "plugins/jdbc/src/source/reader/bounds.rs",
         guard: "(zone.to_utc(zone.to_local(second)) == second).then_some(second)",
         removed: "_ = zone;\n    Some(second)",
-        test: "jdbc::source::reader::tests::reading_pauses_during_first_of_repeated_dst_hours",
+        test: "jdbc::source::reader::bounds::tests::reading_pauses_during_first_of_repeated_dst_hours",
     },
     Guard {
         name: "rows wait for the second occurrence of a repeated hour on the server's clock",

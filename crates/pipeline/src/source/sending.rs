@@ -145,6 +145,7 @@ impl SourceTaskRunner {
             return Ok(true);
         };
         let tables = metrics.health().tables();
+        control.phase.enter(Phase::Send);
 
         let work = async {
             filter.apply(found, batch, &tables).await;

@@ -1,7 +1,7 @@
 //! Holds back the newest timestamp of a table until no further row can get it.
 //!
-//! The server's time cannot decide that if an application writes the timestamps, because its clock may be behind by any
-//! amount. However, every clock has left a timestamp behind one tick after a row with that timestamp was seen. A query
+//! The server's time cannot decide that if an application writes the timestamps, because its clock may lag by any
+//! amount. However, one tick after a row was seen, every clock has passed that row's timestamp. A query
 //! therefore ends at the newest timestamp, and waits for that tick.
 
 use std::time::Duration;

@@ -156,7 +156,7 @@ async fn rows_with_same_timestamp_survive_restart() {
     assert_eq!(ids(&poll_exactly(&mut source, 1).await), [1]);
 }
 
-/// The application's clock is years behind the server's, and has whole seconds.
+/// The application's clock lags the server's by years, and has whole seconds.
 #[tokio::test]
 async fn newest_timestamp_is_held_back_while_it_can_recur() {
     let db = TestDatabase::new(&[ORDERS, "INSERT INTO orders (id, changed) VALUES (1, 5000)"]).await;

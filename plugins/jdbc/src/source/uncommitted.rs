@@ -2,7 +2,7 @@
 //!
 //! Listing MySQL's transactions needs a privilege for the whole server, and a locking read would hold up the
 //! application. Any user can read uncommitted rows, though. The positions of the new rows are therefore read twice,
-//! with and without those of open transactions. The query then ends before the first row that only the former has.
+//! with and without uncommitted rows. The query then ends before the first row that only the former has.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -225,6 +225,12 @@ async fn backfill_of_a_sink_without_positions_starts_again_and_doubles_no_row() 
                    "has_key":false,"begin":2,"end":null,"abandoned":false,"marks":[]}"#;
     replica.tables().set_memo(&format!("{BACKFILL_PREFIX}t"), Some(memo.to_owned()));
 
+    // It has also seen the end of another table's backfill, and was killed before it dropped that work table.
+    let ended = format!("__connect_copy_{}_rows", connect_sql::hash::stable_hash("t 2 a u"));
+    replica.run(&format!("CREATE TABLE {ended} AS SELECT 1 AS n")).await;
+    let memo = memo.replace(r#""table":"t""#, r#""table":"u""#).replace(r#""end":null"#, r#""end":3"#);
+    replica.tables().set_memo(&format!("{BACKFILL_PREFIX}u"), Some(memo));
+
     replica.skip_offsets(2);
     replica.offsets = replica.ends.clone();
     replica.tables().remove("t");

@@ -109,7 +109,11 @@ async fn query_may_call_a_procedure() {
     let url = db.url("root");
     for (mode, query, expected) in [(BULK, "{call newer(0)}", [1, 1]), (INCREMENTING, "CALL newer(?) --", [1, 2])] {
         let settings = [mode, &[("query", query), ("incrementing.column.name", "id")]].concat();
-        assert_eq!(next_ids(&mut super::source(&url, &settings).await, 2).await, expected);
+        let mut source = super::source(&url, &settings).await;
+        assert_eq!(next_ids(&mut source, 2).await, expected);
+
+        let conditions = format!("{:?}", source.context().health().report().conditions);
+        assert_eq!(conditions.contains("rows that commit late may be skipped"), mode == INCREMENTING, "{conditions}");
     }
     let mut failing = super::source(&url, &[("mode", "bulk"), ("query", "CALL newer(NULL)")]).await;
     let error = failing.poll_until(|records| !records.is_empty()).await.unwrap_err();

@@ -34,13 +34,13 @@ pub(in crate::sink) struct LostBackfills {
 }
 
 impl LostBackfills {
-    /// Also drops their work tables, and removes the memos of finished backfills.
+    /// Also drops all work tables, and removes the memos of finished backfills.
     pub async fn load(database: &Database) -> connect_api::Result<LostBackfills> {
         let reporter = database.settings().health.tables();
         let mut tables = Vec::new();
 
         for (key, memo) in reporter.memos().await?.into_iter().filter(|(key, _)| key.starts_with(BACKFILL_PREFIX)) {
-            let Some(backfill) = serde_json::from_str::<Backfill>(&memo).ok().filter(|it| it.end.is_none()) else {
+            let Some(backfill) = serde_json::from_str::<Backfill>(&memo).ok() else {
                 reporter.set_memo(&key, None);
                 continue;
             };
@@ -50,7 +50,10 @@ impl LostBackfills {
                 tracing::warn!(table = backfill.table, %error, "cannot drop the work tables of an unfinished copy");
             }
 
-            tables.push((TargetName { schema: backfill.schema, name: backfill.table }, key));
+            match backfill.end {
+                None => tables.push((TargetName { schema: backfill.schema, name: backfill.table }, key)),
+                Some(_) => reporter.set_memo(&key, None),
+            }
         }
         Ok(LostBackfills { tables, reporter })
     }
