@@ -1,5 +1,7 @@
 //! Writes and reads the header of a cascade event. This is a stored format, so a new field needs a default.
 
+use std::ops::Not;
+
 use connect_api::Record;
 use serde::{Deserialize, Serialize};
 
@@ -21,6 +23,13 @@ pub struct CascadeEvent {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub range: Option<RowRange>,
     pub cause: CascadeCause,
+    /// Whether it also selects the rows in which all fields are null. That is only needed in a table without a key.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub includes_nulls: bool,
+    /// Whether it answers a sink's request for a table without a key. The sink deletes the selected rows, and the read
+    /// events that follow replace them.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub replaces_rows: bool,
 }
 
 /// The rows whose value in one field of their key is between two bounds.
@@ -71,7 +80,7 @@ mod tests {
     fn header_keeps_its_values() {
         let parents = vec![vec!["a \"b\" \\x00".to_owned()]];
         let cause = CascadeCause { since_ms: 7, levels: 15 };
-        let event = CascadeEvent { fields: vec!["größe".to_owned()], parents, range: None, cause };
+        let event = CascadeEvent { fields: vec!["größe".to_owned()], parents, cause, ..CascadeEvent::default() };
 
         let mut record = Record::new("orders", SchemaAndValue::default());
         assert!(!CascadeEvent::is_in(&record));

@@ -2,6 +2,7 @@
 //!
 //! The sink stores a [`RepairMemo`], and the worker turns that into a copy request whose ID has the event's cause.
 //! If a range has too many rows for one round, one ID also has the event that the source sends for the rest.
+//! For a table without a key, the keys are those of the parents, and each ID has the event that replaces their children.
 
 use connect_api::CopyRequest;
 use connect_change_events::{CascadeCause, CascadeEvent};
@@ -26,7 +27,7 @@ pub struct RepairMemo {
     pub target: String,
     pub cause: CascadeCause,
     pub keys: Vec<Key>,
-    /// The event that the source has to send after these rows.
+    /// The event that the source has to send after these rows, or [before](CascadeEvent::replaces_rows) them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_event: Option<CascadeEvent>,
 }
@@ -39,12 +40,16 @@ impl RepairMemo {
         serde_json::from_str(text).ok()
     }
 
-    /// Returns the JSON of the memos that hold its keys. There are none without a key, and only one has the next event.
+    /// Returns the JSON of the memos that hold its keys. There are none without a key, and only one continues a range.
     pub fn into_pages(mut self) -> Vec<String> {
         let pages = paginate(std::mem::take(&mut self.keys), PAGE_BYTES_MAX);
-        let mut next_event = self.next_event.take();
+        let mut continuation = self.next_event.take_if(|event| !event.replaces_rows);
 
-        let to_page = |keys| to_json(&RepairMemo { keys, next_event: next_event.take(), ..self.clone() });
+        let to_page = |keys| {
+            let next_event = continuation.take().or_else(|| self.next_event.clone());
+
+            to_json(&RepairMemo { keys, next_event, ..self.clone() })
+        };
         pages.into_iter().map(to_page).collect()
     }
 
@@ -118,16 +123,18 @@ mod tests {
     }
 
     #[test]
-    fn one_request_of_a_repair_has_the_next_event() {
-        let event = CascadeEvent { fields: vec!["a:b".to_owned()], ..CascadeEvent::default() };
-        let keys = vec![vec!["x".repeat(PAGE_BYTES_MAX)]; 3];
-        let pages = RepairMemo { keys, next_event: Some(event.clone()), ..RepairMemo::default() }.into_pages();
+    fn one_request_continues_a_range_and_each_replaces_rows() {
+        for (replaces_rows, count) in [(false, 1), (true, 3)] {
+            let event = CascadeEvent { fields: vec!["a:b".to_owned()], replaces_rows, ..CascadeEvent::default() };
+            let keys = vec![vec!["x".repeat(PAGE_BYTES_MAX)]; 3];
+            let pages = RepairMemo { keys, next_event: Some(event.clone()), ..RepairMemo::default() }.into_pages();
 
-        let request_id = |page: &String| RepairMemo::read("__repair:1", page).unwrap().request_id("00ff");
-        let ids: Vec<String> = pages.iter().map(request_id).collect();
+            let request_id = |page: &String| RepairMemo::read("__repair:1", page).unwrap().request_id("00ff");
+            let ids: Vec<String> = pages.iter().map(request_id).collect();
 
-        assert!(ids.iter().all(|id| cause_of_request(id).is_some()));
-        assert_eq!(ids.iter().filter_map(|id| event_after_request(id)).collect::<Vec<_>>(), [event]);
+            assert!(ids.iter().all(|id| cause_of_request(id).is_some()));
+            assert_eq!(ids.iter().filter_map(|id| event_after_request(id)).collect::<Vec<_>>(), vec![event; count]);
+        }
     }
 
     #[test]

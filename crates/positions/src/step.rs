@@ -239,7 +239,7 @@ impl Planner<'_> {
 
         match event.change.operation {
             Operation::Define if event.record.stamp().is_some_and(|stamp| stamp.is_announcement()) => {}
-            Operation::Define if CascadeEvent::is_in(event.record) => {}
+            Operation::Define if CascadeEvent::is_in(event.record) => self.replace_children(step, event),
             Operation::Define => match ShapeEvent::of(event.record) {
                 Ok(Some(subject)) => {
                     progress.state.tables[event.table].forget_later_shape(stamp);

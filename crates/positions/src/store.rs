@@ -62,6 +62,8 @@ pub struct Work<'a> {
     pub records: Cow<'a, [Entry<'a>]>,
     /// The records to apply to their tables, in order. A truncation or a marker is alone in its transaction.
     pub writes: Vec<usize>,
+    /// The cascade events whose [rows are deleted](CascadeEvent::replaces_rows) before the writes, with their tables.
+    pub replaced: Vec<(TargetName, usize)>,
     /// The records whose keys or rows go to the work table of a repeated copy.
     pub copied: Vec<(Recopy, Vec<usize>)>,
     pub marker: Option<Marker>,
@@ -176,7 +178,7 @@ pub trait Store: Send {
     async fn discard(&mut self, work_table: &TargetName) -> Result<(), Failure>;
 
     /// Returns the keys of at most `limit` rows that refer to the parents of a cascade, or the first ones of its range.
-    /// The record names the key columns.
+    /// The record names the key columns. If there are none, the result has the keys of the parents.
     ///
     /// The store may first become [busy](Store::is_busy) for the stored row with this ID.
     async fn find_children(

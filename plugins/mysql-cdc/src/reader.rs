@@ -16,7 +16,7 @@ use crate::session::{Flavor, Session};
 use crate::table::{Row, TableDefinition};
 
 pub(crate) use key::KeyCursor;
-pub(crate) use lookup::look_up;
+pub(crate) use lookup::{look_up, read_children};
 pub(crate) use scan::Scan;
 pub(crate) use visibility::wait_until_visible;
 

@@ -17,8 +17,8 @@ const SHOP: &str = "
     INSERT INTO orders SELECT n, (n + 4) DIV 5 FROM {45} a UNION ALL SELECT 1000 + n, 100 FROM {bystanders} b;
     INSERT INTO items SELECT id, n FROM orders, {2} a";
 
-/// Other actions and types. The tags have a collation that ignores case, the visits have no key, and the key of a
-/// profile changes with its user's.
+/// Other actions and types. The tags have a collation that ignores case, the visits and the pivot table have no
+/// key, and the key of a profile changes with its user's.
 const VARIANTS: &str = "
     CREATE TABLE notes (id bigint unsigned, day date, user_id int, PRIMARY KEY (id, day),
         FOREIGN KEY (user_id) REFERENCES users (id) ON DELETE SET NULL ON UPDATE CASCADE);
@@ -39,7 +39,11 @@ const VARIANTS: &str = "
     CREATE TABLE visits (user_id int, FOREIGN KEY (user_id) REFERENCES users (id) ON DELETE CASCADE);
     CREATE TABLE profiles (id int PRIMARY KEY, FOREIGN KEY (id) REFERENCES users (id) ON UPDATE CASCADE);
     INSERT INTO profiles VALUES (11); INSERT INTO labels VALUES (1, 'A');
-    INSERT INTO prints VALUES (1, 1); INSERT INTO visits VALUES (1), (100)";
+    INSERT INTO prints VALUES (1, 1); INSERT INTO visits SELECT IF(n < 5, n DIV 2 + 1, 100) FROM {bystanders} a;
+
+    CREATE TABLE order_tag (order_id int NOT NULL, user_id int, FOREIGN KEY (order_id) REFERENCES orders (id) ON DELETE CASCADE,
+        FOREIGN KEY (user_id) REFERENCES users (id) ON DELETE SET NULL ON UPDATE CASCADE);
+    INSERT INTO order_tag SELECT id, IF(id < 100, id DIV 3 + 1, 100) FROM orders, {2} a";
 
 /// The order 6 returns under another user and without its items, before any repair can have seen it absent. The comment
 /// 3 returns without a parent, before any event can have found it.
@@ -150,7 +154,7 @@ async fn cascade_sends_only_its_children_at_any_size() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn all_actions_and_types_are_followed_in_each_kind_of_target() {
-    let repaired = ["orders", "items", "notes", "comments", "parts"];
+    let repaired = ["orders", "items", "notes", "comments", "parts", "visits", "order_tag"];
     let directory = tempfile::tempdir().unwrap();
 
     for product in ["postgres", "mysql", "sqlite"] {
@@ -181,6 +185,39 @@ async fn all_actions_and_types_are_followed_in_each_kind_of_target() {
         await_complete(copy).await;
         copy.run(&["verify", "copy-sink"]).await.expect(0, &[]);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn pivot_table_is_repaired_while_the_same_parents_return() {
+    let pipeline = new_shop(BYSTANDERS).await;
+    let Pipeline { copy, shop, .. } = &pipeline;
+    shop.run(
+        "CREATE TABLE order_tag (order_id int NOT NULL, tag int, FOREIGN KEY (order_id) REFERENCES orders (id) ON DELETE CASCADE);
+        INSERT INTO order_tag SELECT id, 0 FROM orders",
+    );
+
+    pipeline.replicate(&[]).await;
+    await_complete(copy).await;
+    pipeline.on_target("UPDATE order_tag SET tag = -1 WHERE order_id = 1001").unwrap();
+
+    for round in 0..60 {
+        let user = round % 3 + 1;
+        let order = user * 5;
+
+        shop.run(&format!(
+            "DELETE FROM users WHERE id = {user}; INSERT INTO users VALUES ({user});
+            INSERT INTO orders VALUES ({order}, {user}); INSERT INTO order_tag VALUES ({order}, {round}), ({order}, {round})"
+        ));
+    }
+    await_complete(copy).await;
+
+    let rows = "SELECT concat(order_id, ' ', tag) FROM order_tag WHERE order_id < 1000 ORDER BY order_id, tag";
+    assert_eq!(pipeline.on_target(rows), Ok(shop.run(rows)));
+
+    // A backfill would have replaced this row.
+    assert_eq!(pipeline.on_target("SELECT count(*) FROM order_tag WHERE tag = -1").as_deref(), Ok("1"));
+    pipeline.await_healthy().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,7 +5,7 @@
 
 use connect_api::tables::Difference;
 use connect_api::{ConnectError, TopicPartition};
-use connect_change_events::{CascadeEvent, Entry, RowRange};
+use connect_change_events::{CascadeEvent, Entry, RowRange, key_columns};
 use connect_copy::Key;
 use connect_copy::cascades::RepairMemo;
 use connect_copy::memo_keys::REPAIR_PREFIX;
@@ -33,7 +33,8 @@ impl<S: Store> Replica<S> {
             let progress = self.progress(name);
             let Some(index) = progress.table_of(record) else { break };
 
-            if RowOffset::after(record) <= progress.next() || !progress.state.tables[index].exists {
+            let is_reply = CascadeEvent::of(record).is_some_and(|event| event.replaces_rows);
+            if is_reply || RowOffset::after(record) <= progress.next() || !progress.state.tables[index].exists {
                 continue;
             }
 
@@ -76,13 +77,19 @@ impl<S: Store> Replica<S> {
             return Err(needs_copy("they may come from elsewhere"));
         }
 
+        let cause = event.cause;
+        let next_event = match key_columns(record) {
+            Some(key) if key.is_empty() => Some(CascadeEvent { parents: Vec::new(), replaces_rows: true, ..event }),
+            _ => event_for_remainder(event, &keys),
+        };
+
         Ok(RepairMemo {
             topic: name.topic.to_string(),
             partition: name.partition,
             table: table.source.as_table().to_string(),
             target: table.target.to_string(),
-            cause: event.cause,
-            next_event: event_for_remainder(event, &keys),
+            cause,
+            next_event,
             keys,
         })
     }

@@ -1,14 +1,29 @@
-//! Decides whether an update or a delete must find its row in a table without a key.
+//! Has the rules for a table without a key.
 //!
-//! Such a change identifies its row by all values, so a miss means that the table differs from its source. However, a
-//! source also sends the changes of a table whose rows it has yet to read.
+//! An update or a delete identifies its row by all values, so a miss means that the table differs from its source.
+//! However, a source also sends the changes of a table whose rows it has yet to read.
 
-use connect_change_events::{Operation, Phase, Stamp, key_columns};
+use connect_change_events::{CascadeEvent, Operation, Phase, Stamp, key_columns};
 
-use super::{Event, Planner, Step};
+use super::{Event, Planner, Step, Treatment};
 use crate::state::Coverage;
 
 impl Planner<'_> {
+    /// Has the store delete the rows that the read events after a cascade event replace.
+    pub(super) fn replace_children(&self, step: &mut Step<'_>, event: Event<'_>) {
+        let table = &step.progress.state.tables[event.table];
+        if !table.exists || !CascadeEvent::of(event.record).is_some_and(|cascade| cascade.replaces_rows) {
+            return;
+        }
+
+        let is_current = table.unwritten.first().is_none() && table.recopy.is_none() && !table.is_superseded;
+        if is_current && self.treatment == Treatment::Write && !step.progress.is_deferring {
+            step.work.replaced.push((table.target.clone(), event.index));
+        } else {
+            step.progress.doubt(event.table, "the rows that a foreign key has changed could not be replaced");
+        }
+    }
+
     /// Follows the table's first copy, and has the store check the event if the table must have its row.
     pub(super) fn check_keyless(&self, step: &mut Step<'_>, event: Event<'_>, stamp: &Stamp) {
         let table = &mut step.progress.state.tables[event.table];

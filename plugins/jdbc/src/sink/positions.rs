@@ -167,9 +167,15 @@ impl SqlStore {
 
         let mut parts = Vec::new();
         let mut copied = Vec::new();
+        let mut statements = Vec::new();
 
         for (index, (work, rows)) in works.iter().zip(rows).enumerate() {
             parts.push(self.prepare(work, Batch { rows, records: &work.records }, index).await?);
+
+            for (table, event) in &work.replaced {
+                let statement = Box::pin(self.delete_children(&table_name(table), &work.records[*event])).await;
+                statements.push(statement.map_err(|error| Stop::Error(error, Some(index)))?);
+            }
 
             for (recopy, indexes) in &work.copied {
                 let rows = Box::pin(self.copied_rows(recopy, &work.records, indexes)).await;
@@ -181,7 +187,7 @@ impl SqlStore {
         let mut guard = self.position_table().await?.guard(self.writer.database.dialect(), &positions);
         guard.checked_tables = self.checked_tables(works);
 
-        let mut prelude = Prelude { guard: Some(guard), statements: Vec::new() };
+        let mut prelude = Prelude { guard: Some(guard), statements };
 
         match works {
             [Work { marker: Some(Marker::Begin(recopy)), records, .. }] => {

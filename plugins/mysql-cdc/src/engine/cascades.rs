@@ -6,6 +6,7 @@
 //! A dropped or truncated partition is repaired in the same way, with an event that has its range.
 
 mod inserts;
+mod keyless;
 mod parents;
 
 use std::collections::BTreeMap;
@@ -18,7 +19,8 @@ use connect_copy::cascades::{event_after_request, paginate};
 use tokio::time::Instant;
 
 use self::inserts::RecentInserts;
-use self::parents::{changed_parents, may_change, parent_keys};
+pub(super) use self::keyless::ReadChildren;
+use self::parents::{changed_parents, may_change, new_parents, parent_keys};
 use super::emitter::Version;
 use super::run::Run;
 use crate::catalog::Ancestor;
@@ -92,6 +94,7 @@ impl Cascades {
             if let Some(mut earlier) = self.batch.remove(&id) {
                 earlier.event.parents.append(&mut new.event.parents);
                 new.event.parents = earlier.event.parents;
+                new.event.includes_nulls |= earlier.event.includes_nulls;
                 new.event.cause.since_ms = new.event.cause.since_ms.min(earlier.event.cause.since_ms);
             }
             self.batch.insert(id, new);
@@ -153,7 +156,7 @@ impl Run<'_> {
 
     /// Has the sink ask for its rows in these ranges. A partitioned table has no foreign keys, and so no children.
     pub(super) fn on_emptied_ranges(&mut self, table: &TableName, emptied: EmptiedRanges) {
-        let version = self.emitter.last_version(table).cloned();
+        let version = self.emitter.last_version(table).filter(|it| !it.definition.key.is_empty()).cloned();
         let searched = version.as_ref().and_then(|version| version.searched_fields(&[emptied.column]));
 
         let entry = self.emitter.entry(table);
@@ -164,7 +167,7 @@ impl Run<'_> {
 
         let cause = CascadeCause { levels: 0, ..self.new_cause() };
         for range in emptied.ranges {
-            let event = CascadeEvent { fields: fields.clone(), parents: Vec::new(), range: Some(range), cause };
+            let event = CascadeEvent { fields: fields.clone(), range: Some(range), cause, ..CascadeEvent::default() };
 
             self.cascades.add(vec![UnsentEvent { version: version.clone(), event }]);
         }
@@ -328,12 +331,26 @@ impl Run<'_> {
             return None;
         }
 
-        let (definition, rows) = change.rows?;
-        let (positions, changed) = changed_parents(&child.key.parent_columns, definition, rows)?;
-        let parents: Vec<Key> = parent_keys(&changed, &positions, &columns)?;
+        // Its repair does not show which rows are gone.
+        let lacks_key = version.definition.key.is_empty();
+        if lacks_key && self.emitter.ledger.has_descendants(&child.table) {
+            return None;
+        }
 
-        let levels = if child.may_be_deleted { change.cause.levels } else { 0 };
-        let event = CascadeEvent { fields, parents, range: None, cause: CascadeCause { levels, ..change.cause } };
+        let (definition, rows) = change.rows?;
+        let (positions, mut changed) = changed_parents(&child.key.parent_columns, definition, rows)?;
+
+        // Without a key, a changed row is only found by the values that it has now.
+        let mut includes_nulls = false;
+        if lacks_key && (!change.is_delete || child.key.actions.updates_on_delete) {
+            changed.extend(new_parents(&positions, rows));
+            includes_nulls = version.columns_of(&fields)?.iter().all(|it| version.definition.columns[*it].is_nullable);
+        }
+
+        let parents: Vec<Key> = parent_keys(&changed, &positions, &columns)?;
+        let cause = CascadeCause { levels: if child.may_be_deleted { change.cause.levels } else { 0 }, ..change.cause };
+
+        let event = CascadeEvent { fields, parents, cause, includes_nulls, ..CascadeEvent::default() };
         Some(UnsentEvent { version, event })
     }
 }

@@ -277,6 +277,8 @@ impl Run<'_> {
     }
 
     pub(super) fn push_changes(&mut self, name: Arc<TableName>, version: &Arc<Version>, changes: Vec<Change>) {
+        self.copies.on_changes(&name, &changes);
+
         let transaction = &mut self.changes.transaction;
         let mut scan = self.scan.as_mut().filter(|scan| *scan.table() == *name);
         let index = transaction.indexes.entry(name).or_default();

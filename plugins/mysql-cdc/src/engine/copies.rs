@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
+use connect_change_events::CascadeEvent;
 use connect_copy::backfill::{RepairQueue, is_requested};
-use connect_copy::cascades::cause_of_request;
+use connect_copy::cascades::{cause_of_request, event_after_request};
 use connect_sql::{ErrorReason, SqlError};
 use tokio::time::Instant;
 
 use super::Result;
+use super::cascades::ReadChildren;
 use super::emitter::Version;
 use super::run::{IDLE_TIMEOUT, Run};
 use crate::log::{self, FilePosition};
@@ -15,6 +17,8 @@ use crate::reader::{ChunkReader, Scan, look_up};
 use crate::table::{Change, TableName};
 
 const KEYS_PER_QUERY: usize = 200;
+/// If the same rows of a table without a key have changed during this many queries, it is copied again.
+const CHILD_QUERIES_MAX: u32 = 20;
 
 /// What the next step waits for.
 enum Wait {
@@ -22,6 +26,8 @@ enum Wait {
     Position(FilePosition),
     /// The position of this snapshot of a table without a key.
     Scan(Arc<Version>, Box<Scan>),
+    /// The position at which these rows answer the table's next repair, which has this ID.
+    Children(String, Box<ReadChildren>),
 }
 
 #[derive(Default)]
@@ -30,6 +36,8 @@ pub(super) struct Copies {
     repairs: RepairQueue<TableName>,
     /// The reader of the last chunk, with the ID of its attempt. It has adapted to the size of the rows.
     reader: Option<(u64, Arc<Version>, ChunkReader)>,
+    /// The number of queries in a row whose children have changed before they could be sent.
+    outdated_queries: u32,
 }
 
 impl Copies {
@@ -44,6 +52,14 @@ impl Copies {
 
     pub fn end_repair(&mut self, id: &str) {
         self.repairs.remove(id);
+    }
+
+    pub fn on_changes(&mut self, table: &TableName, changes: &[Change]) {
+        if let Some(Wait::Children(_, children)) = &mut self.wait
+            && children.version.definition.name == *table
+        {
+            children.on_changes(changes);
+        }
     }
 }
 
@@ -83,15 +99,17 @@ impl Run<'_> {
             Some(Wait::Time(time)) => !self.stream.is_in_transaction() && Instant::now() >= *time,
             Some(Wait::Position(position)) => self.stream.has_reached(position),
             Some(Wait::Scan(_, scan)) => self.stream.has_reached(scan.position()),
+            Some(Wait::Children(_, children)) => self.stream.has_reached(&children.position),
         }
     }
 
     /// Alternates between noting the end of the log, and reading some rows once the stream is there.
     pub(super) async fn copy_step(&mut self) -> Result<()> {
-        let wait = self.copies.wait.take();
-        if let Some(Wait::Scan(version, scan)) = wait {
-            return self.on_scan_reached(version, scan);
-        }
+        let has_caught_up = match self.copies.wait.take() {
+            Some(Wait::Scan(version, scan)) => return self.on_scan_reached(version, scan),
+            Some(Wait::Children(id, children)) => return self.on_children_reached(&id, *children).await,
+            wait => matches!(wait, Some(Wait::Position(_))),
+        };
 
         let Some(version) = self.next_table() else {
             self.copies.wait = Some(Wait::Time(Instant::now() + IDLE_TIMEOUT));
@@ -99,7 +117,7 @@ impl Run<'_> {
         };
 
         let name = &version.definition.name;
-        if !matches!(wait, Some(Wait::Position(_))) {
+        if !has_caught_up {
             let _waiting = self.context.health.waiting_for_response();
             self.copies.wait = Some(Wait::Position(log::end(&mut self.session).await?));
             Ok(())
@@ -173,6 +191,14 @@ impl Run<'_> {
         let Some(repair) = self.copies.repairs.next_of(&definition.name) else { return Ok(()) };
         let start = repair.keys.len().saturating_sub(KEYS_PER_QUERY);
 
+        if let Some(event) = event_after_request(&repair.id).filter(|event| event.replaces_rows) {
+            let includes_nulls = event.includes_nulls && start == 0;
+            let event = CascadeEvent { parents: repair.keys[start..].to_vec(), includes_nulls, ..event };
+
+            let id = repair.id.clone();
+            return Box::pin(self.query_children(version, id, event)).await;
+        }
+
         let waiting = self.context.health.waiting_for_response();
         let changes = look_up(&mut self.session, definition, &repair.keys[start..], Some(self.stream.offset())).await;
         drop(waiting);
@@ -189,14 +215,65 @@ impl Run<'_> {
                 self.emitter.entry(&definition.name).on_success();
                 self.send_rows(version, changes).await
             }
-            Err(error) if error.is_retriable() => self.on_read_failure(&definition.name, error),
-            // The keys may not fit the table any more.
-            Err(_) => {
-                repair.keys.clear();
-                self.emitter.entry(&definition.name).request_copy();
-                Ok(())
-            }
+            Err(error) => self.on_repair_failure(&definition.name, error),
         }
+    }
+
+    fn on_repair_failure(&mut self, name: &TableName, error: SqlError) -> Result<()> {
+        if error.is_retriable() {
+            return self.on_read_failure(name, error);
+        }
+
+        // The keys may not fit the table any more.
+        self.emitter.entry(name).request_copy();
+        self.skip_repair(name);
+        Ok(())
+    }
+
+    /// Leaves the table's next repair to a backfill that has yet to begin.
+    fn skip_repair(&mut self, name: &TableName) {
+        if let Some(repair) = self.copies.repairs.next_of(name) {
+            repair.keys.clear();
+        }
+    }
+
+    async fn query_children(&mut self, version: &Arc<Version>, id: String, event: CascadeEvent) -> Result<()> {
+        let name = &version.definition.name;
+        let entry = self.emitter.entry(name);
+
+        if self.copies.outdated_queries >= CHILD_QUERIES_MAX {
+            self.copies.outdated_queries = 0;
+            entry.request_copy();
+        }
+
+        // A first copy would duplicate the rows.
+        if entry.awaits_rows() && entry.attempt().is_none() {
+            self.skip_repair(name);
+            return Ok(());
+        }
+
+        match self.read_children(version, event).await {
+            Ok(children) => self.copies.wait = Some(Wait::Children(id, Box::new(children))),
+            Err(error) => self.on_repair_failure(name, error)?,
+        }
+        Ok(())
+    }
+
+    async fn on_children_reached(&mut self, id: &str, children: ReadChildren) -> Result<()> {
+        let version = children.version.clone();
+        let name = &version.definition.name;
+        let Some(repair) = self.copies.repairs.next_of(name).filter(|repair| repair.id == id) else { return Ok(()) };
+
+        if children.has_changed || !self.emitter.is_current(&version) {
+            self.copies.outdated_queries += 1;
+            return Ok(());
+        }
+
+        repair.keys.truncate(repair.keys.len().saturating_sub(children.event.parents.len()));
+        self.copies.outdated_queries = 0;
+
+        self.emitter.entry(name).on_success();
+        Box::pin(self.send_children(children)).await
     }
 
     async fn open_scan(&mut self, version: Arc<Version>) -> Result<()> {

@@ -40,7 +40,7 @@ impl Version {
 
             (is_string || is_other) && plain_field(*index).is_some()
         };
-        if key.is_empty() || !key.iter().all(is_readable) {
+        if !key.iter().all(is_readable) {
             return None;
         }
 
@@ -50,6 +50,13 @@ impl Version {
             Some((all[index].column_type.clone(), plain_field(index)?.field.clone()))
         };
         columns.iter().map(searched).collect()
+    }
+
+    /// Returns the positions of the columns that have these fields.
+    pub fn columns_of(&self, fields: &[String]) -> Option<Vec<usize>> {
+        let column = |field: &String| self.records.columns().iter().find(|it| it.field == *field && !it.is_changed);
+
+        fields.iter().map(|field| Some(column(field)?.index)).collect()
     }
 }
 

@@ -3,6 +3,7 @@
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use connect_api::Value;
+use connect_change_events::CascadeEvent;
 use connect_sql::{ErrorReason, Result, SqlError};
 use mysql_async::Value as SqlValue;
 
@@ -17,6 +18,7 @@ use crate::table::{Change, Column, ColumnType, Row, TableDefinition, quote};
 use crate::values::{Converted, ValueError, read_value, temporal};
 
 const RESULT_BYTES_MAX: usize = 256 << 20;
+const CHILDREN_MAX: usize = 100_000;
 
 /// Returns an [`Absent`](Change::Absent) for each key that no row has exactly, and then the rows that the server
 /// considers equal. In a target that ignores case, the former may delete the latter.
@@ -34,17 +36,12 @@ pub(crate) async fn look_up(
     }
 
     let table = catalog::describe(session, &definition.name).await?;
-    let parsed: Option<(Vec<Row>, Vec<String>)> = keys.iter().map(|key| parse_key(definition, &table, key)).collect();
+    let parsed: Option<(Vec<Row>, Vec<String>)> =
+        keys.iter().map(|key| parse_key(definition, &definition.key, &table, key)).collect();
     let (mut absent, conditions) = parsed.ok_or_else(|| rejected("a requested key does not fit the table's key"))?;
 
-    let select = Select::new(definition.clone());
-    let clauses = format!("WHERE {}", conditions.join(" OR "));
-    let found = select.run(session, "SELECT", &clauses, usize::MAX, RESULT_BYTES_MAX).await?;
-    if found.last.is_some() {
-        return Err(rejected("the requested rows are too large to be read together"));
-    }
-
-    for row in &found.rows {
+    let found = select_where(session, definition, &conditions, usize::MAX).await?;
+    for row in &found {
         absent.retain(|key| definition.key.iter().any(|index| !key.has_same_value(row, *index)));
     }
 
@@ -54,23 +51,66 @@ pub(crate) async fn look_up(
         return Err(rejected("a requested key has an invalid character"));
     }
 
-    Ok(absent.into_iter().map(Change::Absent).chain(found.rows.into_iter().map(Change::Read)).collect())
+    Ok(absent.into_iter().map(Change::Absent).chain(found.into_iter().map(Change::Read)).collect())
+}
+
+/// Returns the rows that an event selects by the values in these columns.
+pub(crate) async fn read_children(
+    session: &mut Session,
+    definition: &TableDefinition,
+    columns: &[usize],
+    event: &CascadeEvent,
+    streamed: &LogOffset,
+) -> Result<Vec<Row>> {
+    wait_until_visible(session, streamed).await?;
+
+    let table = catalog::describe(session, &definition.name).await?;
+    let condition = |key: &Vec<String>| Some(parse_key(definition, columns, &table, key)?.1);
+    let conditions: Option<Vec<String>> = event.parents.iter().map(condition).collect();
+    let mut conditions = conditions.ok_or_else(|| rejected("a requested parent does not fit the foreign key"))?;
+
+    if event.includes_nulls {
+        let is_null = |index: &usize| format!("{} IS NULL", quote(&definition.columns[*index].name));
+        conditions.push(columns.iter().map(is_null).collect::<Vec<_>>().join(" AND "));
+    }
+
+    select_where(session, definition, &conditions, CHILDREN_MAX).await
+}
+
+async fn select_where(
+    session: &mut Session,
+    definition: &TableDefinition,
+    alternatives: &[String],
+    rows_max: usize,
+) -> Result<Vec<Row>> {
+    let clauses = format!("WHERE {}", alternatives.join(" OR "));
+    let found = Select::new(definition.clone()).run(session, "SELECT", &clauses, rows_max, RESULT_BYTES_MAX).await?;
+
+    match found.last {
+        Some(_) => Err(rejected("the requested rows are too large to be read together")),
+        None => Ok(found.rows),
+    }
 }
 
 fn rejected(cause: &str) -> SqlError {
     SqlError::new(ErrorReason::Rejected, format!("{cause}; copy the whole table again"))
 }
 
-/// Returns a row that has only the key, and the condition that selects it.
-fn parse_key(definition: &TableDefinition, table: &Description, key: &[String]) -> Option<(Row, String)> {
-    if key.is_empty() || key.len() != definition.key.len() {
+/// Returns a row that has only these columns, and the condition that selects it.
+fn parse_key(
+    definition: &TableDefinition,
+    columns: &[usize],
+    table: &Description,
+    key: &[String],
+) -> Option<(Row, String)> {
+    if key.is_empty() || key.len() != columns.len() {
         return None;
     }
 
     let mut row = Row { values: vec![Value::Null; definition.columns.len()], ..Row::default() };
     let mut conditions = Vec::new();
 
-    for (index, text) in definition.key.iter().zip(key) {
+    for (index, text) in columns.iter().zip(key) {
         let (value, condition) = parse_part(&definition.columns[*index], table, text)?;
 
         match value {

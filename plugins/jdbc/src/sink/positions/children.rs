@@ -23,6 +23,38 @@ impl SqlStore {
         cascade: &CascadeEvent,
         limit: usize,
     ) -> Result<Vec<Key>> {
+        let (table, query) = self.child_query(name, record, cascade).await?;
+        let database = &self.writer.database;
+
+        if self.follows_shapes {
+            self.indexes.ensure(database, row_id, &table, &query.foreign_key_names()).await?;
+        }
+
+        // The source replaces all rows of these parents, including any that it has yet to send.
+        if query.key.is_empty() {
+            return Ok(cascade.parents.clone());
+        }
+
+        let sql = query.sql(Dialect::new(database.dialect().product), &table.name, cascade, limit);
+        let rows = Box::pin(database.fetch_all(&Select { sql, ..Select::default() })).await?;
+        rows.iter().map(|row| query.key_of(row)).collect()
+    }
+
+    /// Returns the statement for an event that [replaces rows](CascadeEvent::replaces_rows).
+    pub(super) async fn delete_children(&mut self, name: &TableName, record: &Entry<'_>) -> Result<String> {
+        let cascade = CascadeEvent::of(record).ok_or_else(|| SqlError::data("the header __cascade is unreadable"))?;
+        let (table, query) = self.child_query(name, record, &cascade).await?;
+        let dialect = Dialect::new(self.writer.database.dialect().product);
+
+        Ok(format!("DELETE FROM {} WHERE {}", dialect.quote_table(&table.name), query.condition(dialect, &cascade)))
+    }
+
+    async fn child_query(
+        &mut self,
+        name: &TableName,
+        record: &Entry<'_>,
+        cascade: &CascadeEvent,
+    ) -> Result<(Table, ChildQuery)> {
         let mut target = None;
         self.targets.visit_targets(std::slice::from_ref(record), &[0], |_, _, found| {
             target = Some(found.clone());
@@ -34,13 +66,7 @@ impl SqlStore {
         let table = existing_table(database, name).await?;
         let query = ChildQuery::new(database.settings(), &table, &target.layout.fields, cascade)?;
 
-        if self.follows_shapes {
-            self.indexes.ensure(database, row_id, &table, &query.foreign_key_names()).await?;
-        }
-
-        let sql = query.sql(Dialect::new(database.dialect().product), &table.name, cascade, limit);
-        let rows = Box::pin(database.fetch_all(&Select { sql, ..Select::default() })).await?;
-        rows.iter().map(|row| query.key_of(row)).collect()
+        Ok((table, query))
     }
 }
 
@@ -67,9 +93,6 @@ impl ChildQuery {
         for (position, field) in fields.iter().enumerate().filter(|(_, field)| field.is_key) {
             let found = Some(column(position)).filter(|it| it.exists && keeps_key(&it.rule.form, &field.field_type));
             key.push(found.ok_or_else(|| unusable(&field.name))?);
-        }
-        if key.is_empty() {
-            return Err(SqlError::data("the table has no key"));
         }
 
         let mut foreign_key = Vec::new();
@@ -115,13 +138,25 @@ impl ChildQuery {
         };
         let columns: Vec<String> = self.key.iter().enumerate().map(selected).collect();
 
-        let literal = |column: usize, text: &str| self.foreign_key[column].literal(dialect, text);
         let clauses = match &cascade.range {
             Some(range) => self.range_clauses(dialect, range),
-            None => dialect.key_condition(&self.foreign_key_names(), &cascade.parents, literal),
+            None => self.condition(dialect, cascade),
         };
 
         format!("SELECT {} FROM {} t WHERE {clauses} LIMIT {limit}", columns.join(", "), dialect.quote_table(table))
+    }
+
+    fn condition(&self, dialect: Dialect, cascade: &CascadeEvent) -> String {
+        let names = self.foreign_key_names();
+        let literal = |column: usize, text: &str| self.foreign_key[column].literal(dialect, text);
+        let has_parent = dialect.key_condition(&names, &cascade.parents, literal);
+
+        if !cascade.includes_nulls {
+            return has_parent;
+        }
+
+        let nulls: Vec<String> = names.iter().map(|name| format!("{} IS NULL", dialect.quote(name))).collect();
+        format!("{has_parent} OR {}", nulls.join(" AND "))
     }
 
     /// Returns a condition and an order. That starts with the range's column, so that its index serves both. It

@@ -44,6 +44,14 @@ pub(super) fn changed_parents<'a>(
     Some((positions, rows))
 }
 
+/// Returns the updated rows that have new values at these positions.
+pub(super) fn new_parents<'a>(positions: &[usize], changes: &'a [Change]) -> impl Iterator<Item = &'a Row> {
+    changes.iter().filter_map(|change| match change {
+        Change::Update { before, after } if positions.iter().any(|it| differs(before, after, *it)) => Some(after),
+        _ => None,
+    })
+}
+
 /// Returns the values as the children have them, in columns of these types. Returns `None` if one has no exact text.
 pub(super) fn parent_keys(rows: &[&Row], positions: &[usize], child_types: &[ColumnType]) -> Option<Vec<Key>> {
     let key_of = |row: &&Row| {
