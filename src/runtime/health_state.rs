@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use connect_access::secrets::SecretTexts;
-use connect_health::RowTracker;
 use connect_health::rates::RateLog;
+use connect_health::{RowTracker, SeenProblems};
 use parking_lot::Mutex;
 
 use super::broker_watch::BrokerProbes;
@@ -40,6 +40,7 @@ pub struct HealthState {
     pub defined_settings: Cache<u64, BTreeSet<String>>,
     /// For connectors with a problem after a change: the time of that change, and the latest earlier version that ran.
     pub rollback_versions: Mutex<HashMap<String, (i64, Option<u64>)>>,
+    pub seen_problems: Mutex<SeenProblems>,
     pub overlapping_sinks: Mutex<OverlappingSinks>,
 }
 
@@ -57,6 +58,7 @@ impl Default for HealthState {
             secrets,
             defined_settings,
             rollback_versions,
+            seen_problems: Mutex::default(),
             overlapping_sinks: Mutex::default(),
         }
     }

@@ -20,6 +20,7 @@ mod problems;
 pub mod rates;
 mod remedy;
 mod reports;
+mod seen_problems;
 mod site;
 mod statuses;
 pub mod tables;
@@ -37,6 +38,7 @@ pub use overview::{RowTracker, summarize};
 pub use problems::{is_idle_since_change, offer_rollback};
 pub use remedy::{Settings, is_rejected_login};
 pub use reports::{CONDITIONS_MAX, PluginReport};
+pub use seen_problems::SeenProblems;
 pub use statuses::{TOPICS_MAX, health_from_status, overview_from_statuses, subscribed_topics};
 
 /// Rounds a rate to two decimal places, which still shows one record in 20 seconds.

@@ -10,7 +10,7 @@ use crate::assess::{Assessment, describe_duration};
 use crate::remedy::Fix;
 
 /// How long before a problem a change may have been made to be named beside it.
-const CHANGE_WINDOW_MS: i64 = 5 * 60 * 1000;
+pub(crate) const CHANGE_WINDOW_MS: i64 = 5 * 60 * 1000;
 
 /// How much later than a problem its change may appear to be, because different workers record the two times.
 const CLOCK_SKEW_MS: i64 = 2000;
@@ -123,6 +123,11 @@ fn preceding_change(Assessment { summary, fix, is_unproven, .. }: &Assessment) -
     let rejects_records =
         matches!(fix, Fix::SkipRecord) || matches!(summary.health, Health::DeadLetters | Health::DroppingRecords);
     let window_ms = if *is_unproven && rejects_records { i64::MAX } else { CHANGE_WINDOW_MS };
+
+    // The changed connector has reached the system that it now waits for.
+    if *fix == Fix::Wait && summary.health == Health::Stalled && !is_unproven {
+        return None;
+    }
 
     let change = summary.changed.as_ref()?;
     let delay_ms = summary.since_ms?.saturating_sub(change.time_ms);

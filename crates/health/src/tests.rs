@@ -451,6 +451,46 @@ fn change_is_named_if_it_preceded_the_problem_by_up_to_five_minutes() {
 }
 
 #[test]
+fn change_is_not_blamed_for_a_problem_that_was_seen_before_it() {
+    let problems = |trace: &str| {
+        let change = LatestChange { version: 2, user: "ci".into(), time_ms: NOW_MS - 2000, note: None };
+        let facts = ConnectorFacts { change: Some(change), ..connector("c", &[failed(trace)]) };
+
+        summarize(vec![assess(&facts, CRITERIA)], NOW_MS).problems
+    };
+
+    let mut seen = SeenProblems::default();
+    let mut earlier = problems("broken");
+    (earlier[0].since_ms, earlier[0].change) = (Some(5), None);
+    seen.update(&mut earlier, NOW_MS - 3000);
+
+    for (trace, is_new) in [("broken", false), ("another cause", true), ("broken", false)] {
+        let mut later = problems(trace);
+        seen.update(&mut later, NOW_MS);
+
+        assert_eq!((later[0].change.is_some(), later[0].since_ms != Some(5)), (is_new, is_new), "{trace}");
+    }
+}
+
+#[test]
+fn change_is_blamed_for_an_outage_only_if_nothing_was_delivered_since() {
+    let mut facts = connector("c", &[json!({})]);
+    let mut outage = report(ConditionSeverity::Blocked, "the database is down", None);
+    outage.conditions[0].remedy = Some("wait".into());
+
+    let time_ms = outage.conditions[0].since_ms;
+    facts.change = Some(LatestChange { version: 2, user: "ci".into(), time_ms, note: None });
+    usage(&mut facts, 0).report = Some(Box::new(outage));
+
+    for idle_since_ms in [Some(time_ms), None] {
+        usage(&mut facts, 0).idle_since_ms = idle_since_ms;
+        let problems = summarize(vec![assess(&facts, CRITERIA)], NOW_MS).problems;
+
+        assert_eq!(problems[0].change.is_some(), idle_since_ms.is_some());
+    }
+}
+
+#[test]
 fn details_add_up_the_tasks() {
     let mut facts = connector("c", &[json!({}), json!({})]);
     facts.connector_type = ConnectorType::Sink;

@@ -10,6 +10,7 @@ use connect_storage::cluster_state::ConnectorEntry;
 use connect_storage::records::non_null_settings;
 use tokio::time::timeout;
 
+use crate::runtime::wall_clock::wall_clock_ms;
 use crate::runtime::{connector_plugin, panics};
 use crate::service::RequestContext;
 
@@ -42,6 +43,8 @@ impl RequestContext {
     /// Suggests a rollback for each problem that followed a change, if an earlier version of the connector ran and
     /// hid as much.
     pub(super) async fn offer_rollbacks(&self, problems: &mut [Problem]) {
+        self.deps.health.seen_problems.lock().update(problems, wall_clock_ms());
+
         let (history, known) = (&self.deps.history, &self.deps.health.rollback_versions);
         let mut is_history_read = None;
 
