@@ -6,6 +6,7 @@ import { Banner, type Effect, findingsOf } from '../components';
 import { Checks } from '../form/TestResults';
 import { plural, sentence } from '../format';
 import { visible, visibleLines } from '../visible';
+import { checkInFormWords, inFormWords } from './form-words';
 import { LongEffects } from './LongEffects';
 import { hasFailure } from './use-plan';
 
@@ -53,7 +54,7 @@ export function Plan({ plan, isStale }: PlanProps) {
 function ConnectorPlan({ end, connector }: { end: string; connector: PlannedConnector }) {
   const { name, database, config, checks, exists, creates, changes, destructive_changes, permits } = connector;
   const otherChanges = changes.filter((change) => !destructive_changes.includes(change));
-  const findings = findingsOf(checks);
+  const findings = findingsOf(checks).map(checkInFormWords);
   const passed = checks.filter((check) => check.outcome === 'ok');
 
   return (
@@ -93,7 +94,7 @@ function List({ title, items = [], ...style }: Omit<Effect, 'text'> & { title: s
   return (
     <div>
       <p class="label">{title}</p>
-      <LongEffects effects={items.map((item) => ({ ...style, text: visible(sentence(item)) }))} />
+      <LongEffects effects={items.map((item) => ({ ...style, text: visible(sentence(inFormWords(item))) }))} />
     </div>
   );
 }

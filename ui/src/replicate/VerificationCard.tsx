@@ -1,9 +1,9 @@
 // Starts a verification of a copy, shows its progress and its result, and repairs what differs.
 
-import { useState } from 'preact/hooks';
+import { useEffect, useState } from 'preact/hooks';
 import { api, path, toApiError } from '../api/client';
 import { useAction, usePoll } from '../api/hooks';
-import type { RepairRequest, Verification, VerificationRequest } from '../api/types';
+import type { RepairRequest, TableList, Verification, VerificationRequest } from '../api/types';
 import { Ago, Banner, Button, Card, ConfirmDialog, type Effect, ErrorMessage, toast } from '../components';
 import { formatCount, listNames, plural, sentence } from '../format';
 import { visible } from '../visible';
@@ -19,6 +19,13 @@ function loadLatest(url: string, signal: AbortSignal): Promise<Verification | nu
     if (toApiError(error).status === 404) return null;
     throw error;
   });
+}
+
+/** Returns the tables that an earlier verification has marked. A worker forgets its rows when it restarts. */
+async function loadMarked(sink: string, signal: AbortSignal): Promise<string[]> {
+  const { tables } = await api.get<TableList>(path`connectors/${sink}/tables`, { signal });
+
+  return tables.filter(({ marks }) => marks.some(({ cause }) => cause === 'verification')).map(({ name }) => name);
 }
 
 export function VerificationCard({ copy }: CopyProps) {
@@ -37,9 +44,28 @@ export function VerificationCard({ copy }: CopyProps) {
   const cancel = useAction(() => api.delete(url).finally(reload));
   const [repairing, setRepairing] = useState<Verification>();
 
+  const sink = copy.sink.name;
+  const { data: marked = [] } = usePoll((signal) => loadMarked(sink, signal), IDLE_POLL_MS, [sink, latest?.state]);
+
   const isRunning = latest?.state === 'running';
   const differs = latest && !isRunning && tablesWith(latest, 'differs').length > 0;
-  const canRepair = copy.canEdit && differs;
+  const canRepair = copy.canEdit && !isRunning && (differs || marked.length > 0);
+
+  // A repair needs the rows that differ, so marked tables are verified again first.
+  const [replaced, setReplaced] = useState<{ id?: string }>();
+  useEffect(() => {
+    if (!replaced || !latest || latest.id === replaced.id || isRunning) return;
+
+    setReplaced(undefined);
+    if (differs) setRepairing(latest);
+  }, [replaced, latest]);
+
+  function offerRepair() {
+    if (differs) return setRepairing(latest);
+
+    setReplaced({ id: latest?.id });
+    return start.run({ tables: marked });
+  }
 
   async function repair(body: RepairRequest, tables: string[], note: string) {
     await api.post(`${url}/repair`, { body, note }).finally(reload);
@@ -51,7 +77,7 @@ export function VerificationCard({ copy }: CopyProps) {
   const actions = copy.canOperate && (
     <>
       {canRepair && (
-        <Button small write variant="primary" onClick={() => setRepairing(latest)}>
+        <Button small write variant="primary" busy={start.busy} onClick={offerRepair}>
           Repair…
         </Button>
       )}

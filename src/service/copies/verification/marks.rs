@@ -60,7 +60,9 @@ pub(super) async fn add(
 
 fn new_mark(sink: &str, fault: Difference, time_ms: i64) -> Note {
     let kind = fault.name().replace('_', " ");
-    let message = format!("a verification found {kind}. Run `connect-node verify {sink} --repair`");
+    let message = format!(
+        "a verification found {kind}. Repair it on the copy's page, or run: connect-node verify {sink} --repair"
+    );
 
     Note::mark(MarkCause::Verification, message, time_ms)
 }
