@@ -53,6 +53,8 @@ pub struct CapturedTables {
     pub excluded_columns: Vec<String>,
     /// The columns whose values the settings mask, as `SCHEMA.TABLE.COLUMN`.
     pub masked_columns: Vec<String>,
+    /// The masked columns that have the same value in each row.
+    pub constant_columns: Vec<String>,
     /// The columns and keys of the `tables`, as far as the source reports them.
     pub definitions: Vec<CapturedTable>,
 }

@@ -24,6 +24,8 @@ pub struct RuleProblem {
     pub remedy: String,
     /// Whether values are sent that the rule is clearly meant to hide.
     pub is_exposing: bool,
+    /// Whether it fails the connection test.
+    pub is_rejected: bool,
 }
 
 impl RuleProblem {
@@ -87,6 +89,8 @@ pub struct RuleAudit {
     /// The qualified names of the columns on which the rules have each effect.
     pub excluded: Vec<String>,
     pub masked: Vec<String>,
+    /// The masked columns that have the same value in each row.
+    pub constant: Vec<String>,
     pub truncated: Vec<String>,
     pub problems: Vec<RuleProblem>,
     /// One problem for each entry that holds back tables.
@@ -126,6 +130,11 @@ impl RuleAudit {
                 _ => &mut audit.truncated,
             };
             list.push(column.names[0].clone());
+
+            if column.is_included && column.rule.is_some_and(|rule| matches!(rule.transform, ColumnTransform::Mask(_)))
+            {
+                audit.constant.push(column.names[0].clone());
+            }
         }
 
         for (setting, patterns, kind) in rules.lists() {
@@ -160,9 +169,11 @@ impl RuleAudit {
     }
 
     /// Lists the effects and the problems in a connection test.
-    pub fn report(self, test: &ConnectionTest) {
-        for hold in self.holds.iter().take(NAMES_MAX) {
-            test.failed(HIDING_RULES, &hold.setting, &hold.message, &hold.remedy);
+    pub fn report(mut self, test: &ConnectionTest) {
+        let rejected = Vec::from_iter(self.problems.extract_if(.., |problem| problem.is_rejected));
+
+        for problem in self.holds.iter().chain(&rejected).take(NAMES_MAX) {
+            test.failed(HIDING_RULES, &problem.setting, &problem.message, &problem.remedy);
         }
 
         for (effect, columns) in [("exclude", self.excluded), ("mask", self.masked), ("truncate", self.truncated)] {
@@ -301,7 +312,9 @@ impl AuditedList<'_> {
         let is_exposing = self.kind.is_for_privacy()
             && matched.iter().all(|column| column.obstacle(self.kind).is_some())
             && (self.rules.is_for_copy() || obstacle != Obstacle::Key);
-        Some(RuleProblem { is_exposing, ..self.problem(entry, &finding, remedy) })
+        let is_rejected = is_exposing && obstacle == Obstacle::Type;
+
+        Some(RuleProblem { is_exposing, is_rejected, ..self.problem(entry, &finding, remedy) })
     }
 }
 

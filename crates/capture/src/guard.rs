@@ -7,15 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use connect_api::tables::{MEMO_BYTES_MAX, TableReporter};
 use connect_api::{ConnectionTest, Props};
+use connect_copy::memo_keys::ACCEPTED_RULES_KEY;
 use parking_lot::Mutex;
 
 use crate::audit::RuleProblem;
 use crate::definition::TABLE_EXCLUDE_LIST;
 use crate::patterns::NamePatterns;
 use crate::rules::ColumnRules;
-
-/// The memo has a line for each entry that is accepted.
-const ACCEPTED_RULES_KEY: &str = "__names:rules";
 
 /// In a connection test, the worker sets this to the entries that the stored configuration has, separated by commas.
 const STORED_RULES: &str = "internal.stored.rules";
@@ -213,7 +211,7 @@ impl RuleGuard {
                     None if meant.is_empty() && table_part.as_ref().is_some_and(|part| table.is_named_by(part)) => {
                         "Correct or remove it, or add the column first.".to_owned()
                     }
-                    None => return None,
+                    None => format!("Correct it, as in {}.", self.misspelled_column(&entry.text, table)?),
                 };
                 ("matches no column", remedy)
             }
@@ -223,6 +221,24 @@ impl RuleGuard {
         Some(RuleProblem {
             is_exposing: true,
             ..RuleProblem::for_entry(&entry.setting, &entry.text, &finding, &remedy)
+        })
+    }
+
+    /// Returns a column that no rule hides, and that the entry would spell out but for a typo in its table's name.
+    fn misspelled_column(&self, entry: &str, table: &GuardedTable<'_>) -> Option<String> {
+        let entry = entry.replace('\\', "").to_lowercase();
+        let (written_table, written_column) = entry.rsplit_once('.')?;
+
+        // Tables that differ only in a number are usually of one series.
+        let digits = |name: &str| String::from_iter(name.chars().filter(char::is_ascii_digit));
+
+        table.qualified_columns().find(|name| {
+            name.to_lowercase().rsplit_once('.').is_some_and(|(table, column)| {
+                column == written_column
+                    && digits(table) == digits(written_table)
+                    && strsim::osa_distance(table, written_table) == 1
+                    && !self.hides(name)
+            })
         })
     }
 
@@ -334,6 +350,8 @@ mod tests {
             r"public\.people\.(snn|phnoe)",
             r".*\.people\..*_snn",
             "public.people.ssn,public.people.phnoe",
+            "public.poeple.ssn",
+            r"pubic\.people\.ssn",
             "people.ssn",
             "people.snn",
             "ssn",
@@ -346,7 +364,14 @@ mod tests {
 
     #[test]
     fn entry_for_another_table_or_for_all_tables_holds_nothing() {
-        for list in ["public.later.ssn", r".*\.password", r"public\.\w+\.pin", ".*_ssn", "ssn,public.people.ssn"] {
+        for list in [
+            "public.later.ssn",
+            "public.people2.ssn",
+            r".*\.password",
+            r"public\.\w+\.pin",
+            ".*_ssn",
+            "ssn,public.people.ssn",
+        ] {
             assert!(!holds(&excluding(list), "id ssn"), "{list}");
         }
         assert!(!holds(&guard("column.truncate.to.3.chars", "public.people.snn"), "id ssn"));

@@ -8,6 +8,9 @@ use crate::rules::is_transform_setting;
 /// An unknown setting whose name starts with one of these was probably meant to hide data.
 const FILTER_PREFIXES: [&str; 7] = ["col", "table", "exclude", "mask", "schema.ex", "schema.bl", "schema.wh"];
 
+/// One that has a value and one of these parts certainly was.
+const HIDING_WORDS: [&str; 5] = ["colum", "exclu", "exlu", "mask", "blacklist"];
+
 /// The number of dot-separated parts of a name that are shown. Later ones may be a salt.
 const SHOWN_PARTS_MAX: usize = 5;
 
@@ -46,24 +49,29 @@ impl UnsupportedSetting {
     }
 }
 
-/// Names the undefined settings that resemble a filter or a mask.
-pub fn unknown_filters(props: &Props, definition: &ConfigDef) -> Vec<RuleProblem> {
+/// Names the undefined settings that resemble a filter. Fails if one was meant to hide something.
+pub fn unknown_filters(props: &Props, definition: &ConfigDef) -> Result<Vec<RuleProblem>, String> {
     let mut problems = vec![];
 
-    for name in props.keys().filter(|name| definition.key(name).is_none() && !is_transform_setting(name)) {
+    for (name, value) in props.iter().filter(|(name, _)| definition.key(name).is_none() && !is_transform_setting(name))
+    {
         let lowercase = name.to_ascii_lowercase();
         if !FILTER_PREFIXES.iter().any(|prefix| lowercase.starts_with(prefix)) {
             continue;
         }
 
         let before_salt = &name[..lowercase.find("salt").unwrap_or(name.len())];
-        let parts: Vec<&str> = before_salt.split_terminator('.').take(SHOWN_PARTS_MAX).collect();
+        let shown = before_salt.split_terminator('.').take(SHOWN_PARTS_MAX).collect::<Vec<_>>().join(".");
         let remedy = "Correct its name, as in table.exclude.list, column.exclude.list or column.mask.with.8.chars.";
+
+        if !value.trim().is_empty() && HIDING_WORDS.iter().any(|word| lowercase.contains(word)) {
+            return Err(format!("{shown} is not a setting of this connector, and would hide nothing. {remedy}"));
+        }
         problems.push(RuleProblem::for_setting(
-            &parts.join("."),
+            &shown,
             "is not a setting of this connector, and has no effect",
             remedy,
         ));
     }
-    problems
+    Ok(problems)
 }

@@ -8,7 +8,7 @@ use connect_rest_model::{ConnectionCheck, PlannedConnector, ReplicationDatabase}
 
 use crate::moving::OpenMover;
 use crate::preset::Preset;
-use crate::settings::{CopySettings, Recommended};
+use crate::settings::{CopySettings, Recommended, Settings};
 use crate::{Endpoint, Source, Target, Unapplied, UrlForm};
 
 /// Creates a source's reader from its resolved settings and its memos.
@@ -90,6 +90,11 @@ pub trait CopySource: CopyConnector {
     /// Returns its [preset](CopyConnector::preset) in a copy to this target.
     fn preset_for(&self, _target: &dyn CopyTarget) -> Option<Preset> {
         self.preset()
+    }
+
+    /// Returns the further settings of a new connector in a copy to this target.
+    fn settings_for(&self, _target: &dyn CopyTarget) -> Settings<'static> {
+        &[]
     }
 
     /// Adds the settings that differ between copies of one database, and lists what the connector will create.
@@ -193,6 +198,11 @@ pub trait CopyTarget: CopyConnector {
 
     /// Returns whether the sink can find the rows of a [cascade event](connect_change_events::CascadeEvent).
     fn finds_children(&self) -> bool {
+        false
+    }
+
+    /// Returns whether a decimal that may have more than 38 digits becomes a string in the target.
+    fn stores_wide_decimals_as_text(&self) -> bool {
         false
     }
 

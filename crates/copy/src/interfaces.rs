@@ -33,6 +33,11 @@ pub trait Source: Send + Sync {
     /// Returns the names of the captured tables.
     async fn tables(&mut self) -> Result<Vec<String>>;
 
+    /// Returns whether the settings select further tables, which the connector may be about to capture.
+    async fn has_further_tables(&self) -> Result<bool> {
+        Ok(false)
+    }
+
     async fn open(&self, table: &str) -> Result<Box<dyn SourceTable>>;
 
     /// Returns a position in the log that follows every change that a query has seen so far.
@@ -227,6 +232,9 @@ pub trait Pipeline: Send + Sync {
 
     /// Gives the source some time to notice the schema changes so far, which its log does not show.
     async fn await_schema_changes(&self);
+
+    /// Reads the source's list of tables again.
+    async fn reload_tables(&mut self) -> Result<()>;
 
     /// Called before a table is read. Returns whether the connectors must catch up first, as during a repair.
     fn begin(&mut self, table: &VerifiedTable) -> bool;

@@ -28,6 +28,10 @@ pub const BLOCK_BYTES_KEY: &str = "__names:block-bytes";
 pub const RUN_KEY: &str = "__names:run";
 /// The memo has the other slots that read the source's publication.
 pub const READERS_KEY: &str = "__names:readers";
+/// The memo has a line for each exclusion or mask that the source has accepted.
+pub const ACCEPTED_RULES_KEY: &str = "__names:rules";
+/// The memo has the OIDs of the unknown types that a PostgreSQL source may omit, as JSON.
+pub const OMITTED_TYPES_KEY: &str = "__names:omitted-types";
 /// A source sets this memo before it fails at a gap in its log, if it copies tables automatically and its server still
 /// has the history before that gap. The worker may then request all tables.
 pub const SKIPPABLE_GAP_KEY: &str = "__names:gap";
@@ -104,6 +108,8 @@ mod tests {
             ("__names:block-bytes", BLOCK_BYTES_KEY.to_owned(), false),
             ("__names:run", RUN_KEY.to_owned(), false),
             ("__names:readers", READERS_KEY.to_owned(), false),
+            ("__names:rules", ACCEPTED_RULES_KEY.to_owned(), false),
+            ("__names:omitted-types", OMITTED_TYPES_KEY.to_owned(), false),
             ("__names:gap", SKIPPABLE_GAP_KEY.to_owned(), false),
             ("__renamed:16507", format!("{UNNAMED_PREFIX}16507"), true),
         ] {

@@ -51,6 +51,11 @@ impl Verifier {
 
     /// Compares the named tables, or all if there are none, and reports the results to the job.
     pub async fn run(mut self, names: &[String]) -> Result<()> {
+        if self.source.has_further_tables().await? {
+            self.pipeline.await_schema_changes().await;
+            self.pipeline.reload_tables().await?;
+        }
+
         let plans = self.plan_tables().await?;
         let tables = select(self.list_tables(&plans), names)?;
 

@@ -40,6 +40,8 @@ pub struct Reshape {
     pub may_lose_rows: bool,
     /// Whether the table is new, and may be created without its key. An [`Alteration::AddKey`] follows its first rows.
     pub defers_key: bool,
+    /// Whether existing columns keep their collations for now, because changing them locks the table.
+    pub defers_collations: bool,
 }
 
 /// What the target remembers of the last shape. The copy owns these columns and constraints, and no others.

@@ -130,6 +130,10 @@ impl CopyTarget for IcebergTarget {
         Some(Duration::from_millis(millis.unwrap_or(DEFAULT_COMMIT_INTERVAL_MS).into()))
     }
 
+    fn stores_wide_decimals_as_text(&self) -> bool {
+        true
+    }
+
     fn take_over_setting(&self) -> Option<&'static str> {
         Some(TAKE_OVER)
     }

@@ -194,7 +194,7 @@ impl RecordSettings {
             schema_names: mode(config, SCHEMA_NAME_ADJUSTMENT_MODE, NameMode::parse)?,
             field_names: mode(config, FIELD_NAME_ADJUSTMENT_MODE, NameMode::parse)?,
             rules,
-            misspelled_rules: unknown_filters(props, &definition()),
+            misspelled_rules: unknown_filters(props, &definition())?,
             emits_tombstones: config.bool(TOMBSTONES_ON_DELETE),
             has_headers: config.bool(EXTENDED_HEADERS_ENABLED),
             is_compact: config.bool(COMPACT_ENVELOPE),

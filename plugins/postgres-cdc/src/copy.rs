@@ -4,7 +4,9 @@ use connect_api::Props;
 use connect_copy::memo_keys::IDENTITY_PREFIX;
 use connect_copy::moving::OpenMover;
 use connect_copy::preset::Preset;
-use connect_copy::settings::{AUTOMATIC_COPIES, CopySettings, DEFINITIONS, POSITIONS, Recommended, is_enabled};
+use connect_copy::settings::{
+    AUTOMATIC_COPIES, CopySettings, DEFINITIONS, POSITIONS, Recommended, Settings, is_enabled,
+};
 use connect_copy::spec::ALTER_SOURCE;
 use connect_copy::{
     CopyConnector, CopySource, Endpoint, NewCopy, OpenSource, PlannedConnector, ReplicationDatabase, Unapplied,
@@ -15,7 +17,7 @@ use connect_database_url::{DatabaseUrl, Product, TlsMode};
 use crate::connector::{
     NULL_REMEDY, PLUGIN, drop_statements, open_mover, split_publication_names, verification_source,
 };
-use crate::records::{EXACT_VALUES, PROVIDE_COLLATIONS};
+use crate::records::EXACT_VALUES;
 
 const SOCKET: &str = "database.unix.socket";
 const REPLACE_SLOT: &str = "slot.replace.automatic";
@@ -46,10 +48,9 @@ impl CopyConnector for PostgresSource {
     }
 
     fn copy_settings(&self, is_same_product: bool) -> CopySettings {
-        let enabled = [REPLACE_SLOT, PROVIDE_COLLATIONS];
         let settings = CopySettings::built_in_source()
             .with_permission()
-            .with_defaults(&enabled.map(|setting| (setting, "true")))
+            .with_defaults(&[(REPLACE_SLOT, "true")])
             .with_initial(&[(SKIP_NULLABLE_KEYS, "true")]);
 
         if is_same_product { settings.with_initial(&[(EXACT_VALUES, "true")]) } else { settings }
@@ -100,6 +101,10 @@ impl CopySource for PostgresSource {
 
     fn default_schema(&self) -> Option<&'static str> {
         Some(postgres::DEFAULT_SCHEMA)
+    }
+
+    fn settings_for(&self, target: &dyn CopyTarget) -> Settings<'static> {
+        if target.stores_wide_decimals_as_text() { &[("decimal.handling.mode", "precise_or_string")] } else { &[] }
     }
 
     fn plan(&self, copy: &NewCopy<'_>, source: &mut PlannedConnector) {

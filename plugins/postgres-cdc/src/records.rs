@@ -70,7 +70,7 @@ pub use connect_capture::NamePatterns;
 pub use context::{RecordContext, TransactionPosition};
 pub(crate) use defaults::TYPES_WITH_DEFAULTS;
 pub use definition::config_keys;
-pub(crate) use definition::{EXACT_VALUES, INCLUDE_UNKNOWN_DATATYPES, INTERVAL_HANDLING_MODE, PROVIDE_COLLATIONS};
+pub(crate) use definition::{EXACT_VALUES, INCLUDE_UNKNOWN_DATATYPES, INTERVAL_HANDLING_MODE};
 pub use settings::RecordSettings;
 pub use source::{SnapshotMarker, SourcePosition};
 pub use table::{RowChange, TableRecordBuilder};
@@ -178,10 +178,6 @@ impl RecordFactory {
 
     pub(crate) fn skips_nullable_indexes(&self) -> bool {
         self.0.settings.skips_nullable_indexes
-    }
-
-    pub(crate) fn provides_collations(&self) -> bool {
-        self.0.settings.provides_collations
     }
 
     pub(crate) fn history(&self) -> MutexGuard<'_, NameHistory> {

@@ -49,7 +49,12 @@ const MIRROR_SOURCE: [SafeDefault; 2] = [
     safe("replication.factor", "2", "a new copy gets the replication factor of its source"),
 ];
 
-const POSTGRES_SOURCE: [SafeDefault; 8] = [
+const POSTGRES_SOURCE: [SafeDefault; 9] = [
+    safe(
+        "exactly.once.enable",
+        "false",
+        "it writes in transactions if the brokers allow that, to fence its predecessor",
+    ),
     safe("slot.failover", "false", "from PostgreSQL 17, the slot waits for the standbys that keep up"),
     safe("skipped.operations", "t", "a truncation is sent, except to an outbox router or a compacted topic"),
     safe(
@@ -254,7 +259,9 @@ mod tests {
         let mut source = props([("value.converter", "StringConverter")]);
 
         let found = values(class, ConnectorKind::Source, &source);
-        assert!(found.contains(&"publication.autocreate.mode=all_tables".to_owned()), "{found:?}");
+        for expected in ["publication.autocreate.mode=all_tables", "exactly.once.enable=false"] {
+            assert!(found.contains(&expected.to_owned()), "{found:?}");
+        }
 
         source
             .extend(found.iter().filter_map(|it| it.split_once('=')).map(|(name, value)| (name.into(), value.into())));

@@ -3,6 +3,7 @@
 use super::verify::Database;
 use super::{Finished, run};
 use crate::scenarios::client::call;
+use crate::support::copy_worker::copy_command;
 use crate::support::node::{Setup, until};
 use crate::support::postgres::postgres;
 use crate::support::process::Worker;
@@ -27,13 +28,13 @@ impl Shop {
     }
 
     async fn replicate(&self, options: &[&str]) -> Finished {
-        let arguments = ["replicate", &self.source.url(), &self.target.url(), "--name=shop", "--yes"];
+        let arguments = [copy_command(), &self.source.url(), &self.target.url(), "--name=shop", "--yes"];
 
         run(&self.worker, &[&arguments[..], options].concat()).await
     }
 
     async fn update(&self, options: &[&str]) -> Finished {
-        run(&self.worker, &[&["replicate", "--update", "--copy=shop", "--yes"], options].concat()).await
+        run(&self.worker, &[&[copy_command(), "--update", "--copy=shop", "--yes"], options].concat()).await
     }
 
     /// Returns the rows of a target table, or `None` if it does not exist.
@@ -174,7 +175,7 @@ async fn editor_of_both_connectors_grants_an_earlier_copy_its_permissions() {
     until("the rows are copied", async || shop.rows("people").is_some_and(|rows| !rows.is_empty())).await;
 
     shop.replicate(&["--drop-in-target=true"]).await.expect(1, &["--update"]);
-    run(&half, &["replicate", "--update", "--copy=shop", "--yes"]).await.expect(1, &["role edit"]);
+    run(&half, &[copy_command(), "--update", "--copy=shop", "--yes"]).await.expect(1, &["role edit"]);
 
     shop.update(&["--exclude-tables=orders"]).await.expect(3, &["without other options first"]);
 
@@ -194,5 +195,23 @@ async fn editor_of_both_connectors_grants_an_earlier_copy_its_permissions() {
         assert!(worker.log().lines().any(|line| parts.iter().all(|part| line.contains(part))), "{user}");
     }
 
+    shop.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn mask_fails_the_plan_if_the_target_has_a_unique_index_on_its_column() {
+    let node = Setup::memory().start().await;
+    let shop = Shop::new(&node.url);
+
+    shop.target.run("CREATE TABLE people (id int PRIMARY KEY, mail text UNIQUE, phone text, age int)");
+    shop.replicate(&["--mask-columns=people.mail"]).await.expect(3, &["people.mail, which has a unique index"]);
+    shop.replicate(&[]).await.expect(0, &[]);
+
+    shop.target.run("CREATE UNIQUE INDEX digits ON people (lower(phone))");
+    shop.update(&["--mask-columns=people.phone"]).await.expect(3, &["people.phone, which has a unique index"]);
+
+    shop.target.run("DROP INDEX digits; CREATE UNIQUE INDEX ON people (phone, id)");
+    shop.update(&["--mask-columns=people.phone"]).await.expect(0, &[]);
     shop.end().await;
 }

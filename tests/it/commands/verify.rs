@@ -16,6 +16,7 @@ mod values;
 use serde_json::{Value, json};
 
 use super::{Finished, run};
+use crate::support::copy_worker::copy_command;
 use crate::support::node::{Setup, until};
 use crate::support::postgres::{Postgres, postgres};
 use crate::support::unique;
@@ -46,7 +47,7 @@ impl<'a> Database<'a> {
     /// Creates `shop-source` and `shop-sink`, and waits until the source has tables.
     async fn replicate(&self, url: &str, target: &str, options: &[&str]) {
         let discovery = "--sink-setting=consumer.override.metadata.max.age.ms=200";
-        let arguments = ["replicate", &self.url(), target, "--name=shop", "--yes", "--wait=0", discovery];
+        let arguments = [copy_command(), &self.url(), target, "--name=shop", "--yes", "--wait=0", discovery];
 
         run(url, &[&arguments[..], options].concat()).await.expect(0, &[]);
         await_tables(url).await;
@@ -102,4 +103,21 @@ async fn planted_rows_are_found_and_repaired_without_a_commit_interval() {
     assert_eq!(sum.unwrap(), 15);
 
     delete_connectors(url).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn table_that_was_just_created_is_compared() {
+    let source = Database::create(postgres(), "CREATE TABLE t0 (id int PRIMARY KEY); INSERT INTO t0 VALUES (1)");
+    let target = Database::create(postgres(), "SELECT");
+
+    let node = Setup::memory().start().await;
+    source.replicate(&node.url, &target.url(), &[]).await;
+    node.wait_until_running("shop-sink", 1).await;
+
+    for number in 1..4 {
+        source.run(&format!("CREATE TABLE t{number} (id int PRIMARY KEY); INSERT INTO t{number} VALUES (1)"));
+        verify(&node.url, &[]).await.expect(0, &[&format!("The copy of {} tables is equal", number + 1)]);
+    }
+    delete_connectors(&node.url).await;
 }

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::fixture::{ORDERS, Pipeline, VISITS};
 use super::publishing::{RARE_COMMITS, Writes};
-use crate::support::copy_worker::SINK;
+use crate::support::copy_worker::{SINK, copy_command};
 
 /// A type and its values. Each is also tested as the element of an array.
 const VALUES: &[(&str, [&str; 3])] = &[
@@ -48,7 +48,7 @@ const DAMAGE: &str = "
 
 impl Pipeline {
     async fn replicate_and_wait(&self, options: &[&str]) {
-        let command = ["replicate", &self.source_url(), &self.lake.url(), "--name=copy", "--yes", RARE_COMMITS];
+        let command = [copy_command(), &self.source_url(), &self.lake.url(), "--name=copy", "--yes", RARE_COMMITS];
 
         self.copy.run(&[&command, options].concat()).await.expect(0, &["has caught up"]);
     }
@@ -56,6 +56,21 @@ impl Pipeline {
     async fn assert_verified(&self) {
         self.copy.run(&["verify", "copy"]).await.expect(0, &[]);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn string_columns_keep_nan_and_infinity() {
+    let pipeline = Pipeline::new(&["CREATE TABLE rates (id numeric PRIMARY KEY, wide numeric(50,2) NOT NULL);
+        INSERT INTO rates VALUES (1.50, 'NaN'), ('NaN', 10.1)"])
+    .await;
+    pipeline.replicate_and_wait(&[]).await;
+
+    pipeline.source.run("UPDATE rates SET id = 1.5 WHERE id = 1.50; INSERT INTO rates VALUES ('-Infinity', 0)");
+    pipeline.assert_verified().await;
+
+    let rows = pipeline.lake.execute("SELECT id, wide FROM rates ORDER BY 1");
+    assert_eq!(rows.as_deref(), Ok("-Infinity|0\n1.5|NaN\nNaN|10.1"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -20,6 +20,11 @@ pub const WITHHELD: &[&str] = &["--alter-source=false", "--drop-in-target=false"
 const TIMEOUT: Duration = Duration::from_secs(240);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Returns the command of the tests that hold for both formats. The part `copy-blocks` of `.ci/full` repeats them.
+pub fn copy_command() -> &'static str {
+    if std::env::var_os("CONNECT_NODE_TEST_BLOCKS").is_some() { "copy" } else { "replicate" }
+}
+
 /// Returns the statement that gives a table the state which version 0.6 has stored if it had rows before the copy.
 pub fn note_earlier_rows(positions: &str, table: &str) -> String {
     let fields = r#""is_shared":false,"is_foreign":true,"earlier_rows":"unlisted""#;
@@ -59,13 +64,18 @@ impl CopyWorker {
         CopyWorker {
             worker,
             schema: schema.to_owned(),
-            writes_blocks: false,
+            writes_blocks: copy_command() == "copy",
             counted_events: Mutex::default(),
             _store: store,
         }
     }
 
-    /// Makes [`CopyWorker::create_copy`] run `copy` instead of `replicate`.
+    /// Makes [`CopyWorker::create_copy`] run `replicate`, for a test that needs a record for each row.
+    pub fn use_events(&mut self) {
+        self.writes_blocks = false;
+    }
+
+    /// Makes [`CopyWorker::create_copy`] run `copy`, for a test of what only blocks can do.
     pub fn use_blocks(&mut self) {
         self.writes_blocks = true;
     }

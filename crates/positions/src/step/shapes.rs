@@ -40,7 +40,8 @@ impl Planner<'_> {
         let is_replaying = table.stream.is_replaying();
 
         match subject {
-            ShapeEvent::Stated { shape, renamed, .. } => {
+            ShapeEvent::Stated { shape, renamed, precedes_copy } => {
+                let is_restated = !precedes_copy && table.shaped_run != Some(table.stream.run());
                 let is_owner = self.owns(table);
                 table.shaped_run = table.shaped_run.filter(|_| is_owner).map(|_| table.stream.run());
 
@@ -54,7 +55,7 @@ impl Planner<'_> {
                 let is_here = known.is_some_and(|known| known.id == shape.id);
                 match renamed.filter(|rename| !is_here && !table.renames.contains(&rename.id)) {
                     Some(rename) => step.handover = Some((event.table, Handover::Arrive(rename))),
-                    None => self.reshape(step, event, shape),
+                    None => self.reshape(step, event, shape, is_restated),
                 }
             }
             ShapeEvent::Renamed { .. } if is_replaying => {}
@@ -68,7 +69,8 @@ impl Planner<'_> {
         }
     }
 
-    fn reshape(&self, step: &mut Step<'_>, event: Event<'_>, shape: Box<TableShape>) {
+    /// `is_restated` says that the start of a run may be the only reason for the event.
+    fn reshape(&self, step: &mut Step<'_>, event: Event<'_>, shape: Box<TableShape>, is_restated: bool) {
         let progress = &mut step.progress;
         let previous = take_previous(progress, event.table, &shape);
         let mut applied = AppliedShape::new(&shape, previous.as_deref());
@@ -105,6 +107,10 @@ impl Planner<'_> {
             progress.on_new_layout(event.table);
         }
 
+        // An earlier release of the source may not have stated them.
+        let lacked_collations = |it: &Arc<AppliedShape>| !it.has_collations && it.layout == applied.layout;
+        let defers_collations = is_restated && previous.as_ref().is_some_and(lacked_collations);
+
         let defers_key = self.defers_key(&progress.state, event, &shape);
         if defers_key {
             progress.state.missing_key = Some(MissingKey::Expecting);
@@ -122,7 +128,8 @@ impl Planner<'_> {
         }
 
         let may_lose_rows = table.is_doubted;
-        let reshape = Reshape { table: table.target.clone(), shape, previous, may_lose_rows, defers_key };
+        let reshape =
+            Reshape { table: table.target.clone(), shape, previous, may_lose_rows, defers_key, defers_collations };
         step.work.alteration = Some(Alteration::Reshape(reshape));
     }
 }

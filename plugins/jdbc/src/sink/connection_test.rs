@@ -3,6 +3,7 @@
 
 mod changes;
 mod columns;
+mod masks;
 mod ownership;
 mod planned;
 mod records;

@@ -464,7 +464,7 @@ impl TableCache {
         Ok(())
     }
 
-    /// Reports a widened column of a managed copy, whose type the target's application may have chosen.
+    /// Reports a widened column of a copy, whose type the target's application may have chosen.
     async fn report_widened(
         &self,
         database: &Database,

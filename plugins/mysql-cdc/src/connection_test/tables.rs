@@ -254,6 +254,7 @@ impl Checks<'_> {
             CapturedTables::new("mysql", database, fingerprint, tables.keys().map(unqualified).collect());
         captured.excluded_columns.clone_from(&audit.excluded);
         captured.masked_columns.clone_from(&audit.masked);
+        captured.constant_columns.clone_from(&audit.constant);
 
         captured.definitions = definitions(tables).filter_map(|table| captured_table(records, table)).collect();
 

@@ -19,7 +19,7 @@ fn has_empty_threads(props: &Props) -> bool {
     props.get(SNAPSHOT_MAX_THREADS).is_some_and(|value| value.trim().is_empty())
 }
 
-pub(super) fn ignored_settings(props: &Props) -> Vec<RuleProblem> {
+pub(super) fn ignored_settings(props: &Props) -> Result<Vec<RuleProblem>, String> {
     let empty_threads = has_empty_threads(props).then(|| {
         RuleProblem::for_setting(
             SNAPSHOT_MAX_THREADS,
@@ -28,7 +28,7 @@ pub(super) fn ignored_settings(props: &Props) -> Vec<RuleProblem> {
         )
     });
 
-    empty_threads.into_iter().chain(unknown_filters(props, &definition())).collect()
+    Ok(empty_threads.into_iter().chain(unknown_filters(props, &definition())?).collect())
 }
 
 #[cfg(test)]
@@ -38,12 +38,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unknown_filters_are_named_without_their_salt() {
-        let names = ["column.blacklist", "column.exclude.list", "column.hash.salt.pepper", "column.mask.with.3.chars"];
+    fn misspelled_hiding_rule_is_rejected_without_its_salt() {
+        for (name, shown) in [
+            ("column.blacklist", "column.blacklist is"),
+            ("table.exlude.list", "table.exlude.list is"),
+            ("column.hash.salt.pepper", "column.hash is"),
+        ] {
+            assert!(ignored_settings(&props([(name, "a")])).unwrap_err().starts_with(shown), "{name}");
+            assert_eq!(ignored_settings(&props([(name, "")])).unwrap().len(), 1, "{name}");
+        }
+    }
 
-        let problems = ignored_settings(&props(names.map(|name| (name, "a"))));
+    #[test]
+    fn other_unknown_filter_is_only_named() {
+        let names = ["table.whitelist", "column.exclude.list", "column.mask.with.3.chars"];
+        let problems = ignored_settings(&props(names.map(|name| (name, "a")))).unwrap();
 
-        let settings: Vec<&str> = problems.iter().map(|problem| problem.setting.as_str()).collect();
-        assert_eq!(settings, ["column.blacklist", "column.hash"]);
+        assert_eq!(Vec::from_iter(problems.iter().map(|problem| problem.setting.as_str())), ["table.whitelist"]);
     }
 }

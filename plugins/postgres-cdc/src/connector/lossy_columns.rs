@@ -12,9 +12,7 @@ use super::settings::ConnectorSettings;
 use super::startup::SourceOpener;
 use crate::Column;
 use crate::records::{Loss, RecordFactory};
-
-/// The memo has the OIDs of the unknown types that the connector may omit, as JSON.
-const OMITTED_TYPES_KEY: &str = "__names:omitted-types";
+use connect_copy::memo_keys::OMITTED_TYPES_KEY;
 
 const COLUMNS: &str = "\
     SELECT c.oid, n.nspname::text, c.relname::text, a.attname::text, a.atttypid FROM pg_catalog.pg_class c \

@@ -16,6 +16,22 @@ use super::split::publications::{roots_name, select_ready};
 /// The condition for a table `c` that `FOR ALL TABLES` and `FOR TABLES IN SCHEMA` include.
 const IS_PUBLISHABLE: &str = "c.relkind IN ('r', 'p') AND c.relpersistence = 'p' AND c.oid >= 16384";
 
+/// Returns the condition that the row `r` of `pg_publication_rel` is in the list of `FOR ALL TABLES EXCEPT`.
+fn is_exception(version: u32) -> &'static str {
+    if version >= 19 { "r.prexcept" } else { "false" }
+}
+
+/// Returns the condition that such a list of the publication with this OID has the table or its root.
+fn is_excepted(version: u32, publication: &str, table: &str) -> String {
+    match version {
+        19.. => format!(
+            "EXISTS (SELECT FROM pg_catalog.pg_publication_rel r WHERE r.prpubid = {publication} AND r.prexcept \
+             AND r.prrelid IN ({table}, pg_catalog.pg_partition_root({table})::oid))"
+        ),
+        _ => "false".to_owned(),
+    }
+}
+
 /// Returns a `WITH` clause for the publication `$1`, which defines:
 ///
 /// - `pub`: its OID as `id`, and whether it `has_generated` columns;
@@ -33,17 +49,18 @@ pub(super) fn with_published(version: u32) -> String {
     };
 
     let (split, inserts) = (select_ready(), insert_only::select());
+    let (is_exception, is_excepted) = (is_exception(version), is_excepted(version, "pub.id", "c.oid"));
 
     format!(
         "WITH RECURSIVE pub AS (SELECT p.oid AS id, p.puballtables AS has_all, {via_root} AS via_root, \
          {has_generated} AS has_generated, {schemas} AS namespaces \
          FROM pg_catalog.pg_publication p WHERE p.pubname = $1), \
          implied(id) AS (SELECT c.oid FROM pg_catalog.pg_class c, pub \
-         WHERE {IS_PUBLISHABLE} AND (pub.has_all OR c.relnamespace = ANY(pub.namespaces))), \
+         WHERE {IS_PUBLISHABLE} AND (pub.has_all OR c.relnamespace = ANY(pub.namespaces)) AND NOT {is_excepted}), \
          split AS ({split}), inserts AS ({inserts}), \
          tree(id, is_below, is_sent) AS (SELECT m.id, false, m.is_sent FROM (SELECT id, true AS is_sent FROM implied \
          UNION ALL SELECT r.prrelid, true FROM pg_catalog.pg_publication_rel r \
-         WHERE r.prpubid IN ((SELECT id FROM pub), (SELECT id FROM inserts)) \
+         WHERE r.prpubid IN ((SELECT id FROM pub), (SELECT id FROM inserts)) AND NOT {is_exception} \
          UNION ALL SELECT r.prrelid, false FROM pg_catalog.pg_publication_rel r \
          WHERE r.prpubid = (SELECT roots FROM split)) m \
          UNION SELECT c.oid, true, t.is_sent FROM tree t JOIN pg_catalog.pg_inherits i ON i.inhparent = t.id \
@@ -116,8 +133,18 @@ pub(super) async fn is_member(session: &SqlSession, publication: &str, oid: u32)
              ON c.relnamespace = s.pnnspid WHERE s.pnpubid = p.oid AND c.oid = {oid}::oid)"
         );
     }
-    query += ")";
+    query += &format!(") AND NOT {}", is_excepted(session.version(), "p.oid", &format!("{oid}::oid")));
 
     let rows = session.query(&query, &[(&publication, Type::TEXT), (&roots_name(publication), Type::TEXT)]).await?;
     Ok(!rows.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn exceptions_are_neither_implied_nor_listed_on_the_servers_that_have_them() {
+        assert_eq!([18, 19].map(|version| with_published(version).matches("prexcept").count()), [0, 2]);
+    }
 }

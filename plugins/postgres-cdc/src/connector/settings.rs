@@ -261,7 +261,7 @@ impl ConnectorSettings {
                 .then(|| Heartbeat { interval: heartbeat_interval, statement: text(HEARTBEAT_ACTION_QUERY) }),
             max_batch_size: count(config.int(MAX_BATCH_SIZE)),
             retry_delay: milliseconds(config.long(SLOT_RETRY_DELAY_MS)),
-            ignored: ignored_settings(props),
+            ignored: ignored_settings(props)?,
         })
     }
 }

@@ -52,7 +52,7 @@ pub(super) struct Attribute {
     pub is_nullable: bool,
     pub type_oid: u32,
     pub sql_type: String,
-    /// `None` if it is the type's own collation, or without `provide.collations`.
+    /// `None` if it is the type's own collation.
     pub collation: Option<Collation>,
 }
 

@@ -28,6 +28,7 @@ use super::session::{SqlSession, get};
 use super::settings::ConnectorSettings;
 use super::streaming::StreamReader;
 use super::structure::Structure;
+use super::watch::list_tables;
 use crate::Datum;
 use crate::records::{
     RecordContext, RecordFactory, RowChange, SnapshotMarker, SourcePosition, TableRecordBuilder, TransactionPosition,
@@ -162,6 +163,12 @@ impl Source for SourceDatabase {
 
         self.tables = tables.into_iter().map(|table| (format!("{}.{}", table.schema, table.name), table)).collect();
         Ok(self.tables.keys().cloned().collect())
+    }
+
+    async fn has_further_tables(&self) -> Result<bool> {
+        let tables = list_tables(&*self.session().await?, &self.settings.publication).await?;
+
+        Ok(tables.iter().any(|it| it.is_unpublished() && self.settings.tables.should_snapshot(&it.name.0, &it.name.1)))
     }
 
     async fn open(&self, name: &str) -> Result<Box<dyn SourceTable>> {

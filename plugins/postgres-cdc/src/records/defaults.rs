@@ -91,6 +91,7 @@ impl ValueFormat {
             ValueFormat::Bit
             | ValueFormat::Decimal { .. }
             | ValueFormat::VariableDecimal
+            | ValueFormat::ShortestDecimal
             | ValueFormat::DecimalString { .. } => "0",
             ValueFormat::Text
             | ValueFormat::NamedString(_)

@@ -15,7 +15,6 @@ pub(super) const TOPIC_HEARTBEAT_NAME: &str = "topic.heartbeat.name";
 pub(super) const TOPIC_HEARTBEAT_PREFIX: &str = "topic.heartbeat.prefix";
 
 pub(super) const SKIP_NULLABLE_INDEXES: &str = "message.key.skip.nullable.indexes";
-pub(crate) const PROVIDE_COLLATIONS: &str = "provide.collations";
 
 pub(crate) const EXACT_VALUES: &str = "exact.values";
 pub(super) const DECIMAL_HANDLING_MODE: &str = "decimal.handling.mode";
@@ -100,7 +99,8 @@ fn values() -> Vec<ConfigKey> {
             Medium,
             DecimalMode::WORDS,
             "precise",
-            "How to represent decimal and money values.",
+            "How to represent decimal and money values. With precise_or_string, a numeric that may have more than 38 \
+             digits is a string, which can also hold NaN.",
         ),
         key(MONEY_FRACTION_DIGITS, Type::Short, Low, "Number of digits after the decimal point in money values.")
             .default_value(2)
@@ -136,14 +136,6 @@ fn values() -> Vec<ConfigKey> {
             Low,
             "Whether values that Debezium's types could change are sent as the server's own text, for a copy in \
              another PostgreSQL database.",
-        )
-        .default_value(false),
-        key(
-            PROVIDE_COLLATIONS,
-            Type::Boolean,
-            Low,
-            "Whether shapes state the collations of columns. A PostgreSQL target that follows them locks each \
-             existing table whose collations differ, and rebuilds its indexes.",
         )
         .default_value(false),
         key(

@@ -50,6 +50,8 @@ pub(super) enum ValueFormat {
     DecimalString {
         scale: i32,
     },
+    /// A decimal as the server prints it, without trailing zeros.
+    ShortestDecimal,
     Money {
         mode: DecimalMode,
         scale: i32,
@@ -99,7 +101,9 @@ impl ValueFormat {
             ValueFormat::Int64 => SchemaBuilder::new(SchemaType::Int64),
             ValueFormat::Float32 => SchemaBuilder::new(SchemaType::Float32),
             ValueFormat::Float64 => SchemaBuilder::new(SchemaType::Float64),
-            ValueFormat::Text | ValueFormat::DecimalString { .. } => SchemaBuilder::new(SchemaType::String),
+            ValueFormat::Text | ValueFormat::DecimalString { .. } | ValueFormat::ShortestDecimal => {
+                SchemaBuilder::new(SchemaType::String)
+            }
             ValueFormat::ServerText { type_name, .. } => server_text::schema(type_name),
             ValueFormat::NamedString(name) => named(SchemaType::String, name),
             ValueFormat::Enum(labels) => enumeration(&labels.join(",")),
@@ -111,7 +115,9 @@ impl ValueFormat {
                 logical::decimal(*scale).parameter("connect.decimal.precision", precision.to_string())
             }
             ValueFormat::VariableDecimal => variable_decimal(),
-            ValueFormat::Money { mode: DecimalMode::Precise, scale } => logical::decimal(*scale),
+            ValueFormat::Money { mode: DecimalMode::Precise | DecimalMode::PreciseOrText, scale } => {
+                logical::decimal(*scale)
+            }
             ValueFormat::Money { mode: DecimalMode::Double, .. } => SchemaBuilder::new(SchemaType::Float64),
             ValueFormat::Money { mode: DecimalMode::Text, .. } => SchemaBuilder::new(SchemaType::String),
             ValueFormat::Date(unit) => date(*unit),

@@ -9,6 +9,8 @@ modes! {
         Precise => "precise",
         Double => "double",
         Text => "string",
+        /// Like `Precise`, but a `numeric` that needs more than 38 digits is a string.
+        PreciseOrText => "precise_or_string",
     }
     /// `time.precision.mode`
     pub(super) TimeMode {

@@ -42,6 +42,7 @@ impl ValueFormat {
             ValueFormat::Bits(_) => binary::bits(text),
             ValueFormat::Decimal { scale, .. } => number::decimal(text, *scale),
             ValueFormat::VariableDecimal => number::variable_decimal(schema, text),
+            ValueFormat::ShortestDecimal => Ok(Value::text(number::without_trailing_zeros(text))),
             ValueFormat::DecimalString { scale } => Ok(number::decimal_string(text, *scale)),
             ValueFormat::Money { mode, scale } => number::money(text, *mode, *scale),
             ValueFormat::Date(unit) => time::date(text, *unit),

@@ -9,10 +9,10 @@ use connect_change_events::Placeholder;
 use super::definition::{
     BINARY_HANDLING_MODE, COMPACT_ENVELOPE, DECIMAL_HANDLING_MODE, EVENT_CONVERTING_FAILURE_HANDLING_MODE,
     EXACT_VALUES, EXTENDED_HEADERS_ENABLED, FIELD_NAME_ADJUSTMENT_MODE, HSTORE_HANDLING_MODE,
-    INCLUDE_UNKNOWN_DATATYPES, INTERVAL_HANDLING_MODE, MONEY_FRACTION_DIGITS, PROVIDE_COLLATIONS,
-    SCHEMA_NAME_ADJUSTMENT_MODE, SKIP_MESSAGES_WITHOUT_CHANGE, SKIP_NULLABLE_INDEXES, TIME_PRECISION_MODE,
-    TOMBSTONES_ON_DELETE, TOPIC_DELIMITER, TOPIC_HASH_ENABLED, TOPIC_HEARTBEAT_NAME, TOPIC_HEARTBEAT_PREFIX,
-    TOPIC_PREFIX, TOPIC_TRANSACTION, UNAVAILABLE_VALUE_PLACEHOLDER,
+    INCLUDE_UNKNOWN_DATATYPES, INTERVAL_HANDLING_MODE, MONEY_FRACTION_DIGITS, SCHEMA_NAME_ADJUSTMENT_MODE,
+    SKIP_MESSAGES_WITHOUT_CHANGE, SKIP_NULLABLE_INDEXES, TIME_PRECISION_MODE, TOMBSTONES_ON_DELETE, TOPIC_DELIMITER,
+    TOPIC_HASH_ENABLED, TOPIC_HEARTBEAT_NAME, TOPIC_HEARTBEAT_PREFIX, TOPIC_PREFIX, TOPIC_TRANSACTION,
+    UNAVAILABLE_VALUE_PLACEHOLDER,
 };
 use super::modes::{BinaryMode, DecimalMode, FailureMode, HstoreMode, IntervalMode, TimeMode};
 use super::value_rules::mode_values;
@@ -31,7 +31,6 @@ pub struct RecordSettings {
     /// Recognizes the placeholder as a sink does.
     pub(super) placeholder_forms: Placeholder,
     pub(super) is_exact: bool,
-    pub(super) provides_collations: bool,
     /// How to handle values that cannot be converted.
     pub(super) failure_mode: FailureMode,
     pub(super) emits_tombstones: bool,
@@ -112,7 +111,6 @@ impl RecordSettings {
             placeholder: placeholder.into(),
             placeholder_forms: Placeholder::new(config.string(UNAVAILABLE_VALUE_PLACEHOLDER)),
             is_exact: config.bool(EXACT_VALUES),
-            provides_collations: config.bool(PROVIDE_COLLATIONS),
             failure_mode,
             emits_tombstones: config.bool(TOMBSTONES_ON_DELETE),
             has_headers: config.bool(EXTENDED_HEADERS_ENABLED),

@@ -14,6 +14,9 @@ use crate::{Column, Relation, TypeKind};
 /// Maximum nesting depth of domains.
 const MAX_DOMAIN_DEPTH: usize = 32;
 
+/// The largest precision of a decimal in Iceberg and most warehouses.
+const DECIMAL_DIGITS_MAX: i32 = 38;
+
 /// The OIDs of built-in types are below this.
 const BUILT_IN_OIDS_END: u32 = 10_000;
 
@@ -220,8 +223,13 @@ impl TypeModes {
         match self.decimals {
             DecimalMode::Double => ValueFormat::Float64,
             DecimalMode::Text => ValueFormat::DecimalString { scale: size.scale },
+            DecimalMode::PreciseOrText if modifier == NO_MODIFIER || size.length > DECIMAL_DIGITS_MAX => {
+                ValueFormat::ShortestDecimal
+            }
             DecimalMode::Precise if modifier == NO_MODIFIER => ValueFormat::VariableDecimal,
-            DecimalMode::Precise => ValueFormat::Decimal { precision: size.length, scale: size.scale },
+            DecimalMode::Precise | DecimalMode::PreciseOrText => {
+                ValueFormat::Decimal { precision: size.length, scale: size.scale }
+            }
         }
     }
 

@@ -102,6 +102,7 @@ fn modes_of(format: &ValueFormat, type_name: &str) -> &'static [&'static str] {
         ValueFormat::Float64
         | ValueFormat::Decimal { .. }
         | ValueFormat::VariableDecimal
+        | ValueFormat::ShortestDecimal
         | ValueFormat::DecimalString { .. } => &[DECIMAL_HANDLING_MODE],
         ValueFormat::Money { .. } => &[DECIMAL_HANDLING_MODE, MONEY_FRACTION_DIGITS],
         ValueFormat::Hstore(_) => &[HSTORE_HANDLING_MODE],

@@ -143,6 +143,7 @@ impl<'a> Planner<'a> {
         let mut source = connector(format!("{name}-source"), self.source, &self.source_endpoint);
 
         set(&mut source.config, &[(TOPIC_PREFIX, name)]);
+        set(&mut source.config, self.source.settings_for(self.target));
         source.config.extend(self.chosen.source.clone());
 
         if self.request.private_topics {

@@ -159,7 +159,8 @@ impl CopyContext {
         let needed = if keeps_names { skipping_copied(new.clone(), &old) } else { new.clone() };
 
         // A problem in the target must not prevent the removal of its table.
-        if plan.sink.config != stored.sink || needed.tables.iter().any(|it| !needed.skipped_tables.contains(it)) {
+        let has_new_table = needed.tables.iter().any(|it| !needed.skipped_tables.contains(it));
+        if plan.sink.config != stored.sink || has_new_table || !needed.constant_columns.is_empty() {
             sink_test.set_captured_tables(needed);
             self.test_sink(&mut plan.sink, mapper.target, sink_test, slots).await?;
         }
@@ -252,6 +253,7 @@ fn existing(name: &str, plugin: &dyn CopyConnector, config: Props) -> PlannedCon
 /// The sink's test would warn that the tables which it has written have rows.
 fn skipping_copied(mut new: CapturedTables, old: &CapturedTables) -> CapturedTables {
     new.skipped_tables.extend(old.tables.iter().filter(|table| !old.skipped_tables.contains(table)).cloned());
+    new.constant_columns.retain(|column| !old.constant_columns.contains(column));
     new
 }
 

@@ -253,6 +253,11 @@ impl Pipeline for RunningPipeline {
             && self.round.as_ref().is_some_and(|round| round.admit(&table.name, self.last_result(table)))
     }
 
+    async fn reload_tables(&mut self) -> Result<()> {
+        self.source_tables = self.context.tables(&self.source).await.map_err(to_connect_error)?.tables;
+        Ok(())
+    }
+
     async fn await_schema_changes(&self) {
         let started = Instant::now();
         _ = timeout(CONFIRMATION_TIMEOUT, self.context.await_confirmation(&self.sink)).await;

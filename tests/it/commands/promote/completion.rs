@@ -406,3 +406,17 @@ async fn promotion_waits_for_the_sink_that_the_remains_of_an_earlier_one_have_st
     shop.promote("--yes").await.expect(0, &[]);
     shop.assert_equal_schemas().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn not_null_constraint_stays_unvalidated_from_postgres_18() {
+    let schema = "CREATE TABLE stock (id int PRIMARY KEY, n int); INSERT INTO stock VALUES (1, NULL); \
+                  ALTER TABLE stock ADD CONSTRAINT counted NOT NULL n NOT VALID";
+    let shop = Move::new(schema, &[]).await;
+
+    shop.copy(&[]).await.expect(0, &[]);
+    shop.promote("--yes").await.expect(0, &[]);
+
+    assert_eq!(shop.target.run("SELECT convalidated FROM pg_constraint WHERE conname = 'counted'"), "f");
+    shop.end().await;
+}

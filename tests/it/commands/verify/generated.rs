@@ -132,3 +132,31 @@ async fn collation_stays_if_the_source_has_never_stated_one_from_postgres_12() {
     assert_eq!(target.run(COLLATIONS), "word loose");
     delete_connectors(&node.url).await;
 }
+
+/// To the sink, an upgraded source looks the same as one whose table has got a collation while it was stopped.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn collation_that_appears_at_a_restart_waits_for_the_next_backfill() {
+    let source = Database::create(
+        postgres(),
+        "CREATE TABLE words (id int PRIMARY KEY, word text); INSERT INTO words VALUES (1, 'a')",
+    );
+    let target = Database::create(postgres(), "SELECT");
+
+    let node = Setup::memory().start().await;
+    source.replicate(&node.url, &target.url(), &[]).await;
+    node.wait_until_running("shop-sink", 1).await;
+    verify(&node.url, &[]).await.expect(0, &[]);
+
+    run(&node.url, &["stop", "shop-source"]).await.expect(0, &[]);
+    source.run(r#"ALTER TABLE words ALTER word TYPE text COLLATE "C"; INSERT INTO words VALUES (2, 'b')"#);
+    run(&node.url, &["resume", "shop-source"]).await.expect(0, &[]);
+
+    node.until("the row has arrived", async || target.run("SELECT count(*) FROM words") == "2").await;
+    assert_eq!(target.run(COLLATIONS), "word default");
+    run(&node.url, &["describe", "shop-sink"]).await.expect(0, &["at its next backfill"]);
+
+    run(&node.url, &["snapshot", "shop-source", "public.words", "--yes"]).await.expect(0, &[]);
+    node.until("the column has its collation", async || target.run(COLLATIONS) == "word C").await;
+    delete_connectors(&node.url).await;
+}

@@ -13,19 +13,19 @@ const SOURCE_COLUMNS: &str = "
 
 impl Lake {
     /// Returns the lines of the source and of the copy: their columns if those differ, and else their rows.
-    /// Only an unmanaged copy may have additional tables and columns.
+    /// Only a copy that may not drop can have additional tables and columns.
     pub fn lines_of_copy(
         &self,
         postgres: &Postgres,
         database: &str,
-        is_managed: bool,
+        has_permissions: bool,
     ) -> Result<[BTreeSet<String>; 2], String> {
         let catalog = postgres.run_in(database, SOURCE_COLUMNS);
         let types: BTreeMap<&str, &str> = catalog.lines().filter_map(|line| line.rsplit_once('|')).collect();
 
         let source_columns: BTreeSet<String> = types.keys().map(|column| column.to_string()).collect();
         let mut target_columns = lines(&self.columns()?);
-        target_columns.retain(|column| is_managed || source_columns.contains(column));
+        target_columns.retain(|column| has_permissions || source_columns.contains(column));
 
         if source_columns != target_columns {
             return Ok([source_columns, target_columns]);

@@ -40,18 +40,27 @@ impl SinkTest<'_> {
                 let message = "the target is the source database itself";
                 self.test.failed(SUBJECT, JDBC_LOGIN.address, message, "Choose another database.");
             }
-            Some(database) => self.check_planned_tables(database, &sources, &definitions, &source.connector).await?,
+            Some(database) => {
+                self.check_masks(database, source).await?;
+                self.check_planned_tables(database, &sources, &definitions, &source.connector).await?;
+            }
             None if is_new_file => self.report_tables("will be created", &names),
             None => {}
         }
         Ok(())
     }
 
+    pub(super) fn names_tables_by_topic(&self) -> bool {
+        let mapper = &self.settings.names;
+
+        mapper.format.contains(TOPIC_PLACEHOLDER) || !mapper.topic_to_table.is_empty()
+    }
+
     /// Returns each table's source, or nothing if the names depend on the topics, which do not exist yet.
     fn target_names<'a>(&self, source: &'a CapturedTables) -> Result<BTreeMap<TableName, SourceTable<'a>>> {
         let mapper = &self.settings.names;
         let mut names = BTreeMap::new();
-        if mapper.format.contains(TOPIC_PLACEHOLDER) || !mapper.topic_to_table.is_empty() {
+        if self.names_tables_by_topic() {
             return Ok(names);
         }
 

@@ -168,7 +168,7 @@ impl SqlStore {
             }
         }
 
-        if Box::pin(self.reshape_with_collations(work, &mut planner)).await? {
+        if Box::pin(self.reshape_with_collations(work, reshape, &mut planner)).await? {
             return Ok(Outcome::Committed);
         }
         self.convert(work, reshape, facts.is_some(), &|conversion| planner.plan(conversion)).await
@@ -205,7 +205,12 @@ impl SqlStore {
 
     /// Commits a shape that gives existing columns other collations. Returns false if there are none, or if the table
     /// has to do without them. A view must not stop a table for the sake of its sort order.
-    async fn reshape_with_collations(&mut self, work: &Work<'_>, planner: &mut Planner<'_>) -> Result<bool> {
+    async fn reshape_with_collations(
+        &mut self,
+        work: &Work<'_>,
+        reshape: &Reshape,
+        planner: &mut Planner<'_>,
+    ) -> Result<bool> {
         let table = &planner.change.evolution.target.table;
         let merging_column = planner.merging_column();
         if planner.change.shape.collations.is_empty() && merging_column.is_none() {
@@ -226,6 +231,14 @@ impl SqlStore {
         health.clear(&subject);
 
         if script.statements == planner.plan(Conversion::Cast)?.statements {
+            return Ok(false);
+        }
+
+        if reshape.defers_collations && merging_column.is_none() {
+            let message = format!(
+                "the columns of {table} get the source's collations at its next backfill or schema change, which locks it"
+            );
+            health.set(&subject, Condition::info(message));
             return Ok(false);
         }
 

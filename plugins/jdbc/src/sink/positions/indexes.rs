@@ -1,4 +1,4 @@
-//! Indexes a foreign key of a managed table at its first cascade, so that finding the children reads no other rows.
+//! Indexes a foreign key of a table at its first cascade, so that finding the children reads no other rows.
 //! The column of a range gets the same kind of index.
 
 use std::collections::{BTreeMap, HashMap};

@@ -15,6 +15,7 @@ impl Checks<'_> {
         self.amend_captured_tables(|captured| {
             captured.excluded_columns.clone_from(&audit.excluded);
             captured.masked_columns.clone_from(&audit.masked);
+            captured.constant_columns.clone_from(&audit.constant);
         });
 
         audit.report(self.test);

@@ -89,8 +89,8 @@ impl ServerFacts {
 
 impl Checks<'_> {
     pub(super) fn check_server(&self) {
-        if self.server.wal_level == "logical" {
-            self.test.passed("wal_level", "wal_level is logical");
+        if allows_decoding(self.session.version(), &self.server.wal_level) {
+            self.test.passed("wal_level", format!("wal_level is {}", self.server.wal_level));
         } else {
             let message = format!("wal_level is {}, but must be logical", self.server.wal_level);
             let remedy = self.server.hosting.wal_level_remedy();
@@ -101,5 +101,21 @@ impl Checks<'_> {
             let message = format!("the server is a standby, which needs PostgreSQL {STANDBY_MIN_VERSION} or later");
             self.test.failed("server", DATABASE_HOSTNAME, message, "Connect to the primary.");
         }
+    }
+}
+
+/// From version 19 on, the first logical slot raises the level by itself.
+fn allows_decoding(version: u32, wal_level: &str) -> bool {
+    wal_level == "logical" || (version >= 19 && wal_level == "replica")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn default_wal_level_is_enough_from_version_19() {
+        assert!(allows_decoding(19, "replica"));
+        assert!(!allows_decoding(18, "replica") && !allows_decoding(19, "minimal"));
     }
 }

@@ -34,7 +34,12 @@ WITH implied AS (
         attnotnull AND relispartition AND EXISTS (
             SELECT FROM pg_inherits JOIN pg_attribute p ON p.attrelid = inhparent
             WHERE inhrelid = r.id AND p.attname = a.attname AND p.attnotnull
-        ) AS inherits_not_null
+        ) AS inherits_not_null,
+        -- From version 18 on, old rows may have NULL.
+        (
+            SELECT conname FROM pg_constraint
+            WHERE conrelid = r.id AND contype = 'n' AND conkey = ARRAY[attnum] AND NOT convalidated
+        ) AS unvalidated_not_null
     FROM relations r JOIN pg_attribute a ON attrelid = r.id
         LEFT JOIN pg_attrdef d ON adrelid = attrelid AND adnum = attnum
     WHERE relkind IN ('r', 'p', 'f') AND attnum > 0 AND NOT attisdropped
@@ -131,7 +136,12 @@ SELECT 'column order', relation, relation, string_agg(attname, ', ' ORDER BY att
 FROM columns GROUP BY relation
 
 UNION ALL
-SELECT 'not null', name, name, '', '{}', alteration || ' SET NOT NULL', relation, '{}', alteration || ' DROP NOT NULL'
+SELECT 'not null', name, name, '', '{}',
+    coalesce(
+        'ALTER TABLE ' || relation || ' ADD CONSTRAINT ' || quote_ident(unvalidated_not_null) || ' NOT NULL '
+            || quote_ident(attname) || ' NOT VALID',
+        alteration || ' SET NOT NULL'),
+    relation, '{}', alteration || ' DROP NOT NULL'
 FROM columns WHERE attnotnull AND NOT ($1 AND inherits_not_null)
 
 UNION ALL

@@ -96,10 +96,6 @@ impl Structure {
             // A sink must not compute a column that is meant to be masked.
             attribute.is_excluded = !factory.includes_column(relation.id, records.name(), &attribute.name)
                 || (attribute.generation.is_some() && factory.is_private(relation.id, &attribute.name));
-
-            if !factory.provides_collations() {
-                attribute.collation = None;
-            }
         }
         Ok(structure)
     }

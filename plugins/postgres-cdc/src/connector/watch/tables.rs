@@ -98,6 +98,11 @@ impl SelectedTable {
         self.ancestors.iter().copied().chain([self.oid])
     }
 
+    /// Returns whether nothing sends its rows, under any name.
+    pub fn is_unpublished(&self) -> bool {
+        !(self.is_published || self.has_published_ancestor || self.has_published_partition)
+    }
+
     pub fn is_missing_from(&self, publication: &ExistingPublication) -> bool {
         !self.is_published && !self.has_published_ancestor && !publication.contains(&self.name)
     }

@@ -19,9 +19,12 @@ pub(super) fn decimal(text: &str, scale: i32) -> ParseResult {
 
 /// Parses a decimal with its own scale, ignoring trailing zeros.
 pub(super) fn variable_decimal(schema: &SchemaRef, text: &str) -> ParseResult {
-    let trimmed = if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text };
-    let number = finite(trimmed)?;
+    let number = finite(without_trailing_zeros(text))?;
     build_struct(schema, vec![Value::Int32(number.scale), Value::Bytes(number.to_bytes())])
+}
+
+pub(super) fn without_trailing_zeros(text: &str) -> &str {
+    if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text }
 }
 
 /// Returns the number as a string, padded with zeros to the column's scale.
@@ -48,7 +51,7 @@ pub(super) fn money(text: &str, mode: DecimalMode, scale: i32) -> ParseResult {
     let amount = format!("{sign}{}", text[amount_start..].trim_end_matches(')').replace(',', ""));
     let number = parse(&amount).ok_or(INVALID_MONEY)?;
     match mode {
-        DecimalMode::Precise => Ok(Value::from(round_to_scale(number, scale))),
+        DecimalMode::Precise | DecimalMode::PreciseOrText => Ok(Value::from(round_to_scale(number, scale))),
         DecimalMode::Double => amount.parse().map(Value::Float64).map_err(|_| INVALID_MONEY),
         DecimalMode::Text => Ok(Value::from(amount)),
     }
