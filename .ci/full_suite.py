@@ -17,7 +17,7 @@ RESULTS = Path("target/full/results.json")
 GROUPS = {
     "iceberg": "iceberg::|mysql_cdc::random_changes::iceberg::",
     "iceberg-seeds": "postgres_cdc::random_changes::iceberg::",
-    "managed-seeds": "postgres_cdc::random_changes::managed::",
+    "migration-seeds": "postgres_cdc::random_changes::permitted::",
     "mariadb": "mysql_cdc::",
     "copy": "postgres_cdc::random_changes::|commands::verify::|commands::replicate::|commands::replicate_age::|commands::copies::",
     "copy-faults": "commands::copy_faults::",
@@ -38,6 +38,8 @@ REPEATS = {
     "oldest-postgres": "postgres_cdc::|commands::(copies|masks|replicate|verify)::",
     "mysql": "mysql_cdc::|commands::copies::",
     "mysql-seeds": "mysql_cdc::random_changes::",
+    "copy-blocks": "commands::(copy_faults|lost_state|masks|promote|replicate|source_failover|verify|whole_copy)"
+    "|iceberg::|mysql_cdc::|jdbc::change_events::|postgres_cdc::(followed_schemas|partition_churn|random_changes)::",
     "mirror-records": "mirror::(records_|data_loss::|failover::|failures::|obstacles::)",
 }
 # These parts run no Rust tests.

@@ -21,13 +21,15 @@ mod tables;
 mod verification;
 
 use self::fixture::{ORDERS, Pipeline, VISITS};
+use crate::support::copy_worker::copy_command;
 use crate::support::lake::FREQUENT_COMMITS;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pyiceberg_reads_the_first_copy_and_its_changes() {
     let pipeline = Pipeline::new(&[ORDERS, VISITS]).await;
 
-    let command = ["replicate", &pipeline.source_url(), &pipeline.lake.url(), "--name=copy", "--yes", FREQUENT_COMMITS];
+    let command =
+        [copy_command(), &pipeline.source_url(), &pipeline.lake.url(), "--name=copy", "--yes", FREQUENT_COMMITS];
     pipeline.copy.run(&command).await.expect(0, &["has caught up"]);
     pipeline.compare().unwrap();
 

@@ -1,6 +1,7 @@
 //! Upgrades a group from the previous release, one worker at a time, while its connectors are busy.
 
 mod copy;
+mod kinds;
 mod records;
 
 use std::process::{Command, Stdio};

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use super::run;
 use super::verify::Database;
+use crate::support::copy_worker::copy_command;
 use crate::support::process::{Worker, holds_within, sleep_for};
 
 const CONNECTORS: [&str; 2] = ["shop-source", "shop-sink"];
@@ -19,7 +20,7 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 async fn replicate(worker: &Worker, source: &str, target: &str) {
-    run(worker.url(), &["replicate", source, target, "--name=shop", "--yes", "--wait=0"]).await.expect(0, &[]);
+    run(worker.url(), &[copy_command(), source, target, "--name=shop", "--yes", "--wait=0"]).await.expect(0, &[]);
 }
 
 /// Waits for a condition that is expensive to check. A failure shows the status of the cluster.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 use super::{Finished, run};
-use crate::support::copy_worker::{SINK, SOURCE, WITHHELD, note_earlier_rows};
+use crate::support::copy_worker::{SINK, SOURCE, WITHHELD, copy_command, note_earlier_rows};
 use crate::support::lake::{FREQUENT_COMMITS, Lake};
 use crate::support::postgres::{Postgres, dedicated_postgres};
 use crate::support::process::Worker;
@@ -70,7 +70,7 @@ impl Fixture {
         let source = url("postgres");
         let target = self.lake.as_ref().map_or_else(|| url("target"), Lake::url);
 
-        let mut arguments = vec!["replicate", &source, &target, "--name=copy", "--yes"];
+        let mut arguments = vec![copy_command(), &source, &target, "--name=copy", "--yes"];
         arguments.extend(self.options);
         arguments.extend(self.lake.is_some().then_some(FREQUENT_COMMITS));
 

@@ -1,6 +1,7 @@
 //! Tests exclusions and masks in a copy, from its plan to its verification.
 
 use super::run;
+use crate::support::copy_worker::copy_command;
 use crate::support::node::{Setup, until};
 use crate::support::postgres::postgres;
 use crate::support::unique;
@@ -22,7 +23,7 @@ async fn hidden_columns_are_listed_and_stay_hidden_after_a_rename() {
     let [source, target] =
         names.each_ref().map(|name| format!("postgres://postgres:hunter2@127.0.0.1:{}/{name}", server.port));
     let arguments = [
-        "replicate",
+        copy_command(),
         &source,
         &target,
         "--name=staff",

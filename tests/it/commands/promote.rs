@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use super::verify::Database;
 use super::{Finished, run};
+use crate::support::copy_worker::copy_command;
 use crate::support::node::until;
 use crate::support::postgres::{Postgres, postgres};
 use crate::support::process::{Worker, binary};
@@ -62,7 +63,7 @@ impl<'a> Move<'a> {
 
     async fn replicate(&self, options: &[&str]) -> Finished {
         let [source, target] = self.urls();
-        let arguments = ["replicate", &source, &target, "--name=shop", "--prepare-schema", "--yes"];
+        let arguments = [copy_command(), &source, &target, "--name=shop", "--prepare-schema", "--yes"];
 
         run(&self.url, &[&arguments, options].concat()).await
     }
@@ -160,7 +161,7 @@ async fn late_writes_and_wrong_rows_prevent_a_promotion_but_heartbeats_do_not() 
     assert_eq!(shop.target.run("SELECT item FROM orders"), "late");
     shop.end().await;
 
-    let other = ["replicate", &shop.source.url(), &shop.target.url(), "--name=other", "--yes"];
+    let other = [copy_command(), &shop.source.url(), &shop.target.url(), "--name=other", "--yes"];
     run(&shop.url, &other).await.expect(3, &["has been promoted", "WHERE id = 'promoted:shop-sink'"]);
 
     shop.target.run("DELETE FROM __connect.__connect_positions WHERE id = 'promoted:shop-sink'");

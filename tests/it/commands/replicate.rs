@@ -1,6 +1,7 @@
 //! Tests `replicate`, and the removal of its slot.
 
 use super::run;
+use crate::support::copy_worker::copy_command;
 use crate::support::node::Setup;
 use crate::support::postgres::postgres;
 use crate::support::unique;
@@ -23,7 +24,7 @@ async fn postgres_is_copied_to_sqlite_and_the_slot_is_dropped() {
     let target = format!("sqlite:{}", file.display());
 
     let replicate = async |target: &str, option: &str| {
-        let finished = run(&node.url, &["replicate", &source, target, "--name=shop", option]).await;
+        let finished = run(&node.url, &[copy_command(), &source, target, "--name=shop", option]).await;
         assert!(!format!("{finished:?}").contains("hunter2"), "{finished:#?}");
         finished
     };
@@ -40,7 +41,7 @@ async fn postgres_is_copied_to_sqlite_and_the_slot_is_dropped() {
     let printed = replicate(&target, "--print").await.expect(0, &["shop-source exists already", "[hidden]"]).json();
     assert_eq!(printed[0]["config"]["provide.positions"], "true");
 
-    run(&node.url, &["replicate", &source, &target, "--print"]).await.expect(3, &["whose sink is shop-sink"]);
+    run(&node.url, &[copy_command(), &source, &target, "--print"]).await.expect(3, &["whose sink is shop-sink"]);
 
     run(&node.url, &["delete", "shop-*", "--yes", "--drop-resources"])
         .await
@@ -68,7 +69,7 @@ async fn missing_generated_column_is_named_unless_it_is_excluded() {
     let target = format!("sqlite:{}", directory.path().join("copy.db").display());
     let exclusion = "--source-setting=column.exclude.list=public.t.unwanted";
 
-    let finished = run(&node.url, &["replicate", &source, &target, "--name=sums", "--yes", exclusion]).await;
+    let finished = run(&node.url, &[copy_command(), &source, &target, "--name=sums", "--yes", exclusion]).await;
     if server.version() >= 18 {
         finished.expect(0, &["has caught up"]);
     } else {
@@ -96,7 +97,7 @@ async fn values_near_the_record_size_limit_are_copied_through_kafka() {
     let source = format!("postgres://postgres:hunter2@127.0.0.1:{}/{name}", server.port);
     let target = format!("sqlite:{}", file.display());
 
-    run(&node.url, &["replicate", &source, &target, "--yes"]).await.expect(0, &["has caught up"]);
+    run(&node.url, &[copy_command(), &source, &target, "--yes"]).await.expect(0, &["has caught up"]);
 
     let copy = rusqlite::Connection::open(&file).unwrap();
     let length = copy.query_row("SELECT length(note) + length(image) FROM t", [], |row| row.get::<_, i64>(0));

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::run;
-use crate::support::copy_worker::{WITHHELD, note_earlier_rows};
+use crate::support::copy_worker::{WITHHELD, copy_command, note_earlier_rows};
 use crate::support::node::{Setup, TestNode};
 use crate::support::postgres::postgres;
 use crate::support::process::free_port;
@@ -52,7 +52,7 @@ impl Shop {
 
     async fn replicate(&self, options: &[&str], code: i32, text: &str) {
         let target = format!("sqlite:{}", self.directory.path().join("copy.db").display());
-        let arguments = ["replicate", &self.source_url, &target, "--name", &self.name, "--yes", "--wait=50s"];
+        let arguments = [copy_command(), &self.source_url, &target, "--name", &self.name, "--yes", "--wait=50s"];
 
         run(&self.node.url, &[&arguments, options].concat()).await.expect(code, &[text]);
     }
@@ -345,7 +345,7 @@ async fn replicate_gives_up_on_an_unreadable_table_until_it_can_be_read() {
     ));
     shop.source_url = shop.source_url.replace("//postgres:", &format!("//{user}:"));
 
-    let arguments = ["replicate", &shop.source_url, &format!("sqlite:{}/copy.db", shop.directory.path().display())];
+    let arguments = [copy_command(), &shop.source_url, &format!("sqlite:{}/copy.db", shop.directory.path().display())];
     let arguments = [&arguments[..], &["--name", &shop.name, "--yes"]].concat();
     run(&shop.node.url, &arguments).await.expect(0, &["has caught up"]);
 

@@ -1,6 +1,7 @@
 //! Tests a copy whose source fails over to a standby that synchronizes its slot.
 
 use super::run;
+use crate::support::copy_worker::copy_command;
 use crate::support::node::{Setup, until};
 use crate::support::postgres::{Postgres, dedicated_postgres, postgres};
 use crate::support::unique;
@@ -46,7 +47,7 @@ async fn copy_follows_a_promoted_standby_from_postgres_17() {
     let from = format!("postgres://postgres:hunter2@{hosts}/postgres?target_session_attrs=read-write");
     let to = format!("postgres://postgres:hunter2@127.0.0.1:{}/{database}", target.port);
     let frequent_checks = "--source-setting=status.update.interval.ms=200";
-    run(&node.url, &["replicate", &from, &to, "--name=shop", "--yes", frequent_checks])
+    run(&node.url, &[copy_command(), &from, &to, "--name=shop", "--yes", frequent_checks])
         .await
         .expect(0, &["has caught up"]);
 

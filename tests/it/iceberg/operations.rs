@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::fixture::{ORDERS, Pipeline};
-use crate::support::copy_worker::SINK;
+use crate::support::copy_worker::{SINK, copy_command};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
@@ -19,7 +19,7 @@ async fn plan_names_shared_tables_and_unsupported_operations_are_rejected() {
         ("--target-schema=raw", "several source tables would be written to raw.orders"),
         ("--prepare-schema", "the source and the target must both be PostgreSQL"),
     ] {
-        let output = copy.run(&["replicate", &pipeline.source_url(), &lake.url(), "--name=other", option]).await;
+        let output = copy.run(&[copy_command(), &pipeline.source_url(), &lake.url(), "--name=other", option]).await;
 
         assert!(format!("{output:?}").contains(expected), "{output:?}");
     }

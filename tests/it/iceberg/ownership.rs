@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::fixture::{ORDERS, Pipeline, VISITS};
-use crate::support::copy_worker::{CopyWorker, SINK, SOURCE};
+use crate::support::copy_worker::{CopyWorker, SINK, SOURCE, copy_command};
 use crate::support::lake::{FREQUENT_COMMITS, Lake};
 use crate::support::mariadb::logging_server;
 use crate::support::postgres::dedicated_postgres;
@@ -20,7 +20,7 @@ async fn copy_other_database(pipeline: &Pipeline, name: &str) {
     pipeline.source.run_in("other", OTHER_TABLES);
 
     let url = format!("postgres://postgres@127.0.0.1:{}/other", pipeline.source.port);
-    let command = ["replicate", &url, &pipeline.lake.url(), "--name", name, "--yes", FREQUENT_COMMITS];
+    let command = [copy_command(), &url, &pipeline.lake.url(), "--name", name, "--yes", FREQUENT_COMMITS];
     pipeline.copy.run(&command).await.expect(0, &["has caught up"]);
 }
 
@@ -34,7 +34,7 @@ async fn tables_of_another_copy_wait_until_they_are_handed_over() {
     copy_other_database(&pipeline, "other").await;
     let before = ["orders", "notes"].map(|table| pipeline.metadata(table));
 
-    let plan = copy.run(&["replicate", &pipeline.source_url(), &lake.url(), "--name=copy", "--take-over=*"]).await;
+    let plan = copy.run(&[copy_command(), &pipeline.source_url(), &lake.url(), "--name=copy", "--take-over=*"]).await;
     plan.expect(3, &["whose sink is other-sink: public.notes, public.orders"]);
 
     // The plan cannot know the tables that join a copy later.
@@ -68,7 +68,7 @@ async fn table_of_an_ended_copy_of_another_database_fails_the_plan_until_it_is_d
     pipeline.copy.run(&["delete", "copy", "--yes", "--drop-resources"]).await.expect(0, &[]);
     let before = pipeline.metadata("orders");
 
-    let plan = pipeline.copy.run(&["replicate", &pipeline.source_url(), &pipeline.lake.url(), "--name=copy"]).await;
+    let plan = pipeline.copy.run(&[copy_command(), &pipeline.source_url(), &pipeline.lake.url(), "--name=copy"]).await;
     plan.expect(3, &["--take-over public.orders", "To merge the rows"]);
     assert_eq!(pipeline.metadata("orders"), before);
 
@@ -82,7 +82,7 @@ async fn pipeline_after_an_ended_copy() -> Pipeline {
     let pipeline = Pipeline::new(&[ORDERS]).await;
     let Pipeline { copy, lake, .. } = &pipeline;
 
-    let command = ["replicate", &pipeline.source_url(), &lake.url(), "--name=first", "--yes", FREQUENT_COMMITS];
+    let command = [copy_command(), &pipeline.source_url(), &lake.url(), "--name=first", "--yes", FREQUENT_COMMITS];
     copy.run(&command).await.expect(0, &["has caught up"]);
     copy.run(&["delete", "first", "--yes", "--drop-resources"]).await.expect(0, &[]);
 

@@ -7,7 +7,7 @@ use tempfile::NamedTempFile;
 
 use super::fixture::{ORDERS, Pipeline};
 use crate::commands::run;
-use crate::support::copy_worker::{SINK, SOURCE};
+use crate::support::copy_worker::{SINK, SOURCE, copy_command};
 use crate::support::lake::Lake;
 use crate::support::node::Setup;
 use crate::support::postgres::{Postgres, dedicated_postgres};
@@ -48,9 +48,10 @@ async fn check_waits(worker_url: &str, source: &Postgres, lake: &Lake, options: 
     let source_url = format!("postgres://postgres@127.0.0.1:{}/postgres", source.port);
     let lake_url = lake.url();
 
-    let create = [&["replicate", &source_url, &lake_url, "--name=copy", "--yes", "--wait=90s", RARE_COMMITS], options];
+    let create =
+        [&[copy_command(), &source_url, &lake_url, "--name=copy", "--yes", "--wait=90s", RARE_COMMITS], options];
     let create = create.concat();
-    let update = ["replicate", "--update", "--copy=copy", "--yes", "--wait=90s"];
+    let update = [copy_command(), "--update", "--copy=copy", "--yes", "--wait=90s"];
 
     for (number, command) in [&create[..], &update, &["verify", "copy"]].into_iter().enumerate() {
         source.run(&format!("UPDATE orders SET note = {number} WHERE id = 9"));

@@ -42,7 +42,7 @@ impl RestCatalog {
         format!("iceberg:http://{}?warehouse={}", self.address, pipeline.lake.path.display())
     }
 
-    /// Also creates a managed copy through it, and waits for its rows.
+    /// Also creates a copy through it, and waits for its rows.
     async fn start(pipeline: &Pipeline, options: &[&str]) -> RestCatalog {
         let catalog = RestCatalog::launch(pipeline);
 

@@ -3,6 +3,7 @@
 use serde_json::json;
 
 use super::fixture::{ORDERS, Pipeline, VISITS};
+use crate::support::copy_worker::copy_command;
 
 /// The server omits `body` from updates of other columns.
 const POSTS: &str = "
@@ -108,7 +109,7 @@ async fn non_ascii_names_of_equal_length_stay_separate() {
     pipeline.copy.start_worker().await;
     pipeline.await_equal().await;
 
-    let update = ["replicate", &pipeline.source_url(), &pipeline.lake.url(), "--name=copy", "--update", "--yes"];
+    let update = [copy_command(), &pipeline.source_url(), &pipeline.lake.url(), "--name=copy", "--update", "--yes"];
     pipeline.copy.run(&[&update[..], &["--tables=注文,訪問"]].concat()).await.expect(0, &[]);
 
     // The source has to find the table of a topic.

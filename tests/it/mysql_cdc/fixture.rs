@@ -1,4 +1,4 @@
-//! Provides a source database, and a managed copy of it.
+//! Provides a source database, and a copy of it.
 
 use crate::support::copy_worker::CopyWorker;
 use crate::support::lake::{FREQUENT_COMMITS, Lake, SOURCE_NAMES};
@@ -104,7 +104,7 @@ impl Pipeline {
         self.copy.worker.put_config("copy-source", &[&defaults, settings].concat()).await;
     }
 
-    /// Creates a managed copy, without waiting for its rows.
+    /// Creates a copy, without waiting for its rows.
     pub async fn replicate(&self, options: &[&str]) {
         let mut options = options.to_vec();
         if matches!(self.target, Target::Iceberg(_)) {

@@ -1,6 +1,7 @@
 //! Tests MariaDB's own authentication methods with every connector that logs in to it.
 
 use super::fixture::Pipeline;
+use crate::support::copy_worker::copy_command;
 use crate::support::mariadb::is_mysql;
 
 const JDBC_SOURCE: &str = "io.confluent.connect.jdbc.JdbcSourceConnector";
@@ -21,7 +22,7 @@ async fn every_connector_logs_in_with_ed25519_and_a_missing_method_is_explained(
     );
     let target = shop.url("admin").replace("/shop", "/moved");
 
-    let rejected = copy.run(&["replicate", &shop.url("copier"), &target, "--name", "other"]).await;
+    let rejected = copy.run(&[copy_command(), &shop.url("copier"), &target, "--name", "other"]).await;
     let output = format!("{}{}", rejected.stdout, rejected.stderr);
     assert!(output.contains("the method dialog") && output.contains("a single supported method"), "{output}");
 

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::fixture::Pipeline;
 use crate::commands::Finished;
-use crate::support::copy_worker::SOURCE;
+use crate::support::copy_worker::{SOURCE, copy_command};
 use crate::support::mariadb::is_mysql;
 
 const TABLES: &str = "
@@ -17,7 +17,7 @@ const TARGET_TABLES: &str =
 async fn replicate(pipeline: &Pipeline, options: &[&str]) -> Finished {
     let urls = [pipeline.shop.url("copier"), pipeline.target_url()];
 
-    pipeline.copy.run(&[&["replicate", &urls[0], &urls[1], "--yes", "--name=copy"], options].concat()).await
+    pipeline.copy.run(&[&[copy_command(), &urls[0], &urls[1], "--yes", "--name=copy"], options].concat()).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

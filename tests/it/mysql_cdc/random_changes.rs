@@ -1,4 +1,4 @@
-//! Applies random writes and migrations to a managed copy, while the worker, its connections and the log are lost.
+//! Applies random writes and migrations to a copy, while the worker, its connections and the log are lost.
 //! Every table must end equal and healthy without any action.
 //!
 //! Each seed has its own tables, and the seeds of one run share a pipeline. The tables are compared after each stage,

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::fixture::Pipeline;
-use crate::support::copy_worker::SINK;
+use crate::support::copy_worker::{SINK, copy_command};
 use crate::support::mariadb::is_mysql;
 
 const SCHEMA: &str = "
@@ -88,7 +88,7 @@ async fn created_target_is_promoted_after_the_listed_statements() {
     }
 
     let source = shop.url("admin");
-    let again = ["replicate", &source, &source.replace("/shop", "/moved"), "--name=again", "--yes"];
+    let again = [copy_command(), &source, &source.replace("/shop", "/moved"), "--name=again", "--yes"];
     let output = copy.run(&again).await;
     assert!(output.stdout.contains("has been promoted"), "{output:?}");
 }
@@ -104,7 +104,7 @@ async fn loaded_schema_is_kept_and_its_trigger_is_named() {
 
     let source = shop.url("admin");
     let output =
-        copy.run(&["replicate", &source, &source.replace("/shop", "/moved"), "--prepare-schema", "--yes"]).await;
+        copy.run(&[copy_command(), &source, &source.replace("/shop", "/moved"), "--prepare-schema", "--yes"]).await;
     assert!(output.stdout.contains("--skip-triggers"), "{output:?}");
 
     copy_to_mysql(&pipeline).await;
@@ -168,7 +168,7 @@ async fn nul_neither_blocks_rows_nor_merges_keys() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn unmanaged_copy_follows_unrelated_types_and_keys() {
+async fn copy_without_permissions_follows_unrelated_types_and_keys() {
     let pipeline = Pipeline::new(&[]).await;
     let Pipeline { shop, copy, .. } = &pipeline;
 

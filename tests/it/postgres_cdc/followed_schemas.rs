@@ -6,6 +6,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::process::Command;
 
+use crate::support::copy_worker::copy_command;
 use crate::support::mariadb::mariadb;
 use crate::support::postgres::{Postgres, dedicated_postgres};
 use crate::support::process::{Worker, binary, holds_within, sleep_for};
@@ -23,14 +24,14 @@ const CONSTRAINTS: &str = "\
 const TIMEOUT: Duration = Duration::from_secs(150);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-pub(super) struct ManagedCopy {
+pub(super) struct FollowingCopy {
     pub worker: Worker,
     pub postgres: Postgres,
     directory: TempDir,
 }
 
-impl ManagedCopy {
-    pub async fn new(setup: &str) -> ManagedCopy {
+impl FollowingCopy {
+    pub async fn new(setup: &str) -> FollowingCopy {
         let directory = tempfile::tempdir().unwrap();
         let store = format!("embedded:{}/store", directory.path().display());
 
@@ -42,7 +43,7 @@ impl ManagedCopy {
         postgres.run_script("source", setup).unwrap();
 
         worker.ready().await;
-        ManagedCopy { worker, postgres, directory }
+        FollowingCopy { worker, postgres, directory }
     }
 
     pub fn url(&self, database: &str) -> String {
@@ -55,7 +56,7 @@ impl ManagedCopy {
 
     pub async fn replicate_with(&self, target: &str, options: &[&str]) {
         let mut command = Command::new(binary());
-        command.args(["replicate", &self.url("source"), target, "--yes", "--wait=0s", "--name=copy"]).args(options);
+        command.args([copy_command(), &self.url("source"), target, "--yes", "--wait=0s", "--name=copy"]).args(options);
 
         let output = command.args(["--url", self.worker.url()]).output().await.unwrap();
         assert_eq!(self.worker.get("/connectors/copy-sink").await.status, 200, "{output:?}");
@@ -100,7 +101,7 @@ fn split(script: &str) -> (&str, Vec<String>) {
 
 async fn follow_in_postgres(script: &str, is_prepared: bool) {
     let (setup, steps) = split(script);
-    let copy = ManagedCopy::new(setup).await;
+    let copy = FollowingCopy::new(setup).await;
 
     if is_prepared {
         copy.postgres.run_in("target", setup.split("INSERT").next().unwrap());
@@ -114,7 +115,7 @@ async fn follow_in_postgres(script: &str, is_prepared: bool) {
 }
 
 /// `query` returns the single column of its result, with one row on each line.
-async fn follow_elsewhere(copy: &ManagedCopy, list_tables: &str, query: impl Fn(&str) -> Result<String, String>) {
+async fn follow_elsewhere(copy: &FollowingCopy, list_tables: &str, query: impl Fn(&str) -> Result<String, String>) {
     let source = |sql: &str| copy.postgres.run_script("source", sql).unwrap();
     let tables =
         "pg_class c WHERE relnamespace = 'public'::regnamespace AND relkind IN ('r', 'p') AND NOT relispartition";
@@ -171,7 +172,7 @@ async fn mariadb_follows_columns_and_keys() {
     let name = unique("follow").replace('-', "_");
     mariadb().run(&format!("CREATE DATABASE {name}"));
 
-    let copy = ManagedCopy::new(split(COLUMNS).0).await;
+    let copy = FollowingCopy::new(split(COLUMNS).0).await;
     copy.replicate(&format!("mysql://root@127.0.0.1:{}/{name}", mariadb().port)).await;
 
     // A union would mix collations.
@@ -184,7 +185,7 @@ async fn mariadb_follows_columns_and_keys() {
 #[tokio::test]
 #[ignore = "slow: runs in .ci/full"]
 async fn sqlite_follows_columns_and_keys() {
-    let copy = ManagedCopy::new(split(COLUMNS).0).await;
+    let copy = FollowingCopy::new(split(COLUMNS).0).await;
     let file = copy.directory.path().join("target.db");
     copy.replicate(&format!("sqlite:{}", file.display())).await;
 
@@ -202,7 +203,7 @@ async fn objects_outside_the_copy_are_named_and_never_dropped() {
     let function = "CREATE FUNCTION twice(int) RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT $1 * 2'";
     let tables = "CREATE TABLE orders (id int PRIMARY KEY, n int); CREATE TABLE old (id int PRIMARY KEY)";
 
-    let copy = ManagedCopy::new(&format!("{function}; {tables}; INSERT INTO orders VALUES (1, 2)")).await;
+    let copy = FollowingCopy::new(&format!("{function}; {tables}; INSERT INTO orders VALUES (1, 2)")).await;
     let source = |sql: &str| copy.postgres.run_script("source", sql).unwrap();
     let target = |sql: &str| copy.postgres.run_in("target", sql);
 

@@ -38,7 +38,7 @@ async fn deselected_table_is_unpublished_unless_another_slot_may_read_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn unmanaged_copy_keeps_a_deselected_table_and_does_not_publish_a_removed_one() {
+async fn copy_without_permissions_keeps_a_deselected_table_and_does_not_publish_a_removed_one() {
     let db = CdcDatabase::new(&[ORDERS, USERS]).await;
     let offsets = MemoryOffsets::default();
     let mut source = db.start_source(&db.copy_settings(&[]), &offsets).await;

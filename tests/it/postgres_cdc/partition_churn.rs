@@ -8,7 +8,7 @@ use connect_test_size::rounds;
 use tokio::time::interval;
 
 use super::CdcDatabase;
-use super::followed_schemas::ManagedCopy;
+use super::followed_schemas::FollowingCopy;
 use crate::support::copy_worker::WITHHELD;
 use crate::support::process::holds_within;
 
@@ -62,7 +62,7 @@ async fn copy_during_churn(has_permissions: bool) {
         format!("CREATE TABLE {table} ({columns}) PARTITION BY RANGE (day); {partition}; {identities}")
     };
 
-    let copy = ManagedCopy::new(&TABLES.map(create).concat()).await;
+    let copy = FollowingCopy::new(&TABLES.map(create).concat()).await;
     copy.replicate_with(&copy.url("target"), if has_permissions { &[] } else { WITHHELD }).await;
     copy.await_equal(ROWS).await;
 
@@ -100,7 +100,7 @@ async fn copy_during_churn(has_permissions: bool) {
 }
 
 /// Runs the statements that the source suggests for the table whose key is only on its partitions.
-async fn follow_advice(copy: &ManagedCopy, application: &CdcDatabase) {
+async fn follow_advice(copy: &FollowingCopy, application: &CdcDatabase) {
     let statement = async || {
         let response = copy.worker.get("/connectors/copy-source/tables").await;
         let tables = response.body.json()["tables"].as_array()?;

@@ -1,5 +1,5 @@
 //! Applies random writes and schema changes while tables are copied, the worker is killed and the slot is lost. Every
-//! table must end equal. A managed copy needs no action, and any other only the one that the health proposes.
+//! table must end equal. A copy with both permissions needs no action, and any other only the one that the health proposes.
 //!
 //! Each seed has its own table, and the seeds of one run share a pipeline. The tables are compared after each stage,
 //! because the next copy would hide a fault.
@@ -7,7 +7,7 @@
 mod checks;
 #[cfg(all(feature = "iceberg", feature = "slow-tests"))]
 mod iceberg;
-mod managed;
+mod permitted;
 mod pipeline;
 mod target;
 mod traffic;
@@ -73,19 +73,19 @@ impl Run {
         }
     }
 
-    async fn managed(seeds: Range<u64>) -> Run {
+    async fn permitted(seeds: Range<u64>) -> Run {
         let mut run = Run::new(seeds.clone(), None).await;
 
         run.pipeline.source.run(&[ROW_LINES]).await;
         run.pipeline.target.write(ROW_LINES).await;
 
-        run.pipeline.is_managed = true;
+        run.pipeline.has_permissions = true;
         run.workloads = seeds.map(|seed| Workload::new(seed, true)).collect();
         run
     }
 
     async fn with_blocks(seeds: Range<u64>) -> Run {
-        let mut run = Run::managed(seeds).await;
+        let mut run = Run::permitted(seeds).await;
 
         run.pipeline.copy.use_blocks();
         for workload in &mut run.workloads {
@@ -212,7 +212,7 @@ impl Run {
         }
 
         self.pipeline.copy.start_worker().await;
-        let is_recovering = async || match self.pipeline.is_managed {
+        let is_recovering = async || match self.pipeline.has_permissions {
             true => self.pipeline.copy.event_count(QUIET).await > first_event + 30,
             false => self.pipeline.copy.take_proposed_action().await,
         };

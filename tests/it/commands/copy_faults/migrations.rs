@@ -1,7 +1,8 @@
-//! Tests that a managed copy follows migrations, and that it copies only the tables whose rows have changed.
+//! Tests that a copy follows migrations, and that it copies only the tables whose rows have changed.
 
 use super::{Database, await_equal, await_healthy, await_recovery};
 use crate::commands::run;
+use crate::support::copy_worker::copy_command;
 use crate::support::postgres::dedicated_postgres;
 use crate::support::process::Worker;
 
@@ -71,7 +72,7 @@ async fn follow_migrations(stops_worker: bool) {
 
     let (source_url, target_url) = (source.url(), target.url());
     let options = ["--name=shop", "--yes", "--exclude-columns=secret.a"];
-    let replicate = [&["replicate", &source_url, &target_url], &options[..]].concat();
+    let replicate = [&[copy_command(), &source_url, &target_url], &options[..]].concat();
     run(worker.url(), &replicate).await.expect(0, &[]);
 
     if stops_worker {

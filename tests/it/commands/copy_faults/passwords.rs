@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::{CONNECTORS, Database, await_equal, await_recovery};
 use crate::commands::{Finished, command, run};
 use crate::support::broker::Broker;
+use crate::support::copy_worker::copy_command;
 use crate::support::postgres::{Postgres, dedicated_postgres};
 use crate::support::process::{Worker, sleep_for};
 
@@ -42,7 +43,7 @@ async fn rotated_password_is_read_again_after_a_rejected_login() {
 
     let [from, to] = [&source, &target].map(|database| database.url().replace("postgres:hunter2", "app"));
     let reference = format!("${{file:{}:password}}", file.display());
-    let mut replicate = command(worker.url(), &["replicate", &from, &to, "--name=shop", "--yes", "--wait=0"]);
+    let mut replicate = command(worker.url(), &[copy_command(), &from, &to, "--name=shop", "--yes", "--wait=0"]);
     replicate.env("CONNECT_NODE_SOURCE_PASSWORD", &reference).env("CONNECT_NODE_TARGET_PASSWORD", &reference);
     Finished::of(&mut replicate).await.expect(0, &[]);
     await_equal(&worker, &source, &target, &["orders"]).await;

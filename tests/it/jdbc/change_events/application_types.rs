@@ -1,7 +1,7 @@
-//! Tests managed copies into tables that the application's own migrations have created in another product.
+//! Tests copies into tables that the application's own migrations have created in another product.
 
 use crate::mysql_cdc::fixture::Pipeline;
-use crate::support::copy_worker::CopyWorker;
+use crate::support::copy_worker::{CopyWorker, copy_command};
 use crate::support::mariadb::mariadb;
 use crate::support::postgres::postgres;
 use crate::support::unique;
@@ -39,7 +39,7 @@ async fn columns_keep_their_types_and_the_others_are_named() {
 
     let source = shop.url("copier");
     let target = pipeline.target_url();
-    let plan = copy.run(&["replicate", &source, &target, "--yes", "--wait=0s", "--name=copy"]).await;
+    let plan = copy.run(&[copy_command(), &source, &target, "--yes", "--wait=0s", "--name=copy"]).await;
     plan.expect(0, &["t.active (boolean)", "t.wait from interval to bigint"]);
 
     let row = "SELECT active, token = compact AND token = raw, seen = '2024-01-01 10:00Z', extra -> 'a' FROM t";
@@ -124,7 +124,7 @@ async fn mysql_target_keeps_its_types_too() {
 
     let source = format!("postgres://postgres@127.0.0.1:{}/{name}", postgres().port);
     let target = format!("mysql://root@127.0.0.1:{}/{name}", mariadb().port);
-    let plan = copy.run(&["replicate", &source, &target, "--yes", "--wait=0s", "--name=copy"]).await;
+    let plan = copy.run(&[copy_command(), &source, &target, "--yes", "--wait=0s", "--name=copy"]).await;
     plan.expect(0, &["t.name (varchar(9))", "t.data from int"]);
 
     assert!(copy.reaches(async || mariadb().run(&format!("SELECT data FROM {name}.t")) == "a").await);

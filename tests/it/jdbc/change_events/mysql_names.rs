@@ -1,6 +1,7 @@
-//! Tests managed copies of MySQL names that PostgreSQL cannot have.
+//! Tests copies of MySQL names that PostgreSQL cannot have.
 
 use crate::mysql_cdc::fixture::Pipeline;
+use crate::support::copy_worker::copy_command;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
@@ -17,7 +18,7 @@ async fn mapped_names_are_planned_followed_verified_and_promoted() {
     ));
 
     let source = pipeline.shop.url("copier");
-    let command = ["replicate", &source, &pipeline.target_url(), "--yes", "--wait=0s", "--name=copy"];
+    let command = [copy_command(), &source, &pipeline.target_url(), "--yes", "--wait=0s", "--name=copy"];
     pipeline.copy.run(&command).await.expect(0, &["boxes.xmin becomes xmin_", "if it arrives first"]);
 
     pipeline.shop.run("DELETE FROM boxes WHERE xmin = 2");

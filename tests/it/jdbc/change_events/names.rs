@@ -1,7 +1,7 @@
 //! Tests names that PostgreSQL cannot have, and tables that the target rejects.
 
 use super::*;
-use crate::support::copy_worker::CopyWorker;
+use crate::support::copy_worker::{CopyWorker, copy_command};
 use crate::support::mariadb::{dedicated_mariadb, is_mysql};
 
 fn long_name(end: char) -> &'static str {
@@ -71,7 +71,7 @@ async fn server_that_requires_primary_keys_is_named_in_the_plan_and_the_health()
 
     let source = format!("postgres://postgres@127.0.0.1:{}/{name}", postgres().port);
     let target = format!("mysql://root@127.0.0.1:{}/copy", server.port);
-    let plan = copy.run(&["replicate", &source, &target, "--yes", "--wait=0s", "--name=copy"]).await;
+    let plan = copy.run(&[copy_command(), &source, &target, "--yes", "--wait=0s", "--name=copy"]).await;
     plan.expect(0, &[&format!("{variable}=ON prevents their creation: log")]);
 
     let tables = async || copy.get("/connectors/copy-sink/tables").await.to_string();

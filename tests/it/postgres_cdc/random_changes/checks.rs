@@ -38,7 +38,7 @@ pub(super) async fn compare_traffic(pipeline: &Pipeline) -> Verdict {
     TABLES.iter().try_for_each(|table| compare_table(table, &source, &target))
 }
 
-/// Waits until the tables of the workloads are equal and the source is healthy. An unmanaged sink may keep a mark
+/// Waits until the tables of the workloads are equal and the source is healthy. A sink that may not drop can keep a mark
 /// for a value that a replayed key change has omitted, although a later event has supplied it.
 pub(super) async fn compare_workloads(pipeline: &Pipeline, workloads: &[Workload]) -> Verdict {
     let mut verdict = Ok(());
@@ -52,7 +52,7 @@ pub(super) async fn compare_workloads(pipeline: &Pipeline, workloads: &[Workload
         verdict =
             workload_lines(pipeline, workloads).and_then(|[source, target]| compare_seeds(seeds, &source, &target));
 
-        let is_sink_named = pipeline.is_managed && pipeline.copy.sink_problem().await.is_some();
+        let is_sink_named = pipeline.has_permissions && pipeline.copy.sink_problem().await.is_some();
         verdict.is_ok() && pipeline.copy.problem().await.is_none() && !is_sink_named
     };
     let has_settled = pipeline.copy.reaches(is_settled).await;
@@ -64,16 +64,16 @@ pub(super) async fn compare_workloads(pipeline: &Pipeline, workloads: &[Workload
 
 /// Returns the lines of the source and of the target.
 fn workload_lines(pipeline: &Pipeline, workloads: &[Workload]) -> Result<[BTreeSet<String>; 2], String> {
-    let Pipeline { postgres, source, target, is_managed, .. } = pipeline;
+    let Pipeline { postgres, source, target, has_permissions, .. } = pipeline;
 
-    let read = |database: &str| match is_managed {
+    let read = |database: &str| match has_permissions {
         true => exact_lines(postgres, database),
         false => rows(postgres, database, workloads),
     };
 
     match target {
         Target::Postgres(target) => Ok([read(&source.name), read(&target.name)]),
-        Target::Iceberg(lake) => lake.lines_of_copy(postgres, &source.name, *is_managed),
+        Target::Iceberg(lake) => lake.lines_of_copy(postgres, &source.name, *has_permissions),
     }
 }
 

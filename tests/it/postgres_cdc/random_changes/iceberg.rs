@@ -28,9 +28,9 @@ async fn copy_ends_equal() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: runs in .ci/full"]
-async fn managed_copy_ends_equal_and_healthy() {
+async fn copy_with_permissions_ends_equal_and_healthy() {
     for seeds in seed_batches(rounds(SEEDS) as u64) {
-        check(Run::managed(seeds).await).await;
+        check(Run::permitted(seeds).await).await;
     }
 }
 

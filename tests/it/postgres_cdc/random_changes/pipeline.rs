@@ -21,7 +21,7 @@ pub(super) struct Pipeline {
     pub(super) source: CdcDatabase,
     pub(super) target: Target,
     pub(super) postgres: Postgres,
-    pub(super) is_managed: bool,
+    pub(super) has_permissions: bool,
 }
 
 impl Pipeline {
@@ -36,7 +36,7 @@ impl Pipeline {
         postgres.run(SERVER_SETTINGS);
 
         copy.worker.ready().await;
-        Pipeline { copy, source, target, postgres, is_managed: false }
+        Pipeline { copy, source, target, postgres, has_permissions: false }
     }
 
     /// Creates the connectors, without waiting for the copy.
@@ -49,7 +49,7 @@ impl Pipeline {
 
         let slot = format!("--source-setting=slot.name={}", self.source.name);
         let mut options: Vec<&str> = options.iter().chain([&slot]).map(String::as_str).collect();
-        options.extend(if self.is_managed { &[] } else { crate::support::copy_worker::WITHHELD });
+        options.extend(if self.has_permissions { &[] } else { crate::support::copy_worker::WITHHELD });
 
         self.copy.create_copy(&url(&self.source), &target_url, &options).await;
     }

@@ -37,7 +37,7 @@ pub(super) struct Workload {
     /// Whether the source leaves a key as the replica identity of a table with large values.
     pub(super) prefers_keys: bool,
     seed: u64,
-    is_managed: bool,
+    has_permissions: bool,
     extras: Extras,
     rng: Rng,
     last_id: u32,
@@ -45,7 +45,7 @@ pub(super) struct Workload {
 }
 
 impl Workload {
-    pub(super) fn new(seed: u64, is_managed: bool) -> Self {
+    pub(super) fn new(seed: u64, has_permissions: bool) -> Self {
         let table = if seed.is_multiple_of(3) { format!("t{seed} \"Ü.x\"") } else { format!("t{seed}_") };
         let rng = Rng::with_seed(seed);
 
@@ -55,7 +55,7 @@ impl Workload {
             history: Vec::new(),
             prefers_keys: false,
             seed,
-            is_managed,
+            has_permissions,
             extras: Extras::default(),
             rng,
             last_id: 0,
@@ -81,7 +81,7 @@ impl Workload {
 
     /// Returns a random write or schema change.
     pub(super) fn step(&mut self) -> String {
-        if self.is_managed && self.rng.u8(..4) == 0 {
+        if self.has_permissions && self.rng.u8(..4) == 0 {
             return self.migration();
         }
 

@@ -1,4 +1,4 @@
-//! Generates the schema changes that only a managed copy follows.
+//! Generates the schema changes that a copy follows only with its permissions.
 
 use super::Workload;
 
@@ -40,7 +40,7 @@ impl Workload {
 
     /// Returns the end of a `CREATE TABLE`, and its partitions.
     pub(super) fn partitioning(&mut self) -> String {
-        if !self.is_managed || self.seed % 5 != 1 {
+        if !self.has_permissions || self.seed % 5 != 1 {
             return String::new();
         }
 

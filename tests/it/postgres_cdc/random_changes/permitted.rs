@@ -9,7 +9,7 @@ use crate::support::random_changes::seed_batches;
 #[ignore = "slow: runs in .ci/full"]
 async fn copy_ends_equal_and_healthy() {
     for seeds in seed_batches(200) {
-        Run::managed(seeds).await.check(&[], &[Stage::SchemaChanges, Stage::LostSlot]).await.unwrap();
+        Run::permitted(seeds).await.check(&[], &[Stage::SchemaChanges, Stage::LostSlot]).await.unwrap();
     }
 }
 
