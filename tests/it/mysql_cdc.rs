@@ -6,6 +6,8 @@ mod alterations;
 #[cfg(feature = "slow-tests")]
 mod cascades;
 #[cfg(feature = "slow-tests")]
+mod catalog_checks;
+#[cfg(feature = "slow-tests")]
 mod dates;
 #[cfg(feature = "slow-tests")]
 mod debezium;
@@ -28,8 +30,6 @@ mod records;
 mod replicas;
 #[cfg(feature = "slow-tests")]
 mod snapshots;
-#[cfg(feature = "slow-tests")]
-mod surveys;
 #[cfg(feature = "slow-tests")]
 mod targets;
 mod truncations;

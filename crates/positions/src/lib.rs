@@ -34,7 +34,7 @@ pub use claim::{Claim, SourceDatabase};
 pub use existing_tables::{ExistingTables, report_unchecked};
 pub use offset_change::{AlteredRows, add_topic_ids};
 pub use replica::{Replica, Settings, retry_delay, stored_partition, topic_with_earlier_rows, unchecked_position};
-pub use state::{Facts, Recopy, TargetName};
+pub use state::{Backfill, Facts, TargetName};
 pub use store::{Failure, FailureKind, Marker, Row, Store, Work};
 pub use take_over::TakeOver;
 pub use writers::Writers;

@@ -122,21 +122,21 @@ impl Contents {
             }
         }
 
-        for (recopy, indexes) in &work.copied {
+        for (backfill, indexes) in &work.copied {
             for record in indexes.iter().map(|index| &work.records[*index]) {
-                self.work_table(&recopy.work_table)?.apply(record, read(record)?)?;
+                self.work_table(&backfill.work_table)?.apply(record, read(record)?)?;
             }
         }
 
         match &work.marker {
-            Some(Marker::Begin(recopy)) => {
-                _ = self.tables.insert(recopy.work_table.name.clone(), MemoryTable::default())
+            Some(Marker::Begin(backfill)) => {
+                _ = self.tables.insert(backfill.work_table.name.clone(), MemoryTable::default())
             }
-            Some(Marker::End(recopy)) => {
-                let sent = self.work_table(&recopy.work_table)?.rows.clone();
-                let rows = &mut self.tables.entry(recopy.table.name.clone()).or_default().rows;
+            Some(Marker::End(backfill)) => {
+                let sent = self.work_table(&backfill.work_table)?.rows.clone();
+                let rows = &mut self.tables.entry(backfill.table.name.clone()).or_default().rows;
 
-                match recopy.has_key {
+                match backfill.has_key {
                     true => rows.retain(|(key, _)| sent.iter().any(|(sent, _)| sent == key)),
                     false => *rows = sent,
                 }
@@ -154,7 +154,7 @@ impl Contents {
     }
 
     fn work_table(&mut self, name: &TargetName) -> Result<&mut MemoryTable, Failure> {
-        let lost = || failure(FailureKind::Recopy { is_lost: true }, "the work table is missing");
+        let lost = || failure(FailureKind::Backfill { is_lost: true }, "the work table is missing");
 
         self.tables.get_mut(&name.name).ok_or_else(lost)
     }

@@ -33,14 +33,14 @@ pub(crate) struct Mark {
     pub difference: Difference,
     pub cause: MarkCause,
     pub message: String,
-    pub wish: Wish,
+    pub sink_request: SinkRequest,
     /// Distinguishes two marks that have the same cause.
     pub offset: RowOffset,
 }
 
 /// What the source should copy again.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Wish {
+pub(crate) enum SinkRequest {
     Nothing,
     Table(String),
     Topic,
@@ -128,8 +128,8 @@ impl Progress {
         self.first_unwritten().unwrap_or(self.next())
     }
 
-    pub fn is_recopying(&self) -> bool {
-        self.state.tables.iter().any(|table| table.recopy.is_some())
+    pub fn is_backfilling(&self) -> bool {
+        self.state.tables.iter().any(|table| table.backfill.is_some())
     }
 
     /// Returns whether the target's tables have the shapes that the source has stated.
@@ -177,7 +177,14 @@ impl Progress {
         let table = self.state.tables[index].target.to_string();
 
         self.keep_mark(&table, difference);
-        self.push_mark(Mark { table, difference, cause, message, wish: Wish::Nothing, offset: self.cursor });
+        self.push_mark(Mark {
+            table,
+            difference,
+            cause,
+            message,
+            sink_request: SinkRequest::Nothing,
+            offset: self.cursor,
+        });
     }
 
     pub fn keep_mark(&mut self, table: &str, difference: Difference) {
@@ -185,15 +192,15 @@ impl Progress {
             self.is_dirty |= !std::mem::replace(&mut known.is_marked, true);
         }
 
-        for recopy in self.state.tables.iter_mut().filter_map(|table| table.recopy.as_mut()) {
-            if recopy.table.to_string() == table {
-                self.is_dirty |= recopy.marks.insert(difference.name().to_owned());
+        for backfill in self.state.tables.iter_mut().filter_map(|table| table.backfill.as_mut()) {
+            if backfill.table.to_string() == table {
+                self.is_dirty |= backfill.marks.insert(difference.name().to_owned());
             }
         }
     }
 
-    pub fn add_mark(&mut self, table: String, difference: Difference, message: String, wish: Wish) {
-        self.push_mark(Mark { table, difference, cause: MarkCause::Other, message, wish, offset: self.cursor });
+    pub fn add_mark(&mut self, table: String, difference: Difference, message: String, sink_request: SinkRequest) {
+        self.push_mark(Mark { table, difference, cause: MarkCause::Other, message, sink_request, offset: self.cursor });
     }
 
     fn push_mark(&mut self, mark: Mark) {
@@ -206,36 +213,36 @@ impl Progress {
     }
 
     /// Marks a table, and asks for a copy of it.
-    pub fn doubt(&mut self, index: usize, cause: &str) {
+    pub fn mark_for_backfill(&mut self, index: usize, cause: &str) {
         let source = self.state.tables[index].source.as_table().to_string();
 
-        self.doubt_with(index, cause, Wish::Table(source));
+        self.mark_and_request(index, cause, SinkRequest::Table(source));
     }
 
-    fn doubt_with(&mut self, index: usize, cause: &str, wish: Wish) {
-        self.state.tables[index].is_abandoned |= self.state.tables[index].recopy.is_some();
-        self.end_recopy(index);
+    fn mark_and_request(&mut self, index: usize, cause: &str, sink_request: SinkRequest) {
+        self.state.tables[index].is_abandoned |= self.state.tables[index].backfill.is_some();
+        self.end_backfill(index);
 
         let table = &mut self.state.tables[index];
-        table.is_doubted = true;
+        table.awaits_backfill = true;
 
         // A copy would delete the earlier rows, which only a user may decide.
-        let wish = if table.earlier_rows.is_some() { Wish::Nothing } else { wish };
+        let sink_request = if table.earlier_rows.is_some() { SinkRequest::Nothing } else { sink_request };
 
         let name = table.target.to_string();
-        self.add_mark(name, Difference::MissingRows, format!("{cause}. It has to be copied again"), wish);
+        self.add_mark(name, Difference::MissingRows, format!("{cause}. It has to be copied again"), sink_request);
     }
 
     /// Gives up a repeated copy for a reason that would stop the next one too.
-    pub fn abandon_recopy(&mut self, index: usize, cause: &str) {
-        self.end_recopy(index);
+    pub fn abandon_backfill(&mut self, index: usize, cause: &str) {
+        self.end_backfill(index);
         self.state.tables[index].is_abandoned = true;
 
         self.mark(index, Difference::ExtraRows, format!("a repeated copy did not remove stale rows, because {cause}"));
     }
 
-    pub fn end_recopy(&mut self, index: usize) {
-        self.state.leftovers.extend(self.state.tables[index].recopy.take().map(|recopy| recopy.work_table));
+    pub fn end_backfill(&mut self, index: usize) {
+        self.state.leftovers.extend(self.state.tables[index].backfill.take().map(|backfill| backfill.work_table));
     }
 
     /// Returns whether a repeated copy of the topic could delete rows from before the copy.
@@ -282,7 +289,7 @@ impl Progress {
     /// Removes the mark for rows from elsewhere, and asks for the copy that had to wait because of them.
     fn unmark_extra_rows(&mut self, index: usize) {
         let table = &self.state.tables[index];
-        let needs_copy = table.is_doubted && table.earlier_rows.is_some();
+        let needs_copy = table.awaits_backfill && table.earlier_rows.is_some();
 
         let others = [Difference::MissingRows, Difference::WrongValues].map(|other| other.name().to_owned());
         let remaining = self.state.repaired.entry(table.target.to_string()).or_insert_with(|| others.into());
@@ -292,7 +299,7 @@ impl Progress {
         self.set_earlier_rows(index, None);
 
         if needs_copy {
-            self.doubt(index, DEFERRED_COPY);
+            self.mark_for_backfill(index, DEFERRED_COPY);
         }
     }
 
@@ -300,12 +307,12 @@ impl Progress {
     pub fn on_new_layout(&mut self, index: usize) {
         let table = &mut self.state.tables[index];
 
-        // The source usually begins its copy again. Otherwise the end marker leads to doubt.
-        if table.recopy.is_some() {
+        // The source usually begins its copy again. Otherwise the end marker marks the table.
+        if table.backfill.is_some() {
             table.last_copy = None;
             table.is_abandoned = true;
             table.is_marked = true;
-            self.end_recopy(index);
+            self.end_backfill(index);
         }
 
         self.abandon_unwritten(index);
@@ -315,12 +322,12 @@ impl Progress {
     pub fn abandon_unwritten(&mut self, index: usize) {
         if self.state.tables[index].unwritten.first().is_some() {
             self.forget_unwritten(index);
-            self.doubt(index, "it was altered while some of its changes were waiting");
+            self.mark_for_backfill(index, "it was altered while some of its changes were waiting");
         }
     }
 
     pub fn on_departure(&mut self, index: usize) {
-        self.end_recopy(index);
+        self.end_backfill(index);
         self.forget_unwritten(index);
         self.set_earlier_rows(index, None);
 
@@ -355,7 +362,7 @@ impl Progress {
 
     pub fn clear_marks(&mut self, index: usize) {
         let table = &mut self.state.tables[index];
-        table.is_doubted = false;
+        table.awaits_backfill = false;
         table.is_marked = false;
         table.lacks_columns = false;
 
@@ -394,14 +401,14 @@ impl Progress {
         self.conflicts.clear();
         self.is_deferring = false;
 
-        let mut wish = (!self.has_earlier_rows()).then_some(Wish::Topic);
+        let mut sink_request = (!self.has_earlier_rows()).then_some(SinkRequest::Topic);
         for index in 0..self.state.tables.len() {
             let table = &mut self.state.tables[index];
             table.unwritten = OffsetSet::default();
             table.stream.expects_gap = true;
 
-            if !table.is_absent && Rule::DoubtAfterReset.applies() {
-                self.doubt_with(index, MISSED_RECORDS, wish.take().unwrap_or(Wish::Nothing));
+            if !table.is_absent && Rule::MarkAfterReset.applies() {
+                self.mark_and_request(index, MISSED_RECORDS, sink_request.take().unwrap_or(SinkRequest::Nothing));
             }
         }
 
@@ -409,7 +416,12 @@ impl Progress {
             let message = format!("{MISSED_RECORDS}. The table of this topic has to be copied again");
 
             self.state.is_topic_marked = true;
-            self.add_mark(self.row.topic.clone(), Difference::MissingRows, message, wish.unwrap_or(Wish::Nothing));
+            self.add_mark(
+                self.row.topic.clone(),
+                Difference::MissingRows,
+                message,
+                sink_request.unwrap_or(SinkRequest::Nothing),
+            );
         }
     }
 
@@ -448,14 +460,18 @@ impl Progress {
             _ if is_known_target => {}
             // A transformation may spread the rows over several tables on purpose.
             _ if is_known_source => self.mark(index, Difference::MissingRows, NEW_NAME.to_owned()),
-            History::Incomplete if is_copy_on_its_way => self.doubt_with(index, MISSED_RECORDS, Wish::Nothing),
-            History::Incomplete => self.doubt(index, MISSED_RECORDS),
-            History::Adopted if !exists => self.doubt(index, LOST_TABLE),
-            History::Adopted if found.has_lost_backfill => self.doubt(index, LOST_BACKFILL),
-            History::Rewound if !(has_rows || is_merged) && record.original_offset > 0 => self.doubt(index, LOST_TABLE),
-            History::Replayed if has_rows => self.doubt(index, REPLAYED),
-            History::New if found.is_taken_over => self.doubt(index, TAKEN_OVER),
-            History::New if has_rows => self.doubt(index, "it has the rows of an ended copy"),
+            History::Incomplete if is_copy_on_its_way => {
+                self.mark_and_request(index, MISSED_RECORDS, SinkRequest::Nothing)
+            }
+            History::Incomplete => self.mark_for_backfill(index, MISSED_RECORDS),
+            History::Adopted if !exists => self.mark_for_backfill(index, LOST_TABLE),
+            History::Adopted if found.has_lost_backfill => self.mark_for_backfill(index, LOST_BACKFILL),
+            History::Rewound if !(has_rows || is_merged) && record.original_offset > 0 => {
+                self.mark_for_backfill(index, LOST_TABLE)
+            }
+            History::Replayed if has_rows => self.mark_for_backfill(index, REPLAYED),
+            History::New if found.is_taken_over => self.mark_for_backfill(index, TAKEN_OVER),
+            History::New if has_rows => self.mark_for_backfill(index, "it has the rows of an ended copy"),
             History::New | History::Replayed | History::Rewound | History::Adopted => {}
         }
     }
@@ -476,7 +492,7 @@ impl Progress {
         table.shaped_run = None;
 
         self.set_earlier_rows(index, None);
-        self.doubt(index, NEW_NAME);
+        self.mark_for_backfill(index, NEW_NAME);
     }
 
     pub fn check_facts(&mut self, index: usize, facts: Option<Facts>) {
@@ -491,9 +507,9 @@ impl Progress {
         table.facts = facts;
         table.shaped_run.take_if(|_| is_lost);
 
-        if is_lost && Rule::DoubtAfterLostTable.applies() {
+        if is_lost && Rule::MarkAfterLostTable.applies() {
             self.set_earlier_rows(index, None);
-            self.doubt(index, LOST_TABLE);
+            self.mark_for_backfill(index, LOST_TABLE);
         }
     }
 
@@ -556,7 +572,7 @@ mod tests {
         add_filled_table(&mut progress, "old_orders");
         progress.check_other_writers(0, Some(1));
         progress.check_other_writers(0, Some(2));
-        progress.abandon_recopy(0, SHARED);
+        progress.abandon_backfill(0, SHARED);
 
         let causes: Vec<MarkCause> = progress.marks.iter().map(|mark| mark.cause).collect();
         assert_eq!(causes, [MarkCause::EarlierRows, MarkCause::OtherSource, MarkCause::OtherSink, MarkCause::Other]);

@@ -54,7 +54,7 @@ pub struct Settings {
     /// Whether it alters, renames and drops its tables as the source states.
     pub follows_shapes: bool,
     pub take_over: TakeOver,
-    /// Whether an emptied row causes no doubt, unless the consumer group is ahead of the row's offset.
+    /// Whether an emptied row marks no table, unless the consumer group is ahead of the row's offset.
     pub allows_rewinds: bool,
     pub checks_while_idle: bool,
     /// Whether a large table that the sink creates gets its key after the rows of the initial snapshot.

@@ -197,18 +197,18 @@ impl World {
         rows_of(&self.target, table)
     }
 
-    /// Lets time pass, forwards the sink's wishes, and reads the target.
+    /// Lets time pass, forwards the sink's sink requests, and reads the target.
     async fn observe(&mut self, time: Duration) -> Result<(), String> {
         tokio::time::advance(time).await;
         let is_harmless = self.is_harmless();
 
         for key in self.health.tables().memos().await.unwrap().keys() {
-            let Some(wish) = key.strip_prefix(WANTED_COPY_PREFIX) else { continue };
+            let Some(sink_request) = key.strip_prefix(WANTED_COPY_PREFIX) else { continue };
             if is_harmless {
                 return Err(format!("a copy is not needed, but the marks are {:?}", self.health.tables().marks()));
             }
 
-            let is_wanted = |table: &&str| wish.contains(table) || wish == format!("{MERGED}:");
+            let is_wanted = |table: &&str| sink_request.contains(table) || sink_request == format!("{MERGED}:");
             self.database.requests.extend(TABLES.into_iter().filter(is_wanted));
             self.health.tables().set_memo(key, None);
         }
@@ -277,7 +277,7 @@ impl World {
     fn replace_source(&mut self) -> source::Task {
         let old = std::mem::replace(&mut self.source, source::Task::start(&mut self.database));
 
-        // A task that freezes before it has announced itself causes doubt when it wakes.
+        // A task that freezes before it has announced itself causes a mark when it wakes.
         if !self.faults.contains(&EarlyStart) {
             self.deliver(usize::MAX);
         }
@@ -570,11 +570,11 @@ async fn every_rule_is_needed() {
         (Rule::CompareToken, FreezeSink),
         (Rule::CompareToken, TargetGoesBack),
         (Rule::CheckWhileIdle, TargetGoesBack),
-        (Rule::DoubtAfterReset, Retention),
-        (Rule::DoubtAfterSequenceGap, LoseRecord),
-        (Rule::DoubtAfterFork, Fork),
-        (Rule::DoubtAfterSecondSnapshot, EarlyStart),
-        (Rule::DoubtAfterLostTable, DropTable),
+        (Rule::MarkAfterReset, Retention),
+        (Rule::MarkAfterSequenceGap, LoseRecord),
+        (Rule::MarkAfterFork, Fork),
+        (Rule::MarkAfterSecondSnapshot, EarlyStart),
+        (Rule::MarkAfterLostTable, DropTable),
         (Rule::SkipResentChanges, KillSource),
         (Rule::SkipSeenSequences, RepeatRecord),
         (Rule::SkipEarlierRuns, FreezeSource),

@@ -118,10 +118,12 @@ pub(crate) struct Table {
     /// Its records at these offsets were accepted, but are not in the table yet.
     pub unwritten: OffsetSet,
     /// Whether it was marked, and no repeated copy has begun since.
-    pub is_doubted: bool,
+    #[serde(rename = "is_doubted")]
+    pub awaits_backfill: bool,
     /// Whether a repeated copy was given up, and its end marker has yet to come.
     pub is_abandoned: bool,
-    pub recopy: Option<Recopy>,
+    #[serde(rename = "recopy")]
+    pub backfill: Option<Backfill>,
     /// The ID of the last begin marker. A restarted source may repeat the end marker.
     pub last_copy: Option<String>,
     /// The sum of the offsets that other sinks had reached in this table at the last check.
@@ -137,7 +139,7 @@ pub(crate) struct Table {
     /// Set while it may have rows from before the copy, to which version 0.6 or earlier has added.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub earlier_rows: Option<EarlierRows>,
-    /// Whether it has a mark other than doubt, and no repeated copy has begun since.
+    /// Whether it has a mark that asks for no backfill, and no repeated copy has begun since.
     #[serde(skip_serializing_if = "Not::not")]
     pub is_marked: bool,
     /// Whether the source has dropped or renamed it. Its stream continues if another table takes the name.
@@ -178,7 +180,7 @@ pub(crate) struct Table {
 impl Table {
     /// Returns whether the target's rows are known or suspected to differ.
     pub fn is_stale(&self) -> bool {
-        self.is_doubted || self.is_marked || self.recopy.is_some() || self.unwritten.first().is_some()
+        self.awaits_backfill || self.is_marked || self.backfill.is_some() || self.unwritten.first().is_some()
     }
 
     /// Takes the stamp of a shape event. A sink that has gone back must not take an old shape for a change.
@@ -284,7 +286,7 @@ pub struct Facts {
 
 /// A repeated copy between its markers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Recopy {
+pub struct Backfill {
     /// The offset of the begin marker.
     pub begin: i64,
     pub table: TargetName,
@@ -298,7 +300,7 @@ pub struct Recopy {
     pub(crate) further_rows: i64,
 }
 
-impl Recopy {
+impl Backfill {
     /// Estimates the number of events between the begin marker and this offset.
     pub fn event_count(&self, offset: i64) -> i64 {
         offset - self.begin + self.further_rows

@@ -17,11 +17,11 @@ use twox_hash::XxHash3_64;
 
 pub(crate) use self::shapes::Handover;
 use crate::conflicts::supersedes;
-use crate::progress::{Progress, REPLAYED, SHARED, Wish};
+use crate::progress::{Progress, REPLAYED, SHARED, SinkRequest};
 use crate::replica::Settings;
 use crate::row_offset::RowOffset;
 use crate::rule::Rule;
-use crate::state::{Coverage, Recopy, Table, TargetName};
+use crate::state::{Backfill, Coverage, Table, TargetName};
 use crate::store::{Marker, Row, Work};
 
 /// What to do with records that belong in their table.
@@ -136,7 +136,7 @@ impl Planner<'_> {
             }
             Err(_) if is_new => {
                 let topic = step.progress.row.topic.clone();
-                step.progress.add_mark(topic, Difference::MissingRows, skipped(record), Wish::Nothing);
+                step.progress.add_mark(topic, Difference::MissingRows, skipped(record), SinkRequest::Nothing);
                 None
             }
             _ => None,
@@ -195,8 +195,8 @@ impl Planner<'_> {
         }
 
         for index in 0..progress.state.tables.len() {
-            if progress.state.tables[index].recopy.is_some() {
-                progress.abandon_recopy(index, "a transformation or errors.tolerance may have dropped records");
+            if progress.state.tables[index].backfill.is_some() {
+                progress.abandon_backfill(index, "a transformation or errors.tolerance may have dropped records");
             }
         }
     }
@@ -217,8 +217,8 @@ impl Planner<'_> {
         progress.state.is_transactional |= follows_gap && (is_complete || !self.settings.may_miss_records);
         self.check_gap(progress, follows_gap && !is_complete);
 
-        if let Some(cause) = verdict.as_ref().and_then(|verdict| verdict.doubt) {
-            progress.doubt(event.table, cause);
+        if let Some(cause) = verdict.as_ref().and_then(|verdict| verdict.backfill_cause) {
+            progress.mark_for_backfill(event.table, cause);
         }
         if verdict.is_some_and(|verdict| !verdict.is_new) {
             return;
@@ -247,7 +247,7 @@ impl Planner<'_> {
                 }
                 Ok(None) if progress.state.tables[event.table].is_absent && !step.is_alone => {}
                 Ok(None) => self.define(step, event),
-                Err(cause) => progress.doubt(event.table, cause),
+                Err(cause) => progress.mark_for_backfill(event.table, cause),
             },
             Operation::Truncate if self.partitions > 1 => {
                 let message = format!("a truncation was not applied, because {}", self.unordered(event));
@@ -268,7 +268,7 @@ impl Planner<'_> {
         table.shaped_run.take_if(|run| *run != table.stream.run());
 
         if std::mem::take(&mut table.is_absent) {
-            step.progress.doubt(event.table, "it has changed after the source had dropped or renamed it");
+            step.progress.mark_for_backfill(event.table, "it has changed after the source had dropped or renamed it");
         }
 
         if step.progress.state.tables[event.table].is_superseded {
@@ -278,7 +278,7 @@ impl Planner<'_> {
         // Without a key, a repeated change duplicates its row.
         let is_keyless = !event.record.has_key() && event.change.operation != Operation::Truncate;
         if is_keyless && std::mem::take(&mut step.progress.state.tables[event.table].is_rewound) {
-            step.progress.doubt(event.table, REPLAYED);
+            step.progress.mark_for_backfill(event.table, REPLAYED);
         }
 
         let table = &mut step.progress.state.tables[event.table];
@@ -289,7 +289,7 @@ impl Planner<'_> {
             return self.apply(step, event);
         }
 
-        let Some(recopy) = &mut table.recopy else {
+        let Some(backfill) = &mut table.backfill else {
             // Without a key, the rest of an abandoned copy would duplicate rows.
             if !(table.is_abandoned && is_read && !event.record.has_key()) {
                 self.apply(step, event);
@@ -297,14 +297,14 @@ impl Planner<'_> {
             return;
         };
 
-        recopy.further_rows += i64::from(event.record.row_index() > 0);
+        backfill.further_rows += i64::from(event.record.row_index() > 0);
 
-        match step.work.copied.iter_mut().find(|(known, _)| known.begin == recopy.begin) {
+        match step.work.copied.iter_mut().find(|(known, _)| known.begin == backfill.begin) {
             Some((_, indexes)) => indexes.push(event.index),
-            None => step.work.copied.push((recopy.clone(), vec![event.index])),
+            None => step.work.copied.push((backfill.clone(), vec![event.index])),
         }
 
-        if recopy.has_key {
+        if backfill.has_key {
             self.apply(step, event);
         }
     }
@@ -379,7 +379,7 @@ impl Planner<'_> {
         let marker = match CopyMarker::of(event.record) {
             None => None,
             Some(_) if self.partitions > 1 => {
-                step.progress.end_recopy(event.table);
+                step.progress.end_backfill(event.table);
 
                 if self.settings.deletes_stale_rows {
                     let cause = self.unordered(event);
@@ -389,63 +389,65 @@ impl Planner<'_> {
                 None
             }
             Some(CopyMarker::Begin(id)) => {
-                let was_doubted = step.progress.state.tables[event.table].is_doubted;
-                let recopy = begin_recopy(&mut step.progress, event, id);
+                let awaited_backfill = step.progress.state.tables[event.table].awaits_backfill;
+                let backfill = begin_backfill(&mut step.progress, event, id);
 
-                if !self.settings.deletes_stale_rows && recopy.as_ref().is_some_and(|it| was_doubted || !it.has_key) {
+                if !self.settings.deletes_stale_rows
+                    && backfill.as_ref().is_some_and(|it| awaited_backfill || !it.has_key)
+                {
                     let message = "it was copied again, and the sink's settings keep its earlier rows".to_owned();
                     step.progress.mark(event.table, Difference::ExtraRows, message);
                 }
-                recopy.map(Marker::Begin)
+                backfill.map(Marker::Begin)
             }
             Some(CopyMarker::End(id)) => {
-                let recopy = self.end_recopy(&mut step.progress, event, &id);
+                let backfill = self.end_backfill(&mut step.progress, event, &id);
 
                 step.progress.state.tables[event.table].is_abandoned = false;
-                recopy.map(Marker::End)
+                backfill.map(Marker::End)
             }
         };
 
         step.work.marker = marker.filter(|_| self.settings.deletes_stale_rows);
     }
 
-    fn end_recopy(&self, progress: &mut Progress, event: Event<'_>, id: &str) -> Option<Recopy> {
+    fn end_backfill(&self, progress: &mut Progress, event: Event<'_>, id: &str) -> Option<Backfill> {
         let table = &progress.state.tables[event.table];
 
         if table.last_copy.as_deref() != Some(id) {
-            if !table.is_doubted {
-                progress.doubt(event.table, "the sink did not get the start of a repeated copy");
+            if !table.awaits_backfill {
+                progress.mark_for_backfill(event.table, "the sink did not get the start of a repeated copy");
             }
             return None;
         }
 
-        let mut recopy = table.recopy.clone()?;
-        let begin = RowOffset::start_of(recopy.begin);
+        let mut backfill = table.backfill.clone()?;
+        let begin = RowOffset::start_of(backfill.begin);
         let is_merged =
             |other: &Table| other.target == table.target && other.source != table.source && other.next_offset > begin;
 
         if !self.settings.deletes_stale_rows {
-            recopy.marks.insert(Difference::ExtraRows.name().to_owned());
+            backfill.marks.insert(Difference::ExtraRows.name().to_owned());
         } else if table.is_shared && Rule::SpareSharedTables.applies() {
-            progress.abandon_recopy(event.table, SHARED);
+            progress.abandon_backfill(event.table, SHARED);
             return None;
         } else if progress.state.tables.iter().any(is_merged) {
             let cause = "its rows come from several databases. If that is intended, set delete.stale.rows=false";
-            progress.abandon_recopy(event.table, cause);
+            progress.abandon_backfill(event.table, cause);
             return None;
         } else {
             progress.state.tables[event.table].unwritten.remove(RowOffset::default()..begin);
             progress.state.tables[event.table].is_foreign = false;
-            progress.state.tables[event.table].coverage = (!recopy.has_key).then_some(Coverage::Always);
+            progress.state.tables[event.table].coverage = (!backfill.has_key).then_some(Coverage::Always);
             progress.set_earlier_rows(event.table, None);
         }
 
-        progress.end_recopy(event.table);
+        progress.end_backfill(event.table);
 
         // The target may have lost the transaction that knew of a mark on the topic.
         progress.state.repaired.entry(progress.row.topic.clone()).or_default();
-        progress.state.repaired.insert(recopy.table.to_string(), recopy.marks.clone());
-        Some(recopy)
+        progress.state.repaired.insert(backfill.table.to_string(), backfill.marks.clone());
+        Some(backfill)
     }
 }
 
@@ -473,12 +475,12 @@ fn advance(progress: &mut Progress, record: &Entry<'_>, span: &Range<RowOffset>)
 }
 
 /// Returns `None` if this copy has been abandoned at its begin marker.
-fn begin_recopy(progress: &mut Progress, event: Event<'_>, id: String) -> Option<Recopy> {
+fn begin_backfill(progress: &mut Progress, event: Event<'_>, id: String) -> Option<Backfill> {
     if progress.state.tables[event.table].last_copy.as_ref() == Some(&id) {
         return None;
     }
 
-    progress.end_recopy(event.table);
+    progress.end_backfill(event.table);
     let table = &mut progress.state.tables[event.table];
 
     let begin = event.record.original_offset;
@@ -486,13 +488,13 @@ fn begin_recopy(progress: &mut Progress, event: Event<'_>, id: String) -> Option
     let work_table = TargetName { schema: table.target.schema.clone(), name: format!("__connect_copy_{hash:016x}") };
     let has_key = key_columns(event.record).is_some_and(|columns| !columns.is_empty());
 
-    table.is_doubted = false;
+    table.awaits_backfill = false;
     table.is_marked = false;
     table.is_superseded = false;
     table.is_abandoned = false;
     table.coverage = None;
     table.last_copy = Some(id);
-    table.recopy = Some(Recopy {
+    table.backfill = Some(Backfill {
         begin,
         table: table.target.clone(),
         work_table,
@@ -500,5 +502,5 @@ fn begin_recopy(progress: &mut Progress, event: Event<'_>, id: String) -> Option
         marks: BTreeSet::new(),
         further_rows: 0,
     });
-    table.recopy.clone()
+    table.backfill.clone()
 }

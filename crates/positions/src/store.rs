@@ -12,7 +12,7 @@ use twox_hash::XxHash3_64;
 
 use crate::alteration::Alteration;
 use crate::claim::Claim;
-use crate::state::{Facts, Recopy, State, TargetName};
+use crate::state::{Backfill, Facts, State, TargetName};
 
 /// A row's ID starts with a hash of the sink's name. The rest identifies the partition.
 const OWNER_DIGITS: usize = 16;
@@ -65,7 +65,7 @@ pub struct Work<'a> {
     /// The cascade events whose [rows are deleted](CascadeEvent::replaces_rows) before the writes, with their tables.
     pub replaced: Vec<(TargetName, usize)>,
     /// The records whose keys or rows go to the work table of a repeated copy.
-    pub copied: Vec<(Recopy, Vec<usize>)>,
+    pub copied: Vec<(Backfill, Vec<usize>)>,
     pub marker: Option<Marker>,
     /// It is alone in its transaction, and the work has no writes.
     pub alteration: Option<Alteration>,
@@ -83,9 +83,9 @@ pub struct Work<'a> {
 
 pub enum Marker {
     /// Provide an empty work table. A deposed task must not drop or empty the one that its successor uses.
-    Begin(Recopy),
+    Begin(Backfill),
     /// Delete the rows whose keys are not in the work table. Without a key, replace all rows.
-    End(Recopy),
+    End(Backfill),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -99,7 +99,7 @@ pub enum FailureKind {
     /// A record has another fault.
     BadRecord,
     /// The repeated copy cannot continue. If its work table was lost, another one would succeed.
-    Recopy { is_lost: bool },
+    Backfill { is_lost: bool },
     /// The table cannot take its new shape and keep its rows equal, or the rows of a cascade cannot be found.
     NeedsCopy,
     /// An update or a delete has found no row in a [checked](Work::checked) table.

@@ -29,7 +29,7 @@ pub(crate) struct Stream {
 pub(crate) struct Verdict {
     pub is_new: bool,
     /// Why the table may differ from its source.
-    pub doubt: Option<&'static str>,
+    pub backfill_cause: Option<&'static str>,
     /// Whether the sequence shows that no event is missing before this one.
     pub follows_last: bool,
 }
@@ -62,15 +62,19 @@ impl Stream {
             return Verdict { is_new: !Rule::SkipSeenSequences.applies(), ..Verdict::default() };
         }
 
-        let doubt = if stamp.run == self.run { None } else { self.begin_run(stamp) };
+        let backfill_cause = if stamp.run == self.run { None } else { self.begin_run(stamp) };
 
         let follows_last = stamp.sequence == self.next_sequence;
         let may_skip = std::mem::take(&mut self.expects_gap) || is_filtered || stamp.is_filtered;
-        let has_gap = !follows_last && !may_skip && Rule::DoubtAfterSequenceGap.applies();
+        let has_gap = !follows_last && !may_skip && Rule::MarkAfterSequenceGap.applies();
         self.next_sequence = stamp.sequence.saturating_add(1);
 
         let verdict = self.follow_position(stamp);
-        Verdict { doubt: doubt.or(has_gap.then_some(LOST)).or(verdict.doubt), follows_last, ..verdict }
+        Verdict {
+            backfill_cause: backfill_cause.or(has_gap.then_some(LOST)).or(verdict.backfill_cause),
+            follows_last,
+            ..verdict
+        }
     }
 
     fn begin_run(&mut self, stamp: &Stamp) -> Option<&'static str> {
@@ -79,11 +83,11 @@ impl Stream {
             _ => false,
         };
 
-        let doubt = if stamp.run < self.run {
+        let backfill_cause = if stamp.run < self.run {
             Some(OVERLAP)
         } else if stamp.phase == Phase::Snapshot && self.run > 0 {
             self.last = None;
-            Rule::DoubtAfterSecondSnapshot.applies().then_some(SECOND_SNAPSHOT)
+            Rule::MarkAfterSecondSnapshot.applies().then_some(SECOND_SNAPSHOT)
         } else if self.is_replaying && !resends_last {
             self.fork()
         } else {
@@ -93,11 +97,11 @@ impl Stream {
         self.run = stamp.run;
         self.next_sequence = 0;
         self.is_replaying = resends_last;
-        doubt
+        backfill_cause
     }
 
     fn follow_position(&mut self, stamp: &Stamp) -> Verdict {
-        let mut doubt = None;
+        let mut backfill_cause = None;
 
         if let Some(last) = self.last.filter(|_| self.is_replaying) {
             match (stamp.phase, stamp.position) {
@@ -106,19 +110,19 @@ impl Stream {
                     self.is_replaying = position != last;
                     return Verdict { is_new: !Rule::SkipResentChanges.applies(), ..Verdict::default() };
                 }
-                _ => doubt = self.fork(),
+                _ => backfill_cause = self.fork(),
             }
         }
 
         self.last = stamp.position.or(self.last);
-        Verdict { is_new: true, doubt, ..Verdict::default() }
+        Verdict { is_new: true, backfill_cause, ..Verdict::default() }
     }
 
     fn fork(&mut self) -> Option<&'static str> {
         self.last = None;
         self.is_replaying = false;
 
-        Rule::DoubtAfterFork.applies().then_some(FORKED)
+        Rule::MarkAfterFork.applies().then_some(FORKED)
     }
 }
 

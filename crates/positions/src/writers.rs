@@ -20,7 +20,7 @@ impl Writer {
     /// `offsets` is the sum for all writers of the table.
     fn has_written_all_rows(&self, offsets: i64) -> bool {
         let table = &self.table;
-        let is_copied_again = table.last_copy.is_some() && table.recopy.is_none() && !table.is_abandoned;
+        let is_copied_again = table.last_copy.is_some() && table.backfill.is_none() && !table.is_abandoned;
         let has_others = table.is_foreign
             || table.is_shared
             || offsets - table.next_offset.rounded_up() > table.other_offsets.unwrap_or(0);

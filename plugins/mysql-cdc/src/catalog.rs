@@ -80,7 +80,7 @@ impl CatalogTable {
 
 /// Returns the base tables that the filter includes. That covers the `known` ones which the user can no longer see,
 /// unless the server confirms that they are gone.
-pub(crate) async fn survey(
+pub(crate) async fn catalog_check(
     session: &mut Session,
     filter: &TableFilter,
     known: &[TableName],
@@ -93,8 +93,9 @@ pub(crate) async fn survey(
     describe_with_ancestors(&mut catalog, &selected).await
 }
 
-/// Returns the part of a [`survey`] that has these names. It describes no other tables, except for their ancestors.
-pub(crate) async fn survey_named(
+/// Returns the part of a [`catalog_check`] that has these names. It describes no other tables, except for their
+/// ancestors.
+pub(crate) async fn catalog_check_named(
     session: &mut Session,
     filter: &TableFilter,
     names: &BTreeSet<TableName>,

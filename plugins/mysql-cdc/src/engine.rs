@@ -1,6 +1,7 @@
 //! Connects to the server, decides where reading continues, and retries after errors.
 
 mod cascades;
+mod catalog_checks;
 mod changes;
 mod checkpoints;
 mod copies;
@@ -10,7 +11,6 @@ mod run;
 mod scans;
 mod size;
 mod statements;
-mod surveys;
 mod takeover;
 mod xa;
 
@@ -25,10 +25,10 @@ use connect_change_events::Phase;
 use connect_sql::{JdbcUrl, SqlError};
 use tokio::time::{Instant, sleep};
 
+use self::catalog_checks::CatalogCheck;
 use self::emitter::Emitter;
 pub(crate) use self::output::{Batch, Commits, Output};
 use self::run::Run;
-use self::surveys::Survey;
 use crate::ledger::Entry;
 use crate::log::{LogError, LogOffset, LogStream};
 use crate::offset::Offset;
@@ -160,15 +160,16 @@ impl Engine {
             emitter
         });
 
-        // The stream must start before the survey, so that it sees each statement that outdates it.
-        surveys::check_server(&mut session, &context.settings, &mut emitter.ledger).await?;
+        // The stream must start before the catalog check, so that it sees each statement that outdates it.
+        catalog_checks::check_server(&mut session, &context.settings, &mut emitter.ledger).await?;
         let present = LogOffset::current(&mut session).await?;
-        let survey = Survey::of_all_tables(&mut session, &context.settings, emitter).await?;
+        let catalog_check = CatalogCheck::of_all_tables(&mut session, &context.settings, emitter).await?;
 
-        let starts_over = is_stuck && context.may_start_over(is_lost, &survey, emitter).await?;
+        let starts_over = is_stuck && context.may_start_over(is_lost, &catalog_check, emitter).await?;
         let (offset, phase) = match context.output.offset().filter(|_| !starts_over) {
             Some(offset) => {
-                let offset = takeover::translate(offset, &mut session, &context.settings, &survey, emitter).await?;
+                let offset =
+                    takeover::translate(offset, &mut session, &context.settings, &catalog_check, emitter).await?;
                 resume(offset, &session, &context.settings, emitter)
             }
             None => start_at(present, emitter),
@@ -177,17 +178,17 @@ impl Engine {
         let stream = LogStream::open(&mut session, context.settings.server_id, &offset.log).await?;
         drop(waiting);
 
-        Run::new(context, emitter, session, stream, offset).read(phase, survey).await
+        Run::new(context, emitter, session, stream, offset).read(phase, catalog_check).await
     }
 }
 
 impl Context {
-    async fn may_start_over(&self, is_lost: bool, survey: &Survey, emitter: &Emitter) -> Result<bool> {
+    async fn may_start_over(&self, is_lost: bool, catalog_check: &CatalogCheck, emitter: &Emitter) -> Result<bool> {
         let is_automatic = matches!(self.settings.snapshot_mode, SnapshotMode::WhenNeeded);
 
         // An empty or unrelated server at the same address must not empty the target.
         let known = emitter.ledger.present_tables();
-        let is_related = known.is_empty() || known.iter().any(|name| survey.has_table(name));
+        let is_related = known.is_empty() || known.iter().any(|name| catalog_check.has_table(name));
 
         if is_automatic && is_related && is_lost {
             return Ok(true);
@@ -202,7 +203,7 @@ fn resume(mut offset: Offset, session: &Session, settings: &Settings, emitter: &
     let is_same_server = offset.log.is_same_server(session.server());
 
     if offset.batch == 0 && settings.provides_positions {
-        emitter.ledger.doubt_all("the offset was altered, so changes may be missing or repeated");
+        emitter.ledger.mark_all_for_backfill("the offset was altered, so changes may be missing or repeated");
     }
 
     // The last chunks may have rows that the new server never got.
@@ -212,7 +213,7 @@ fn resume(mut offset: Offset, session: &Session, settings: &Settings, emitter: &
 
     // A sink with positions finds this out itself.
     if !is_same_server && offset.events > 0 && !settings.provides_positions {
-        emitter.ledger.doubt_all("a failover has interrupted a transaction, which the new server may lack");
+        emitter.ledger.mark_all_for_backfill("a failover has interrupted a transaction, which the new server may lack");
     }
 
     // Another server may divide a transaction into other events, and a sink with positions expects all of it.
@@ -225,7 +226,7 @@ fn resume(mut offset: Offset, session: &Session, settings: &Settings, emitter: &
 }
 
 fn start_at(present: LogOffset, emitter: &mut Emitter) -> (Offset, Phase) {
-    emitter.ledger.doubt_all("the connector has started over, so changes may be missing");
+    emitter.ledger.mark_all_for_backfill("the connector has started over, so changes may be missing");
     emitter.ledger.entries_mut().for_each(Entry::on_gap);
 
     let phase = if emitter.ledger.entries().next().is_none() { Phase::Snapshot } else { Phase::Current };

@@ -168,23 +168,23 @@ impl Ledger {
         }
     }
 
-    pub fn doubt(&mut self, name: &TableName, cause: &str) {
+    pub fn mark_for_backfill(&mut self, name: &TableName, cause: &str) {
         if let Some(entry) = self.get(name) {
-            entry.doubt(Difference::ExtraRows, cause);
+            entry.mark_for_backfill(Difference::ExtraRows, cause);
         }
     }
 
-    pub fn doubt_all(&mut self, cause: &str) {
-        self.entries_mut().for_each(|entry| entry.doubt(Difference::ExtraRows, cause));
+    pub fn mark_all_for_backfill(&mut self, cause: &str) {
+        self.entries_mut().for_each(|entry| entry.mark_for_backfill(Difference::ExtraRows, cause));
     }
 
-    /// Doubts the tables of these databases, and their descendants.
-    pub fn doubt_databases(&mut self, databases: &[String], cause: &str) {
+    /// Marks the tables of these databases, and their descendants.
+    pub fn mark_databases_for_backfill(&mut self, databases: &[String], cause: &str) {
         let is_affected = |name: &TableName| databases.contains(&name.database);
 
         for entry in self.entries_mut() {
             if is_affected(entry.name()) || entry.ancestors().iter().any(|ancestor| is_affected(&ancestor.table)) {
-                entry.doubt(Difference::ExtraRows, cause);
+                entry.mark_for_backfill(Difference::ExtraRows, cause);
             }
         }
     }

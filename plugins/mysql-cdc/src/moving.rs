@@ -88,7 +88,7 @@ impl Mover for MySqlMover {
 
     async fn compare(&self) -> Result<Comparison> {
         let (mut source, mut target) = try_join!(self.open_source(), self.open_target())?;
-        let captured = catalog::survey(&mut source.session, &self.settings.tables, &[]).await?;
+        let captured = catalog::catalog_check(&mut source.session, &self.settings.tables, &[]).await?;
         let relations = source.relations().await?;
 
         let mut comparison = match &mut target {

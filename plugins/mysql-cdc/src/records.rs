@@ -106,7 +106,7 @@ impl RecordFactory {
         }
     }
 
-    /// Shows the guard what a survey has found. `is_complete` says that it covers all tables.
+    /// Shows the guard what a catalog check has found. `is_complete` says that it covers all tables.
     pub fn guard_tables(&self, tables: &BTreeMap<TableName, CatalogTable>, is_complete: bool) {
         let definitions = tables.values().filter_map(|table| table.definition.as_ref().ok());
         let guarded: Vec<GuardedTable<'_>> = definitions.filter(|_| self.guard.is_waiting()).map(guarded).collect();

@@ -76,7 +76,7 @@ impl Source for SourceDatabase {
 
     async fn tables(&mut self) -> Result<Vec<String>> {
         let mut session = self.sessions.take().await?;
-        let mut tables = catalog::survey(&mut session, &self.settings.tables, &[]).await?;
+        let mut tables = catalog::catalog_check(&mut session, &self.settings.tables, &[]).await?;
         let mut records = self.record_factory(session.server().flavor);
         self.sessions.put_back(session);
 

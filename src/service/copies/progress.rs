@@ -1,12 +1,14 @@
-//! Measures the age of database copies, turns the wishes of their sinks into copy requests, and schedules their checks.
+//! Measures the age of database copies, turns the requests of their sinks into copy requests, and schedules their
+//! checks.
 //!
-//! Each task of a copy has a *follower* on its worker. Followers exchange small records through the offset store, so
+//! Each task of a copy has a *tracker* on its worker. Trackers exchange small records through the offset store, so
 //! workers need no connections to each other. `docs/internals/copies.md` describes the steps.
 
 mod age;
 mod checker;
 mod checkpoints;
 mod forwarding;
+mod open_requests;
 mod publishing;
 mod repairs;
 mod restored_store;
@@ -16,7 +18,6 @@ mod source;
 mod store;
 mod task_progress;
 mod warning;
-mod wishes;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -35,8 +36,8 @@ use tracing::Instrument;
 use self::checker::{Checker, RoundPermits, WantingSources};
 pub(in crate::service) use self::publishing::{PublishBackoff, PublishQuery};
 pub(in crate::service::copies) use self::repairs::open_repairs;
-use self::sink::SinkFollower;
-use self::source::SourceFollower;
+use self::sink::SinkTracker;
+use self::source::SourceTracker;
 use self::store::TaskKey;
 use self::warning::FailureWarning;
 use crate::service::ConnectService;
@@ -45,13 +46,13 @@ use crate::service::copies::CopyContext;
 /// How often the connectors are scanned for tasks to follow.
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The time between two steps of a follower grows with the number of its tables, as their cost does.
+/// The time between two steps of a tracker grows with the number of its tables, as their cost does.
 const STEP_INTERVAL: Duration = Duration::from_millis(250);
 const STEP_INTERVAL_PER_TABLE: Duration = Duration::from_micros(250);
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
-/// How long a follower may fail before the health says so.
+/// How long a tracker may fail before the health says so.
 const FAILURE_TOLERANCE: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -61,8 +62,8 @@ enum CopyRole {
 }
 
 impl CopyRole {
-    /// A copy without positions works without followers, so it stays healthy. Its sink has none.
-    fn follower_failure(self, message: String) -> Condition {
+    /// A copy without positions works without trackers, so it stays healthy. Its sink has none.
+    fn tracker_failure(self, message: String) -> Condition {
         match self {
             CopyRole::Source { states_positions: false, .. } => Condition::info(message),
             _ => Condition::warning(message),
@@ -81,15 +82,15 @@ struct LocalTask {
     config_offset: i64,
 }
 
-trait Follower: Send + 'static {
+trait Tracker: Send + 'static {
     fn step(&mut self, context: &CopyContext) -> impl Future<Output = anyhow::Result<()>> + Send;
 
     fn table_count(&self) -> usize;
 }
 
-/// The followers of a worker.
+/// The trackers of a worker.
 #[derive(Default)]
-struct Followers {
+struct Trackers {
     /// By the offset of a connector's configuration.
     roles: HashMap<i64, Option<CopyRole>>,
     targets: watch::Sender<Targets>,
@@ -107,15 +108,15 @@ enum Duty {
 }
 
 impl ConnectService {
-    /// Starts and stops followers until the worker stops.
+    /// Starts and stops trackers until the worker stops.
     pub async fn follow_copies(self) {
-        let mut followers = Followers::default();
+        let mut trackers = Trackers::default();
 
         loop {
             sleep(SCAN_INTERVAL).await;
             let Ok(context) = self.copy_context() else { continue };
 
-            followers.update(&self, &context);
+            trackers.update(&self, &context);
 
             if let Err(error) = store::prune(&context).await {
                 tracing::debug!(%error, "failed to remove the progress of deleted connectors; retrying");
@@ -123,17 +124,17 @@ impl ConnectService {
         }
     }
 
-    async fn keep_following(self, task: LocalTask, role: CopyRole, mut follower: impl Follower) {
-        let mut warning = FailureWarning::new(&task, "follower", FAILURE_TOLERANCE);
+    async fn keep_following(self, task: LocalTask, role: CopyRole, mut tracker: impl Tracker) {
+        let mut warning = FailureWarning::new(&task, "tracker", FAILURE_TOLERANCE);
 
         loop {
             let result = match self.copy_context() {
-                Ok(context) if context.runs_here(&task.key) => follower.step(&context).await,
+                Ok(context) if context.runs_here(&task.key) => tracker.step(&context).await,
                 _ => Ok(()),
             };
 
             if let Err(error) = &result {
-                warning.fail(role.follower_failure(format!(
+                warning.fail(role.tracker_failure(format!(
                     "cannot follow the progress of the copy, so its age and automatic copies are delayed: {error}"
                 )));
                 sleep(RETRY_INTERVAL).await;
@@ -141,12 +142,12 @@ impl ConnectService {
                 warning.clear();
             }
 
-            sleep(STEP_INTERVAL + STEP_INTERVAL_PER_TABLE * follower.table_count() as u32).await;
+            sleep(STEP_INTERVAL + STEP_INTERVAL_PER_TABLE * tracker.table_count() as u32).await;
         }
     }
 }
 
-impl Followers {
+impl Trackers {
     fn update(&mut self, service: &ConnectService, context: &CopyContext) {
         let connectors = self.find_connectors(context);
 
@@ -208,13 +209,13 @@ impl Followers {
         let following = match role {
             _ if duty == Duty::Verify => checker(service).run().boxed(),
             _ if duty == Duty::CheckWanted => checker(service).run_wanted(self.wanting_sources.subscribe()).boxed(),
-            CopyRole::Sink => service.keep_following(task.clone(), role, SinkFollower::new(task.clone())).boxed(),
+            CopyRole::Sink => service.keep_following(task.clone(), role, SinkTracker::new(task.clone())).boxed(),
             CopyRole::Source { states_positions, copies_automatically } => {
                 let forwarder =
                     forwarding::Forwarder::new(task.clone(), copies_automatically, self.targets.subscribe());
-                let follower = SourceFollower::new(task.clone(), states_positions, forwarder);
+                let tracker = SourceTracker::new(task.clone(), states_positions, forwarder);
 
-                service.keep_following(task.clone(), role, follower).boxed()
+                service.keep_following(task.clone(), role, tracker).boxed()
             }
         };
 

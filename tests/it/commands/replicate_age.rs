@@ -1,4 +1,4 @@
-//! Tests the age of a copy, and the copies that its sink wishes for.
+//! Tests the age of a copy, and the copies that its sink asks for.
 
 use std::net::TcpListener;
 
@@ -242,7 +242,7 @@ async fn dropped_records_fail_the_command() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn source_without_automatic_copies_leaves_the_wish_to_the_user() {
+async fn source_without_automatic_copies_leaves_the_request_to_the_user() {
     let shop = Shop::copy(Setup::memory().start().await, &["--source-setting=snapshot.automatic=false"]).await;
 
     shop.target().execute_batch("DROP TABLE t").unwrap();

@@ -115,14 +115,14 @@ pub(super) const GUARDS: &[Guard] = &[
         file: "plugins/postgres-cdc/src/connector/backfill/queue.rs",
         guard: "&copies.requests & &committed.copies.requests",
         removed: "copies.requests.clone()",
-        test: "postgres_cdc::connector::backfill::queue::tests::request_waits_for_a_survey_and_ends_with_a_committed_offset",
+        test: "postgres_cdc::connector::backfill::queue::tests::request_waits_for_a_catalog_check_and_ends_with_a_committed_offset",
     },
     Guard {
-        name: "a PostgreSQL request waits for a later survey",
+        name: "a PostgreSQL request waits for a later catalog check",
         file: "plugins/postgres-cdc/src/connector/backfill/queue.rs",
-        guard: "self.surveyed_at >= Some(*seen_at)",
+        guard: "self.checked_at >= Some(*seen_at)",
         removed: "true",
-        test: "postgres_cdc::connector::backfill::queue::tests::request_waits_for_a_survey_and_ends_with_a_committed_offset",
+        test: "postgres_cdc::connector::backfill::queue::tests::request_waits_for_a_catalog_check_and_ends_with_a_committed_offset",
     },
     Guard {
         name: "a PostgreSQL request reads its table from the start",
@@ -183,7 +183,7 @@ pub(super) const GUARDS: &[Guard] = &[
     Guard {
         name: "a MySQL definition that may have changed rows marks its table",
         file: "plugins/mysql-cdc/src/ledger/entry.rs",
-        guard: "self.doubt(MissingRows, &cause);",
+        guard: "self.mark_for_backfill(MissingRows, &cause);",
         removed: "",
         test: "mysql_cdc::ledger::tests::unexplained_column_needs_a_backfill",
     },

@@ -427,7 +427,7 @@ pub(super) const GUARDS: &[Guard] = &[
         test: "postgres_cdc::connector::scan::plan::tests::resumption_skips_only_pages_of_the_same_file",
     },
     Guard {
-        name: "a partition that was published again between two surveys is read again",
+        name: "a partition that was published again between two catalog checks is read again",
         file: "plugins/postgres-cdc/src/connector/ledger/shape.rs",
         guard: "before.is_unpublished || has_new_entry",
         removed: "before.is_unpublished || (has_new_entry && false)",

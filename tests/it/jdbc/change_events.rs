@@ -2,12 +2,12 @@
 
 #[cfg(feature = "slow-tests")]
 mod application_types;
+mod backfills;
 mod mysql_limits;
 #[cfg(feature = "slow-tests")]
 mod mysql_names;
 mod names;
 mod positions;
-mod recopy;
 mod upsert_columns;
 
 use std::collections::{BTreeMap, BTreeSet};

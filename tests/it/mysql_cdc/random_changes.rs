@@ -179,7 +179,7 @@ impl Run {
         self.apply(Workload::resolve);
     }
 
-    /// This has its own stage, because it puts the whole database in doubt.
+    /// This has its own stage, because it marks the whole database.
     fn log_statements(&mut self) {
         self.apply(Workload::write_as_statement);
         self.step();

@@ -76,7 +76,7 @@ async fn await_listed(pipeline: &Pipeline, table: &str, expected: &str) {
     assert!(pipeline.copy.reaches(is_listed).await, "{table} is not listed with {expected:?}");
 }
 
-/// Checks that each row is read once, and that the first change does not make the source doubt the definition.
+/// Checks that each row is read once, and that the first change does not make the source mark the table.
 async fn assert_copied_once(pipeline: &Pipeline, tables: &[(String, usize)]) {
     let Pipeline { copy, shop, .. } = pipeline;
     pipeline.create_source(&[("value.converter.schemas.enable", "false")]).await;

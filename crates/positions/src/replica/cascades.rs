@@ -11,7 +11,7 @@ use connect_copy::cascades::RepairMemo;
 use connect_copy::memo_keys::REPAIR_PREFIX;
 
 use super::Replica;
-use crate::progress::{Progress, Wish};
+use crate::progress::{Progress, SinkRequest};
 use crate::row_offset::RowOffset;
 use crate::store::{Failure, FailureKind, Store};
 
@@ -119,9 +119,9 @@ impl Progress {
         let name = table.target.to_string();
 
         // A copy would delete the earlier rows, which only a user may decide.
-        let wish = match table.earlier_rows {
-            Some(_) => Wish::Nothing,
-            None => Wish::Table(table.source.as_table().to_string()),
+        let sink_request = match table.earlier_rows {
+            Some(_) => SinkRequest::Nothing,
+            None => SinkRequest::Table(table.source.as_table().to_string()),
         };
         let message = format!(
             "a foreign key or a removed partition may have changed rows that cannot be repaired one by one: {cause}. \
@@ -129,6 +129,6 @@ impl Progress {
         );
 
         self.keep_mark(&name, Difference::ExtraRows);
-        self.add_mark(name, Difference::ExtraRows, message, wish);
+        self.add_mark(name, Difference::ExtraRows, message, sink_request);
     }
 }

@@ -22,7 +22,7 @@ const QUIET_WAIT: Duration = Duration::from_secs(5);
 /// The table is copied instead once that topic has not advanced for this long.
 const WAIT_MAX: Duration = Duration::from_secs(120);
 /// How long a store that [keeps reused names](Store::keeps_reused_names) waits for another table to take a name. A
-/// source states a table without changes only at its next survey of the catalog, which is up to ten seconds later.
+/// source states a table without changes only at its next catalog check, which is up to ten seconds later.
 const REUSE_WAIT: Duration = Duration::from_secs(15);
 
 const PARKED_PREFIX: &str = "__connect_copy_moved_";
@@ -97,7 +97,7 @@ impl<S: Store> Replica<S> {
             table.remember_rename(id);
         }
 
-        progress.doubt(index, SUPERSEDED);
+        progress.mark_for_backfill(index, SUPERSEDED);
         self.alter(name, None).await
     }
 
@@ -152,7 +152,7 @@ impl<S: Store> Replica<S> {
 
             progress.state.repaired.entry(from.to_string()).or_default();
             if is_stale {
-                progress.doubt(index, "it was incomplete when it got another name");
+                progress.mark_for_backfill(index, "it was incomplete when it got another name");
             }
 
             self.tables().remove(&from.to_string());
@@ -270,7 +270,10 @@ impl<S: Store> Replica<S> {
         progress.state.tables[index].remember_rename(rename.id);
         progress.state.tables[index].is_superseded |= is_kept;
 
-        progress.doubt(index, &format!("it was renamed, and the target's rows of {} cannot be used", rename.from.name));
+        progress.mark_for_backfill(
+            index,
+            &format!("it was renamed, and the target's rows of {} cannot be used", rename.from.name),
+        );
         self.alter(name, None).await
     }
 
@@ -292,7 +295,7 @@ impl<S: Store> Replica<S> {
         table.exists = true;
 
         if parked.is_stale {
-            progress.doubt(index, "it was incomplete when it was renamed");
+            progress.mark_for_backfill(index, "it was incomplete when it was renamed");
         }
         self.alter(name, Some(Alteration::Rename { from: parked.table, to })).await
     }

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::Settings;
 use super::shape_memos::ShapeMemos;
-use crate::progress::{Mark, Progress, Wish};
+use crate::progress::{Mark, Progress, SinkRequest};
 use crate::row_offset::RowOffset;
 use crate::rule::Rule;
 use crate::store::{self, Failure, Store};
@@ -62,7 +62,7 @@ pub(super) struct Partition {
     /// Whether the status of its tables may have changed.
     needs_report: bool,
     /// The tables that are reported as being copied again.
-    recopied: Vec<String>,
+    backfilled: Vec<String>,
 }
 
 struct Wait {
@@ -105,12 +105,12 @@ impl Partition {
             last_read: Instant::now(),
             handover_wait: None,
             needs_report: false,
-            recopied: Vec::new(),
+            backfilled: Vec::new(),
         }
     }
 
     pub fn close(self) {
-        for table in self.wait.iter().map(|wait| &wait.table).chain(&self.recopied) {
+        for table in self.wait.iter().map(|wait| &wait.table).chain(&self.backfilled) {
             self.tables().remove(table);
         }
     }
@@ -167,7 +167,7 @@ impl Partition {
     /// Returns when the partition needs a call even without new records.
     pub fn retry_at(&self) -> Option<Instant> {
         let is_held_up = self.progress.as_ref().is_none_or(|progress| match progress.is_deferring {
-            true => !progress.is_recopying(),
+            true => !progress.is_backfilling(),
             false => !progress.conflicts.is_empty(),
         });
 
@@ -276,7 +276,7 @@ impl Partition {
 
     /// Tries the unwritten records again, unless a repeated copy is about to remove the rows that are in their way.
     pub fn end_deferral_if_due(&mut self) {
-        if self.progress.as_ref().is_some_and(|it| it.is_deferring && !it.is_recopying() && self.is_due()) {
+        if self.progress.as_ref().is_some_and(|it| it.is_deferring && !it.is_backfilling() && self.is_due()) {
             self.pause();
         }
     }
@@ -291,7 +291,7 @@ impl Partition {
         let mut unchecked = records.iter().filter(|it| (self.checked_until..position).contains(&RowOffset::of(it)));
         let unseen = unchecked.find(|record| progress.is_unseen(record, is_ordered));
 
-        match unseen.filter(|_| Rule::DoubtAfterReusedOffset.applies()) {
+        match unseen.filter(|_| Rule::MarkAfterReusedOffset.applies()) {
             Some(record) => {
                 let offset = record.original_offset;
                 let position = position.offset;
@@ -321,7 +321,7 @@ impl Partition {
         (progress.is_dirty || !records.is_empty()).then_some(records)
     }
 
-    /// Queues marks and their wishes. A step that is tried again does not repeat them.
+    /// Queues marks and their sink requests. A step that is tried again does not repeat them.
     pub fn queue_marks(&mut self, marks: &[Mark]) {
         for mark in marks {
             if self.stored_marks.contains(mark) {
@@ -331,10 +331,10 @@ impl Partition {
             tracing::warn!(table = mark.table, "the table may differ from its source: {}", mark.message);
             self.tables().mark_with_cause(&mark.table, mark.difference, mark.cause, &*mark.message);
 
-            match &mark.wish {
-                Wish::Nothing => {}
-                Wish::Table(table) => self.tables().want_copy(&self.name.topic, Some(table), fastrand::u64(..)),
-                Wish::Topic => self.tables().want_copy(&self.name.topic, None, fastrand::u64(..)),
+            match &mark.sink_request {
+                SinkRequest::Nothing => {}
+                SinkRequest::Table(table) => self.tables().want_copy(&self.name.topic, Some(table), fastrand::u64(..)),
+                SinkRequest::Topic => self.tables().want_copy(&self.name.topic, None, fastrand::u64(..)),
             }
             self.stored_marks.push(mark.clone());
         }
@@ -359,9 +359,9 @@ impl Partition {
         }
 
         // A short copy may end before the next report, which still has to reset the table's status.
-        for name in progress.state.tables.iter().filter(|it| it.recopy.is_some()).map(|it| it.target.to_string()) {
-            if !self.recopied.contains(&name) {
-                self.recopied.push(name);
+        for name in progress.state.tables.iter().filter(|it| it.backfill.is_some()).map(|it| it.target.to_string()) {
+            if !self.backfilled.contains(&name) {
+                self.backfilled.push(name);
             }
         }
 
@@ -428,7 +428,7 @@ impl Partition {
             }
         }
 
-        let recopied = std::mem::take(&mut self.recopied);
+        let backfilled = std::mem::take(&mut self.backfilled);
         for table in &progress.state.tables {
             let name = table.target.to_string();
             if table.is_absent {
@@ -442,19 +442,19 @@ impl Partition {
             let current = tables.status(&name).map(|status| status.state);
 
             // Otherwise the store reports on the tables that it writes.
-            let mut status = match &table.recopy {
+            let mut status = match &table.backfill {
                 _ if current == Some(TableState::Waiting) => continue,
                 Some(_) => store.status(&name, TableState::Copying, &self.name.topic),
-                None if current.is_some() && !recopied.contains(&name) => continue,
+                None if current.is_some() && !backfilled.contains(&name) => continue,
                 None => store.status(&name, TableState::Streaming, &self.name.topic),
             };
 
-            if table.recopy.is_some() && self.last_read.elapsed() > SILENCE_MAX {
+            if table.backfill.is_some() && self.last_read.elapsed() > SILENCE_MAX {
                 status = status.with_problem(SILENT_COPY);
             }
 
             tables.set(&name, status);
-            self.recopied.extend(table.recopy.is_some().then_some(name));
+            self.backfilled.extend(table.backfill.is_some().then_some(name));
         }
     }
 

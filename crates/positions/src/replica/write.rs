@@ -21,7 +21,7 @@ const PARTITIONS_MAX: usize = 500;
 /// Each attempt at a shared transaction plans all of its partitions again, without the one that has failed.
 const ATTEMPTS_MAX: usize = 10;
 /// The maximum number of conflicts during a repeated copy. Stale rows may block all others, and finding each is slow.
-const RECOPY_CONFLICTS_MAX: usize = 50;
+const BACKFILL_CONFLICTS_MAX: usize = 50;
 
 /// A partition with the records that have not been committed yet.
 struct Pending<'a> {
@@ -166,7 +166,7 @@ impl<S: Store> Replica<S> {
             let alters = step.work.alteration.is_some();
             let writes_rows = treatment == Treatment::Write && !step.is_alone;
             let may_discard = writes_rows && self.owns_tables(name, &step);
-            let ends_recopy = matches!(step.work.marker, Some(Marker::End(_)));
+            let ends_backfill = matches!(step.work.marker, Some(Marker::End(_)));
             let may_have_conflicts = self.progress(name).first_unwritten().is_some();
 
             let Err(failure) = self.commit(vec![(name, step)]).await else {
@@ -174,7 +174,7 @@ impl<S: Store> Replica<S> {
                 size = size.saturating_mul(2);
                 treatment = Treatment::Write;
 
-                if ends_recopy && may_have_conflicts {
+                if ends_backfill && may_have_conflicts {
                     let reason = ConnectError::retriable("the stale rows no longer block the unwritten records");
                     return Err(Failure::new(FailureKind::Outdated, reason));
                 }
@@ -195,14 +195,17 @@ impl<S: Store> Replica<S> {
                     size = count;
                 }
                 FailureKind::Split(index) if (1..count).contains(&index) => size = index,
-                FailureKind::Split(_) | FailureKind::Conflict | FailureKind::BadRecord | FailureKind::Recopy { .. }
+                FailureKind::Split(_)
+                | FailureKind::Conflict
+                | FailureKind::BadRecord
+                | FailureKind::Backfill { .. }
                     if count > 1 =>
                 {
                     size = count / 2;
                 }
-                FailureKind::Recopy { is_lost } if count == 1 => {
+                FailureKind::Backfill { is_lost } if count == 1 => {
                     self.confirm_position(name).await?;
-                    self.give_up_recopy(name, &records[0], failure, is_lost)?;
+                    self.give_up_backfill(name, &records[0], failure, is_lost)?;
                 }
                 FailureKind::Conflict | FailureKind::BadRecord if count == 1 && treatment == Treatment::Write => {
                     treatment = self.treat_rejected(pending, failure, started).await?;
@@ -245,8 +248,8 @@ impl<S: Store> Replica<S> {
                 .collect();
 
             // A begin marker has no rows, so its copy repairs whatever its definition has caused.
-            let begins_recopy = matches!(work.marker, Some(Marker::Begin(_)));
-            for (table, difference) in marks.into_iter().filter(|_| !begins_recopy) {
+            let begins_backfill = matches!(work.marker, Some(Marker::Begin(_)));
+            for (table, difference) in marks.into_iter().filter(|_| !begins_backfill) {
                 step.progress.keep_mark(&table, difference);
             }
 
@@ -399,7 +402,7 @@ impl<S: Store> Replica<S> {
         let progress = self.progress(name);
         progress.state.tables[index] = table;
         if is_taken_over {
-            progress.doubt(index, TAKEN_OVER);
+            progress.mark_for_backfill(index, TAKEN_OVER);
         } else if has_rows {
             progress.mark_earlier_rows(index);
         }
@@ -411,10 +414,10 @@ impl<S: Store> Replica<S> {
         self.confirm_position(name).await?;
 
         let progress = self.progress(name);
-        let index = progress.table_of(record).filter(|index| !progress.state.tables[*index].is_doubted);
+        let index = progress.table_of(record).filter(|index| !progress.state.tables[*index].awaits_backfill);
         let Some(index) = index else { return Err(failure) };
 
-        progress.doubt(index, failure.cause());
+        progress.mark_for_backfill(index, failure.cause());
         Ok(())
     }
 
@@ -435,7 +438,7 @@ impl<S: Store> Replica<S> {
 
         // A copy will follow, so the search for the one record would be wasted.
         let progress = self.progress(name);
-        if progress.state.tables.iter().all(|table| table.is_doubted) {
+        if progress.state.tables.iter().all(|table| table.awaits_backfill) {
             return !records.is_empty();
         }
 
@@ -448,7 +451,7 @@ impl<S: Store> Replica<S> {
             Ok(Some(event)) if event.operation == Operation::Read => {
                 progress.mark(index, Difference::MissingRows, format!("{cause}. Fix that, and copy the table again"));
             }
-            _ => progress.doubt(index, &cause),
+            _ => progress.mark_for_backfill(index, &cause),
         }
         true
     }
@@ -476,7 +479,7 @@ impl<S: Store> Replica<S> {
         self.alter(name, None).await
     }
 
-    fn give_up_recopy(
+    fn give_up_backfill(
         &mut self,
         name: &TopicPartition,
         record: &Entry<'_>,
@@ -489,14 +492,14 @@ impl<S: Store> Replica<S> {
         let table = &mut progress.state.tables[index];
         match CopyMarker::of(record) {
             Some(CopyMarker::Begin(id)) if table.last_copy.as_ref() != Some(&id) => table.last_copy = Some(id),
-            _ if table.recopy.is_none() => return Err(failure),
+            _ if table.backfill.is_none() => return Err(failure),
             _ => {}
         }
 
         let cause = failure.cause();
         match is_lost {
-            true => progress.doubt(index, cause),
-            false => progress.abandon_recopy(index, cause),
+            true => progress.mark_for_backfill(index, cause),
+            false => progress.abandon_backfill(index, cause),
         }
         Ok(())
     }
@@ -513,16 +516,16 @@ impl<S: Store> Replica<S> {
         let held: usize = self.active_partitions().flat_map(|it| &it.progress).map(|it| it.conflicts.len()).sum();
 
         let progress = self.progress(name);
-        let is_recopying = progress.is_recopying();
+        let is_backfilling = progress.is_backfilling();
         let is_conflict = failure.kind == FailureKind::Conflict && record.has_key() && !progress.is_deferring;
-        let is_full =
-            (is_recopying && progress.conflicts.len() >= RECOPY_CONFLICTS_MAX) || held >= self.settings.conflicts_max;
+        let is_full = (is_backfilling && progress.conflicts.len() >= BACKFILL_CONFLICTS_MAX)
+            || held >= self.settings.conflicts_max;
 
         if is_conflict && !is_full {
             self.begin_wait(name, Some(record), &failure, started);
             return Ok(Treatment::SetAside);
         }
-        if !(is_conflict && is_recopying) && self.send_to_dead_letters(record, &failure).await? {
+        if !(is_conflict && is_backfilling) && self.send_to_dead_letters(record, &failure).await? {
             return Ok(Treatment::Skip);
         }
         if !is_conflict {

@@ -67,7 +67,7 @@ async fn copy_ends_equal_after_its_store_is_restored() {
         assert_eq!(restore_store(seed).await, Ok(()), "seed {seed}");
     }
 
-    REMOVED.set(Some(Rule::DoubtAfterReusedOffset));
+    REMOVED.set(Some(Rule::MarkAfterReusedOffset));
     let mut seed = 0;
     while restore_store(seed).await.is_ok() {
         seed += 1;

@@ -152,7 +152,7 @@ impl World {
         self.health.tables().marks().into_iter().map(|mark| mark.0).collect()
     }
 
-    async fn wishes(&self) -> usize {
+    async fn requests(&self) -> usize {
         self.health.tables().memos().await.unwrap().keys().filter(|key| key.starts_with(WANTED_COPY_PREFIX)).count()
     }
 }
@@ -180,7 +180,7 @@ async fn tables_follow_their_names_without_a_copy() {
         world.settle(&mut sink, &NAMES).await;
 
         assert_eq!(world.health.tables().marks(), [], "seed {seed}");
-        assert_eq!(world.wishes().await, 0, "seed {seed}");
+        assert_eq!(world.requests().await, 0, "seed {seed}");
         assert_eq!(world.target_names(), Vec::from_iter(world.tables.keys().copied()), "seed {seed}");
         assert_eq!(world.target_names(), Vec::from_iter(world.health.tables().report().into_keys()), "seed {seed}");
 
@@ -201,7 +201,7 @@ async fn table_is_copied_if_its_old_topic_stops_before_the_rename() {
     world.swap("a", "b");
     world.settle(&mut sink, &["b"]).await;
     assert_eq!(world.marked(), ["b"]);
-    assert_eq!(world.wishes().await, 1);
+    assert_eq!(world.requests().await, 1);
 
     world.settle(&mut sink, &["a"]).await;
     assert_eq!(world.target_names(), ["b"]);
@@ -233,7 +233,7 @@ async fn sink_that_may_not_follow_names_both_tables() {
 
     assert_eq!(world.target_names(), ["a", "b"]);
     assert_eq!(world.marked(), ["a", "b"]);
-    assert_eq!(world.wishes().await, 1);
+    assert_eq!(world.requests().await, 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -335,5 +335,5 @@ async fn name_that_is_not_reused_loses_its_table() {
 
     assert_eq!(world.target_names(), ["c"]);
     assert_eq!(world.target_table("c"), before);
-    assert_eq!(world.wishes().await, 0);
+    assert_eq!(world.requests().await, 0);
 }

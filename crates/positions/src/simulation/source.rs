@@ -34,7 +34,7 @@ pub struct Database {
     pub requests: Vec<&'static str>,
     pub committed: Option<Offset>,
     pub source_id: Option<SourceId>,
-    /// Whether the stamps say that the source ignores the sink's wishes.
+    /// Whether the stamps say that the source ignores the sink's sink requests.
     pub is_manual: bool,
 }
 

@@ -16,11 +16,12 @@ impl Planner<'_> {
             return;
         }
 
-        let is_current = table.unwritten.first().is_none() && table.recopy.is_none() && !table.is_superseded;
+        let is_current = table.unwritten.first().is_none() && table.backfill.is_none() && !table.is_superseded;
         if is_current && self.treatment == Treatment::Write && !step.progress.is_deferring {
             step.work.replaced.push((table.target.clone(), event.index));
         } else {
-            step.progress.doubt(event.table, "the rows that a foreign key has changed could not be replaced");
+            step.progress
+                .mark_for_backfill(event.table, "the rows that a foreign key has changed could not be replaced");
         }
     }
 

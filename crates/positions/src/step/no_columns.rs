@@ -37,7 +37,7 @@ pub(super) fn skips(progress: &mut Progress, event: Event<'_>) -> bool {
         progress.on_new_layout(event.table);
         progress.mark(event.table, Difference::MissingRows, NO_COLUMNS.to_owned());
     } else {
-        progress.doubt(event.table, "its changes were skipped while it had no columns");
+        progress.mark_for_backfill(event.table, "its changes were skipped while it had no columns");
     }
     lacks_columns
 }

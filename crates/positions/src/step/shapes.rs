@@ -81,14 +81,17 @@ impl Planner<'_> {
             progress.abandon_unwritten(event.table);
 
             if !is_altered {
-                progress.doubt(event.table, "the source has truncated a partition");
+                progress.mark_for_backfill(event.table, "the source has truncated a partition");
             }
         }
 
         if !is_owner {
             let previous = previous.unwrap_or_default();
             if previous.has_renamed_or_removed_data(&applied) {
-                progress.doubt(event.table, "the source has renamed or replaced a column, or removed a partition");
+                progress.mark_for_backfill(
+                    event.table,
+                    "the source has renamed or replaced a column, or removed a partition",
+                );
             }
 
             let kept = applied.keep_columns(&previous).join(", ");
@@ -127,7 +130,7 @@ impl Planner<'_> {
             return;
         }
 
-        let may_lose_rows = table.is_doubted;
+        let may_lose_rows = table.awaits_backfill;
         let reshape =
             Reshape { table: table.target.clone(), shape, previous, may_lose_rows, defers_key, defers_collations };
         step.work.alteration = Some(Alteration::Reshape(reshape));
@@ -141,9 +144,9 @@ fn take_previous(progress: &mut Progress, index: usize, shape: &TableShape) -> O
     let mut previous = table.shape.take()?;
 
     match (previous.id == shape.id, was_absent) {
-        (true, true) => progress.doubt(index, "it has returned to the copy"),
+        (true, true) => progress.mark_for_backfill(index, "it has returned to the copy"),
         (false, false) => {
-            progress.doubt(index, "the source has replaced it with another table");
+            progress.mark_for_backfill(index, "the source has replaced it with another table");
             Arc::make_mut(&mut previous).columns.iter_mut().for_each(|(number, _)| *number = None);
         }
         _ => {}

@@ -35,12 +35,12 @@ pub(crate) enum Fit<'a> {
 
 #[derive(Debug, Clone)]
 pub(crate) struct Evolution {
-    /// Has the current columns if there is only a doubt.
+    /// Has the current columns if there is only a cause for a backfill.
     pub schema: SchemaRef,
     /// Whether the existing files must pass through [`Evolution::convert`].
     pub needs_rewrite: bool,
     /// Why existing rows may differ from the source, which will not notice that.
-    pub doubt: Option<String>,
+    pub backfill_cause: Option<String>,
     arrow_schema: arrow_schema::SchemaRef,
     source: SourceColumns,
     fills: Vec<Fill>,
@@ -86,7 +86,7 @@ pub(crate) fn evolve(
         fields: Vec::new(),
         fills: Vec::new(),
         needs_rewrite: false,
-        doubt: None,
+        backfill_cause: None,
     };
 
     match fit {
@@ -95,15 +95,15 @@ pub(crate) fn evolve(
         Fit::Replace => plan.replace(),
     }
 
-    let Plan { fields, fills, needs_rewrite, doubt, .. } = plan;
-    if doubt.is_none() && fields == current.as_struct().fields() {
+    let Plan { fields, fills, needs_rewrite, backfill_cause, .. } = plan;
+    if backfill_cause.is_none() && fields == current.as_struct().fields() {
         return Ok(None);
     }
 
     let schema = Arc::new(Schema::builder().with_schema_id(current.schema_id()).with_fields(fields).build()?);
     let arrow_schema = Arc::new(schema_to_arrow_schema(&schema)?);
 
-    Ok(Some(Evolution { schema, needs_rewrite, doubt, arrow_schema, source: source.clone(), fills }))
+    Ok(Some(Evolution { schema, needs_rewrite, backfill_cause, arrow_schema, source: source.clone(), fills }))
 }
 
 /// Collects the new columns in order.
@@ -114,7 +114,7 @@ struct Plan<'a> {
     fields: Vec<NestedFieldRef>,
     fills: Vec<Fill>,
     needs_rewrite: bool,
-    doubt: Option<String>,
+    backfill_cause: Option<String>,
 }
 
 impl<'a> Plan<'a> {
@@ -133,7 +133,7 @@ impl<'a> Plan<'a> {
 
             let keeps_values = old == new || old.digits().is_some() && new.digits().is_some();
             if !self.source.is_built_in && !keeps_values {
-                self.doubt(format!("the column {} has another type", column.name));
+                self.mark_for_backfill(format!("the column {} has another type", column.name));
             }
 
             self.carry_over(index, column, &new);
@@ -161,10 +161,12 @@ impl<'a> Plan<'a> {
         let known = previous.unwrap_or(&no_shape);
 
         if known.partitions.iter().any(|id| shape.partitions.iter().all(|partition| partition.id != *id)) {
-            self.doubt("the source has removed a partition, and its rows got no delete events".to_owned());
+            self.mark_for_backfill("the source has removed a partition, and its rows got no delete events".to_owned());
         }
         if !shape.truncated_partitions.is_empty() {
-            self.doubt("the source has truncated a partition, and its rows got no delete events".to_owned());
+            self.mark_for_backfill(
+                "the source has truncated a partition, and its rows got no delete events".to_owned(),
+            );
         }
 
         let spelling = self.source.spelling;
@@ -179,7 +181,7 @@ impl<'a> Plan<'a> {
             let adopted = position_of(self.current, &column.name).filter(|index| !owned.contains(&Some(*index)));
 
             if adopted.is_some() && previous.is_some() && stated.is_some() {
-                self.doubt(format!("the target already had a column {}", column.name));
+                self.mark_for_backfill(format!("the target already had a column {}", column.name));
             }
 
             if let Some(index) = adopted.or_else(|| owned[predecessor?]) {
@@ -189,7 +191,7 @@ impl<'a> Plan<'a> {
             }
 
             if predecessor.is_some() {
-                self.doubt(format!("its rows lack the values of the column {}", column.name));
+                self.mark_for_backfill(format!("its rows lack the values of the column {}", column.name));
             }
 
             let may_be_renamed = false;
@@ -211,7 +213,7 @@ impl<'a> Plan<'a> {
 
         let is_exact = old == *new || old.promotes_to(new);
         if !(is_exact || has_new_type && can_cast(&arrow_type(&old)?, &arrow_type(new)?)) {
-            self.doubt(format!("the column {} has another type", column.name));
+            self.mark_for_backfill(format!("the column {} has another type", column.name));
         }
 
         self.carry_over(index, column, new);
@@ -258,7 +260,7 @@ impl<'a> Plan<'a> {
 
         let is_filled = loss.is_none() && !default.is_null();
         self.needs_rewrite |= is_filled;
-        self.doubt = self.doubt.take().or(loss);
+        self.backfill_cause = self.backfill_cause.take().or(loss);
 
         let field = self.new_field(column, &column.column_type);
         self.push(field, if is_filled { Fill::Default(position) } else { Fill::Null });
@@ -299,8 +301,8 @@ impl<'a> Plan<'a> {
         self.fills.push(fill);
     }
 
-    fn doubt(&mut self, cause: String) {
-        self.doubt.get_or_insert(cause);
+    fn mark_for_backfill(&mut self, cause: String) {
+        self.backfill_cause.get_or_insert(cause);
     }
 
     fn old_fields(&self) -> &'a [NestedFieldRef] {

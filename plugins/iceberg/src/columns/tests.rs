@@ -104,7 +104,7 @@ fn describe(evolution: Option<Evolution>) -> String {
         fields.map(|it| format!("{}:{}:{}", it.name, it.field_type, it.id).replace(' ', "")).collect();
 
     words.extend(evolution.needs_rewrite.then(|| "rewrite".to_owned()));
-    words.extend(evolution.doubt.map(|_| "doubt".to_owned()));
+    words.extend(evolution.backfill_cause.map(|_| "backfill".to_owned()));
     words.join(" ")
 }
 
@@ -181,13 +181,13 @@ fn keys_still_match_after_changes_for_which_the_source_sends_no_rows() {
 
         let evolution = new.follow(&old.schema(), &old).unwrap();
 
-        assert_eq!(evolution.doubt, None);
+        assert_eq!(evolution.backfill_cause, None);
         assert_eq!(evolution.convert(&stored).unwrap(), new.encode(&evolution.schema, &[new_value]).unwrap());
     }
 }
 
 #[test]
-fn widening_keeps_columns_and_doubts_only_other_sources() {
+fn widening_keeps_columns_and_backfills_only_other_sources() {
     for (old, new, expected, needs_source) in [
         ("a:long b:text", "a:int", "unchanged", false),
         ("a:int b:4,2", "a:long b:9,2", "a:long:1 b:decimal(9,2):2", false),
@@ -202,7 +202,7 @@ fn widening_keeps_columns_and_doubts_only_other_sources() {
         assert_eq!(describe(new.evolve(&current, Fit::Widen)), expected);
 
         new.columns = new.columns.with_stamps(false);
-        assert_eq!(describe(new.evolve(&current, Fit::Widen)).ends_with("doubt"), needs_source, "{expected}");
+        assert_eq!(describe(new.evolve(&current, Fit::Widen)).ends_with("backfill"), needs_source, "{expected}");
     }
 }
 
@@ -223,11 +223,11 @@ fn shapes_match_columns_by_number() {
         ("a:int b:int", "a:int:1 b:int:3", "a:int:1 b:int:11"),
         ("a:int b:int", "b:int a:int", "b:int:2 a:int:11"),
         ("a:int b:int", "_pos:int:1 _pos_:int:2", "_pos_:int:1 _pos__:int:2"),
-        ("a:int b:int", "a:int:1 b:date:2", "a:int:1 b:date:11 rewrite doubt"),
+        ("a:int b:int", "a:int:1 b:date:2", "a:int:1 b:date:11 rewrite backfill"),
         ("a:int b:int own:int", "a:int:1", "a:int:1 own:int:3"),
-        ("a:int b:int own:int", "a:int:1 own:int:2", "a:int:1 own:int:3 doubt"),
-        ("a:int", "a:int:1 b:int:2", "a:int:1 b:int:11 doubt"),
-        ("a:int b:text", "a:int:1 b:int:2", "a:int:1 b:int:11 rewrite doubt"),
+        ("a:int b:int own:int", "a:int:1 own:int:2", "a:int:1 own:int:3 backfill"),
+        ("a:int", "a:int:1 b:int:2", "a:int:1 b:int:11 backfill"),
+        ("a:int b:text", "a:int:1 b:int:2", "a:int:1 b:int:11 rewrite backfill"),
     ] {
         assert_eq!(describe(source(new).follow(&source(table).schema(), &old)), expected, "{table} to {new}");
     }
@@ -247,13 +247,13 @@ fn shapes_find_columns_under_their_lowercase_names() {
 }
 
 #[test]
-fn changed_spelling_is_a_doubt_only_if_it_changes_a_name() {
-    for (description, has_doubt) in [("id:int Name:text", true), ("id:int name:text", false)] {
+fn changed_spelling_is_a_backfill_only_if_it_changes_a_name() {
+    for (description, has_backfill) in [("id:int Name:text", true), ("id:int name:text", false)] {
         let original = source(description).after_lower_case();
         let lowercase = source(description).in_lower_case();
 
         for (old, new) in [(&original, &lowercase), (&lowercase, &original)] {
-            assert_eq!(describe(new.evolve(&old.schema(), Fit::Widen)).ends_with("doubt"), has_doubt);
+            assert_eq!(describe(new.evolve(&old.schema(), Fit::Widen)).ends_with("backfill"), has_backfill);
         }
     }
 
@@ -262,7 +262,7 @@ fn changed_spelling_is_a_doubt_only_if_it_changes_a_name() {
 }
 
 #[test]
-fn new_column_is_no_doubt_in_a_table_that_never_had_lowercase_names() {
+fn new_column_is_no_backfill_in_a_table_that_never_had_lowercase_names() {
     let evolution = source("id:int Note:text").evolve(&source("id:int note:text").schema(), Fit::Widen);
 
     assert_eq!(describe(evolution), "id:int:1 note:string:2 Note:string:11");
@@ -276,11 +276,11 @@ fn columns_with_the_same_lowercase_name_are_an_error() {
 }
 
 #[test]
-fn removed_partition_is_a_doubt() {
+fn removed_partition_is_a_backfill() {
     let mut old = source("a:int:1");
     old.shape.partitions.push(Partition::default());
 
-    assert_eq!(describe(source("a:int:1").follow(&old.schema(), &old)), "a:int:1 doubt");
+    assert_eq!(describe(source("a:int:1").follow(&old.schema(), &old)), "a:int:1 backfill");
 }
 
 #[test]

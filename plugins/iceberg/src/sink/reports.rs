@@ -43,7 +43,7 @@ impl Reports {
     }
 
     /// Marks a table, and asks for a copy of it.
-    pub fn doubt(&self, table: &TargetName, topic: &str, cause: &str) {
+    pub fn mark_for_backfill(&self, table: &TargetName, topic: &str, cause: &str) {
         self.tables.mark(&table.to_string(), Difference::WrongValues, format!("{cause}. It has to be copied again"));
         self.tables.want_copy(topic, None, fastrand::u64(..));
     }

@@ -226,9 +226,9 @@ impl Store for IcebergStore {
     /// This always follows a transaction of the partition, so its writer is idle.
     async fn discard(&mut self, work_table: &TargetName) -> Result<(), Failure> {
         for slot in self.slots.values_mut() {
-            let recopy = slot.writer().and_then(|writer| writer.recopy());
+            let backfill = slot.writer().and_then(|writer| writer.backfill());
 
-            if recopy.is_some_and(|recopy| recopy.work_table == *work_table) {
+            if backfill.is_some_and(|backfill| backfill.work_table == *work_table) {
                 slot.start(Job::Abandon);
                 return Err(outdated());
             }

@@ -13,7 +13,7 @@ use connect_api::{ConnectError, SchemaRef, SinkTaskContext, TopicPartition};
 use connect_change_events::Operation;
 use connect_copy::memo_keys::ICEBERG_POSITION_PREFIX;
 use connect_positions::{
-    Alteration, Claim, Facts, Failure, FailureKind, Marker, Recopy, Reshape, Row, TargetName, Work,
+    Alteration, Backfill, Claim, Facts, Failure, FailureKind, Marker, Reshape, Row, TargetName, Work,
 };
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -118,7 +118,7 @@ pub(super) struct Writer {
     /// The commit of the current job, while the catalog does not accept it.
     pending: PendingCommit,
     /// The repeated copy that the draft holds. It is not published before the end marker.
-    recopy: Option<Recopy>,
+    backfill: Option<Backfill>,
     /// The repeated copies that begin before this offset are applied as ordinary changes.
     abandoned_before: i64,
     pub schedule: Schedule,
@@ -164,7 +164,7 @@ impl Writer {
             target: None,
             draft: Draft::default(),
             pending: PendingCommit::default(),
-            recopy: None,
+            backfill: None,
             abandoned_before: 0,
             upkeep: Upkeep::default(),
         };
@@ -175,8 +175,8 @@ impl Writer {
         self.target.as_ref().map(|target| &target.name)
     }
 
-    pub fn recopy(&self) -> Option<&Recopy> {
-        self.recopy.as_ref()
+    pub fn backfill(&self) -> Option<&Backfill> {
+        self.backfill.as_ref()
     }
 
     /// Returns the position at which another task would continue.
@@ -195,7 +195,7 @@ impl Writer {
 
         let indexes = match &work.alteration {
             Some(Alteration::Drop(name)) => return Ok(Some(Job::Drop(name.clone(), work.row.clone()))),
-            Some(Alteration::Rename { .. }) if self.recopy.is_some() => return Ok(Some(Job::Abandon)),
+            Some(Alteration::Rename { .. }) if self.backfill.is_some() => return Ok(Some(Job::Abandon)),
             Some(Alteration::Rename { from, to }) => {
                 return Ok(Some(Job::Rename { from: from.clone(), to: to.clone(), next: work.row.clone() }));
             }
@@ -219,10 +219,10 @@ impl Writer {
 
         match (&work.alteration, &work.marker) {
             (Some(Alteration::Reshape(reshape)), _) => self.reshape(reshape, row_schema, &work.row),
-            (_, Some(Marker::Begin(recopy))) if recopy.begin >= self.abandoned_before => {
-                Ok(Some(Job::Begin(recopy.clone(), self.columns(row_schema)?, work.row.clone())))
+            (_, Some(Marker::Begin(backfill))) if backfill.begin >= self.abandoned_before => {
+                Ok(Some(Job::Begin(backfill.clone(), self.columns(row_schema)?, work.row.clone())))
             }
-            (_, Some(Marker::End(_))) => self.end_recopy(&work.row),
+            (_, Some(Marker::End(_))) => self.end_backfill(&work.row),
             _ if last.change.operation == Operation::Truncate => {
                 self.truncate(&name, &work.row);
                 Ok(None)
@@ -245,7 +245,7 @@ impl Writer {
     fn record_indexes(&self, work: &Work<'_>) -> Vec<usize> {
         let mut indexes = work.writes.clone();
 
-        if self.recopy.is_some() {
+        if self.backfill.is_some() {
             indexes.extend(work.copied.iter().flat_map(|(_, copied)| copied));
             indexes.sort_unstable();
             indexes.dedup();
@@ -305,12 +305,12 @@ impl Writer {
         let last_column_id = target.base.last_column_id.max(schema.highest_field_id());
         let Some(evolution) = evolve(schema, last_column_id, columns, fit)? else { return Ok(None) };
 
-        if self.recopy.is_some() {
+        if self.backfill.is_some() {
             return Ok(Some(Job::Abandon));
         }
 
-        if let Some(cause) = evolution.doubt.as_ref().filter(|_| has_rows && !awaits_copy) {
-            self.shared.reports.doubt(&target.name, &self.partition.topic, cause);
+        if let Some(cause) = evolution.backfill_cause.as_ref().filter(|_| has_rows && !awaits_copy) {
+            self.shared.reports.mark_for_backfill(&target.name, &self.partition.topic, cause);
         }
 
         let changes_table = evolution.needs_rewrite || evolution.schema.as_struct() != schema.as_struct();
@@ -372,16 +372,16 @@ impl Writer {
         self.advance(next);
 
         // The end of a repeated copy removes the marks itself.
-        if self.recopy.is_none() {
+        if self.backfill.is_none() {
             self.shared.reports.truncated(name);
             self.schedule.is_urgent = true;
         }
     }
 
-    fn end_recopy(&mut self, next: &Row) -> Result<Option<Job>, Failure> {
-        if self.recopy.take().is_none() {
+    fn end_backfill(&mut self, next: &Row) -> Result<Option<Job>, Failure> {
+        if self.backfill.take().is_none() {
             let error = ConnectError::retriable("a repeated copy was interrupted");
-            return Err(Failure::new(FailureKind::Recopy { is_lost: true }, error));
+            return Err(Failure::new(FailureKind::Backfill { is_lost: true }, error));
         }
 
         // The copy has sent each remaining row in full, so the deletes of these rows will follow.

@@ -1,11 +1,11 @@
 //! Implements the [`Store`] of a sink that keeps its positions in the target.
 
 mod alter;
+mod backfill;
 mod children;
 mod indexes;
 mod late_key;
 mod lost_backfills;
-mod recopy;
 mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -20,12 +20,12 @@ use connect_sql::table::TableFacts;
 use connect_sql::write::{MISSING_ROW, Prelude, missing_row_error};
 use connect_sql::{Database, ErrorReason, SqlError, TableName};
 
+use self::backfill::{CopiedRows, backfill_failure};
 use self::children::search_failure;
 use self::indexes::ForeignKeyIndexes;
 pub(super) use self::indexes::INDEX_PREFIX;
 use self::late_key::KeyBuilds;
 pub(super) use self::lost_backfills::LostBackfills;
-use self::recopy::{CopiedRows, recopy_failure};
 use self::warnings::TargetWarnings;
 use super::batch::{Batch, BatchRows};
 use super::claims::Claims;
@@ -177,8 +177,8 @@ impl SqlStore {
                 statements.push(statement.map_err(|error| Stop::Error(error, Some(index)))?);
             }
 
-            for (recopy, indexes) in &work.copied {
-                let rows = Box::pin(self.copied_rows(recopy, &work.records, indexes)).await;
+            for (backfill, indexes) in &work.copied {
+                let rows = Box::pin(self.copied_rows(backfill, &work.records, indexes)).await;
                 copied.extend(rows.map_err(|failure| in_work(failure, Some(index)))?);
             }
         }
@@ -190,11 +190,11 @@ impl SqlStore {
         let mut prelude = Prelude { guard: Some(guard), statements };
 
         match works {
-            [Work { marker: Some(Marker::Begin(recopy)), records, .. }] => {
-                prelude.statements.push(Box::pin(self.begin_recopy(recopy, &records[0])).await?);
+            [Work { marker: Some(Marker::Begin(backfill)), records, .. }] => {
+                prelude.statements.push(Box::pin(self.begin_backfill(backfill, &records[0])).await?);
             }
-            [Work { marker: Some(Marker::End(recopy)), row, .. }] => {
-                return Ok(Box::pin(self.end_recopy(recopy, row, prelude)).await?);
+            [Work { marker: Some(Marker::End(backfill)), row, .. }] => {
+                return Ok(Box::pin(self.end_backfill(backfill, row, prelude)).await?);
             }
             _ => {}
         }
@@ -207,7 +207,7 @@ impl SqlStore {
             Err(error) if error.sqlstate() == MISSING_ROW => {
                 Err(Failure::new(FailureKind::MissingRow, missing_row_error().into()).into())
             }
-            Err(error) if is_only_copy && error.is_row_error() => Err(recopy_failure(error).into()),
+            Err(error) if is_only_copy && error.is_row_error() => Err(backfill_failure(error).into()),
             result => Ok(result?),
         }
     }
@@ -334,7 +334,7 @@ impl Store for SqlStore {
             failure.is_unstorable &= works.iter().flat_map(|work| work.records.first()).all(may_skip_if_unstorable);
 
             // Without a remedy, the cause is a row that does not suit the shape. The next copy states both again.
-            if let FailureKind::Recopy { is_lost } = &mut failure.kind {
+            if let FailureKind::Backfill { is_lost } = &mut failure.kind {
                 let has_remedy = failure.status.statement.is_some() || failure.status.setting.is_some();
                 *is_lost |= !has_remedy && works.iter().all(|work| work.has_shapes);
             }

@@ -45,7 +45,7 @@ impl Conversion {
 pub(super) struct Script {
     pub statements: Vec<String>,
     /// Why existing rows may differ from the source afterwards.
-    pub doubt: Option<String>,
+    pub backfill_cause: Option<String>,
     /// The objects outside the copy that may prevent the change, each with the statement that drops it.
     pub obstacles: Vec<(String, String)>,
     /// The generated columns that neither the events nor the table supply.
@@ -74,8 +74,8 @@ impl Script {
         self.retyped.push(RetypedColumn { name: name.into(), old_type: old_type.into(), new_type: new_type.into() });
     }
 
-    fn doubt(&mut self, cause: impl Into<String>) {
-        self.doubt.get_or_insert(cause.into());
+    fn mark_for_backfill(&mut self, cause: impl Into<String>) {
+        self.backfill_cause.get_or_insert(cause.into());
     }
 }
 
@@ -95,10 +95,10 @@ impl ShapeChange<'_> {
     /// A table without partitions cannot tell which rows a removed or truncated partition had.
     fn check_unpartitioned(&self, script: &mut Script) {
         if self.removed_partitions() > 0 {
-            script.doubt("the source has removed a partition, and the target's table is not partitioned");
+            script.mark_for_backfill("the source has removed a partition, and the target's table is not partitioned");
         }
         if !self.shape.truncated_partitions.is_empty() {
-            script.doubt("the source has truncated a partition, and the target's table is not partitioned");
+            script.mark_for_backfill("the source has truncated a partition, and the target's table is not partitioned");
         }
     }
 }

@@ -37,7 +37,7 @@ type Tables = BTreeMap<TableName, CatalogTable>;
 impl Checks<'_> {
     pub(super) async fn check_tables(&mut self) -> Result<()> {
         let filter = &self.settings.tables;
-        let mut tables = catalog::survey(&mut self.session, filter, &[]).await?;
+        let mut tables = catalog::catalog_check(&mut self.session, filter, &[]).await?;
         tables.retain(|name, _| !is_shadow_table(name));
 
         let mut unfiltered = TableFilter::default();

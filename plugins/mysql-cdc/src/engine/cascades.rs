@@ -1,7 +1,7 @@
 //! Turns the changes of parents into [cascade events](CascadeEvent) for their children.
 //!
 //! The sink requests the rows that an event selects. Each that turns out to be deleted is a parent for the next events.
-//! If a foreign key allows no event, its table and all further descendants are in doubt as a whole.
+//! If a foreign key allows no event, its table and all further descendants are marked as a whole.
 //!
 //! A dropped or truncated partition is repaired in the same way, with an event that has its range.
 
@@ -264,7 +264,7 @@ impl Run<'_> {
                 let page = CascadeEvent { parents, ..event.clone() };
 
                 if let Err(error) = self.emitter.push_cascade(&version, &page, &origin) {
-                    self.emitter.ledger.doubt(name, &format!("a cascade into it cannot be sent: {error}"));
+                    self.emitter.ledger.mark_for_backfill(name, &format!("a cascade into it cannot be sent: {error}"));
                 }
             }
         }
@@ -280,7 +280,7 @@ impl Run<'_> {
         CascadeCause { since_ms, levels: LEVELS_MAX }
     }
 
-    /// Also puts the tables in doubt that no event covers.
+    /// Also marks the tables that no event covers.
     fn child_events(&mut self, change: ParentChange<'_>) -> Vec<UnsentEvent> {
         let mut events = Vec::new();
 

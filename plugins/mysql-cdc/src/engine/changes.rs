@@ -1,4 +1,4 @@
-//! Turns the transactions of the log into change events, or into doubt.
+//! Turns the transactions of the log into change events, or into marks.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -69,7 +69,7 @@ impl Changes {
         self.cache.retain(|_, mapping| *mapping.name != *name);
     }
 
-    /// Must be called after a survey. It keeps what it can, because a new mapping needs queries on MariaDB.
+    /// Must be called after a catalog check. It keeps what it can, because a new mapping needs queries on MariaDB.
     pub fn forget_outdated_mappings(&mut self, emitter: &Emitter) {
         self.cache.retain(|_, mapping| {
             let is_current = matches!(&mapping.version, Some(Ok(version)) if emitter.is_current(version));
@@ -110,14 +110,18 @@ impl Run<'_> {
                 self.on_statement(&event, statement);
             }
             LogEvent::Rollback => {
-                self.changes.transaction.indexes.keys().for_each(|name| self.emitter.ledger.doubt(name, ROLLED_BACK));
+                self.changes
+                    .transaction
+                    .indexes
+                    .keys()
+                    .for_each(|name| self.emitter.ledger.mark_for_backfill(name, ROLLED_BACK));
             }
             LogEvent::XaPrepare(xid) => self.on_xa_prepare(xid, self.changes.transaction.to_prepared()),
             LogEvent::XaCommit(xid) => self.on_xa_commit(xid),
             LogEvent::XaRollback(xid) => self.on_xa_rollback(xid),
             LogEvent::End => self.end_transaction(),
             LogEvent::Progress => {}
-            LogEvent::Unknown(cause) => self.emitter.ledger.doubt_all(&cause),
+            LogEvent::Unknown(cause) => self.emitter.ledger.mark_all_for_backfill(&cause),
         }
         Ok(())
     }
@@ -202,14 +206,14 @@ impl Run<'_> {
             self.emitter.factory.observe_logged(definition, current.as_ref());
 
             if self.emitter.factory.is_held_back(name) {
-                self.surveys.request(name);
+                self.catalog_checks.request(name);
                 return Ok(None);
             }
         }
 
         // The log also has the tables that the user may not read.
         if !self.emitter.entry(name).was_defined() {
-            self.surveys.request(name);
+            self.catalog_checks.request(name);
 
             match self.session.execute(&format!("SELECT * FROM {} LIMIT 0", name.quoted())).await {
                 Err(error) if error.reason() == ErrorReason::Unreachable => return Err(error.into()),
@@ -230,7 +234,7 @@ impl Run<'_> {
         self.offset.events = self.offset.events.max(transaction.row_events);
 
         let Some(mapping) = transaction.mappings.get(&event.table_id).cloned() else {
-            return self.emitter.ledger.doubt_all("the binary log has rows without a table map");
+            return self.emitter.ledger.mark_all_for_backfill("the binary log has rows without a table map");
         };
 
         let mut changes = Vec::new();
@@ -259,9 +263,11 @@ impl Run<'_> {
             (None, _) => {}
             (Some(Err(cause)), _) | (_, Some(Err(cause))) => {
                 if self.emitter.entry(&mapping.name).is_captured() {
-                    self.surveys.request(&mapping.name);
+                    self.catalog_checks.request(&mapping.name);
                 }
-                self.emitter.ledger.doubt(&mapping.name, &format!("some of its changes cannot be read: {cause}"));
+                self.emitter
+                    .ledger
+                    .mark_for_backfill(&mapping.name, &format!("some of its changes cannot be read: {cause}"));
             }
             (Some(Ok(version)), _) => {
                 // Without a key, the first copy would duplicate these rows.

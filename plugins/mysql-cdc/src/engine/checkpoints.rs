@@ -94,7 +94,7 @@ impl Run<'_> {
 
         let waiting = self.context.health.waiting_for_response();
         if !is_lagging {
-            self.take_survey_if_due().await?;
+            self.take_catalog_check_if_due().await?;
 
             let position = log::end(&mut self.session).await?;
             let cascades = std::mem::take(&mut self.cascades.after_repairs);
@@ -169,11 +169,11 @@ impl Run<'_> {
             }
         }
 
-        self.apply_survey(&mut progress)?;
+        self.apply_catalog_check(&mut progress)?;
         self.accept_requests().await?;
         self.report_tables();
 
-        let has_work = self.surveys.is_requested()
+        let has_work = self.catalog_checks.is_requested()
             || self.copies.has_requested_repairs()
             || self.emitter.ledger.entries().any(Entry::awaits_rows);
 

@@ -140,7 +140,7 @@ impl Run<'_> {
 
         let entries = self.emitter.ledger.entries();
         let ready = entries.filter(|entry| entry.is_ready() || (needs_repair(entry.name()) && entry.may_be_read()));
-        let known = ready.filter(|entry| self.surveys.knows(entry.name()));
+        let known = ready.filter(|entry| self.catalog_checks.knows(entry.name()));
 
         let entry = known.min_by_key(|entry| (!needs_repair(entry.name()), entry.rank()));
 
@@ -319,7 +319,7 @@ impl Run<'_> {
         match error.reason() {
             ErrorReason::Unreachable => return Err(error.into()),
             ErrorReason::Contention => {}
-            _ => self.surveys.request(name),
+            _ => self.catalog_checks.request(name),
         }
         Ok(())
     }

@@ -289,7 +289,7 @@ impl Emitter {
         let start = self.records.len();
         if let Err(error) = version.records.append(change, origin, &mut self.records) {
             self.records.truncate(start);
-            self.ledger.doubt(name, &format!("one of its rows cannot be sent: {error}"));
+            self.ledger.mark_for_backfill(name, &format!("one of its rows cannot be sent: {error}"));
         }
 
         if let Some(reason) = self.oversized.rejection(&self.records[start..]) {
@@ -305,7 +305,7 @@ impl Emitter {
             self.entry(name).on_oversized_row(reason);
         } else {
             // A copy needs no old rows, so it may succeed.
-            self.ledger.doubt(name, &format!("one of its changes is too large for Kafka ({reason})"));
+            self.ledger.mark_for_backfill(name, &format!("one of its changes is too large for Kafka ({reason})"));
         }
     }
 

@@ -8,12 +8,12 @@ use futures_util::FutureExt;
 use tokio::time::{sleep, timeout, timeout_at};
 
 use super::cascades::Cascades;
+use super::catalog_checks::{CatalogCheck, CatalogChecks};
 use super::changes::Changes;
 use super::checkpoints::{Checkpoints, RETENTION_INTERVAL};
 use super::copies::Copies;
 use super::emitter::Emitter;
 use super::scans::RunningScan;
-use super::surveys::{Survey, Surveys};
 use super::{Context, Interruption, RETRY_DELAY_MIN, Result};
 use crate::ledger::Entry;
 use crate::log::{FilePosition, LogEvent, LogStream, Origin, server_names};
@@ -38,7 +38,7 @@ pub(super) struct Run<'a> {
     pub checkpoints: Checkpoints,
     pub copies: Copies,
     pub scan: Option<RunningScan>,
-    pub surveys: Surveys,
+    pub catalog_checks: CatalogChecks,
 }
 
 impl<'a> Run<'a> {
@@ -61,12 +61,12 @@ impl<'a> Run<'a> {
             checkpoints: Checkpoints::new(),
             copies: Copies::default(),
             scan: None,
-            surveys: Surveys::default(),
+            catalog_checks: CatalogChecks::default(),
         }
     }
 
-    pub async fn read(mut self, phase: Phase, survey: Survey) -> Result<Infallible> {
-        let Err(interruption) = self.read_events(phase, survey).await;
+    pub async fn read(mut self, phase: Phase, catalog_check: CatalogCheck) -> Result<Infallible> {
+        let Err(interruption) = self.read_events(phase, catalog_check).await;
 
         // Without markers, a scan that starts over duplicates its rows. It has its own connection, so it can continue.
         if !self.context.settings.has_copy_markers
@@ -81,7 +81,7 @@ impl<'a> Run<'a> {
         Err(interruption)
     }
 
-    async fn read_events(&mut self, phase: Phase, survey: Survey) -> Result<Infallible> {
+    async fn read_events(&mut self, phase: Phase, catalog_check: CatalogCheck) -> Result<Infallible> {
         if self.context.settings.provides_positions {
             let _waiting = self.context.health.waiting_for_response();
             let servers = server_names(&mut self.session, &self.context.settings.server).await?;
@@ -89,13 +89,13 @@ impl<'a> Run<'a> {
             self.emitter.identify(&servers);
         }
 
-        self.choose_survey_connection().await?;
+        self.choose_catalog_check_connection().await?;
 
         let origin = self.present_origin();
-        self.emitter.begin_run(phase, survey.definitions(), &origin)?;
+        self.emitter.begin_run(phase, catalog_check.definitions(), &origin)?;
         self.send_batch(None).await?;
 
-        self.surveys.pending = Some(survey);
+        self.catalog_checks.pending = Some(catalog_check);
         loop {
             if self.checkpoints.is_tick_due() {
                 Box::pin(self.tick()).await?;
@@ -169,7 +169,7 @@ impl<'a> Run<'a> {
         }
 
         self.offset.log = self.stream.offset().clone();
-        if !self.surveys.has_applied_one() {
+        if !self.catalog_checks.has_applied_one() {
             self.offset.await_all_tables();
         } else if self.emitter.ledger.take_change() {
             self.offset.set_awaited(self.emitter.ledger.entries().filter(|it| it.awaits_rows()).map(Entry::label));

@@ -114,7 +114,7 @@ impl Run<'_> {
         let Some(scan) = &self.scan else { return false };
         let attempt_id = self.emitter.ledger.get(scan.table()).and_then(|entry| Some(entry.attempt()?.id));
 
-        // A survey may have defined the table again in the same way.
+        // A catalog check may have defined the table again in the same way.
         let is_same = self.emitter.version(scan.table()).is_some_and(|it| it.definition == scan.version.definition);
 
         attempt_id != Some(scan.attempt_id) || !is_same

@@ -19,8 +19,8 @@ impl Run<'_> {
             Statement::Harmless => {}
             Statement::Truncate(table) => self.on_truncate(table),
             Statement::Ensure(table) => {
-                if self.emitter.selects(&table) && !self.surveys.knows(&table) {
-                    self.surveys.request(&table);
+                if self.emitter.selects(&table) && !self.catalog_checks.knows(&table) {
+                    self.catalog_checks.request(&table);
                 }
             }
             Statement::Alter { table, columns, partitions, drops_constraint } => {
@@ -48,15 +48,15 @@ impl Run<'_> {
             Statement::Write { databases } => {
                 let cause = "the log has a statement instead of the rows that it changed. Every session needs \
                              binlog_format=ROW";
-                self.emitter.ledger.doubt_databases(&databases, cause);
+                self.emitter.ledger.mark_databases_for_backfill(&databases, cause);
 
                 if databases.iter().any(|database| self.context.settings.tables.includes_database(database)) {
-                    self.surveys.request_all();
+                    self.catalog_checks.request_all();
                 }
             }
             Statement::Unreadable => {
-                self.emitter.ledger.doubt_all("the binary log has a statement that cannot be read");
-                self.surveys.request_all();
+                self.emitter.ledger.mark_all_for_backfill("the binary log has a statement that cannot be read");
+                self.catalog_checks.request_all();
             }
         }
     }
@@ -72,7 +72,9 @@ impl Run<'_> {
 
         match self.emitter.any_version(&table, self.stream.origin()) {
             Ok(version) => self.push_changes(Arc::new(table), &version, vec![Change::Truncate]),
-            Err(error) => self.emitter.ledger.doubt(&table, &format!("its truncation cannot be sent: {error}")),
+            Err(error) => {
+                self.emitter.ledger.mark_for_backfill(&table, &format!("its truncation cannot be sent: {error}"))
+            }
         }
     }
 
@@ -90,7 +92,7 @@ impl Run<'_> {
         self.on_rewrite(from, Difference::ExtraRows, "it was renamed");
         self.on_rewrite(to, Difference::ExtraRows, "another table has taken its name");
 
-        // Its deletes under the new name are not recognized until the next survey.
+        // Its deletes under the new name are not recognized until the next catalog check.
         self.emitter.ledger.cascade(from, |_| true);
     }
 
@@ -105,14 +107,14 @@ impl Run<'_> {
 
     fn outdate(&mut self, table: &TableName) {
         if self.context.settings.tables.includes(table) || self.emitter.ledger.has_descendants(table) {
-            self.surveys.outdate(table);
+            self.catalog_checks.outdate(table);
             self.changes.forget_mappings(table);
             self.emitter.outdate(table);
         }
     }
 
-    /// Their cascades may go unnoticed until the next survey, so a copy has to follow it.
+    /// Their cascades may go unnoticed until the next catalog check, so a copy has to follow it.
     fn outdate_descendants(&mut self, table: &TableName) {
-        self.emitter.ledger.descendants(table).for_each(|descendant| self.surveys.outdate(descendant));
+        self.emitter.ledger.descendants(table).for_each(|descendant| self.catalog_checks.outdate(descendant));
     }
 }

@@ -6,9 +6,9 @@ use connect_api::{Condition, Remedy};
 use connect_capture::first_names;
 
 use super::Result;
+use super::catalog_checks::CatalogCheck;
 use super::emitter::Emitter;
 use super::run::Run;
-use super::surveys::Survey;
 use crate::offset::Offset;
 use crate::records::IntegerDifference;
 use crate::session::Session;
@@ -20,7 +20,7 @@ pub(super) async fn translate(
     stored: &Offset,
     session: &mut Session,
     settings: &Settings,
-    survey: &Survey,
+    catalog_check: &CatalogCheck,
     emitter: &mut Emitter,
 ) -> Result<Offset> {
     let mut offset = stored.clone();
@@ -35,7 +35,7 @@ pub(super) async fn translate(
 
     // The sink of a copy has to get each table's rows from this connector.
     let has_sent_rows = debezium.has_sent_existing_rows() && !settings.provides_definitions;
-    for TableDefinition { name, .. } in survey.definitions() {
+    for TableDefinition { name, .. } in catalog_check.definitions() {
         if emitter.selects(name) && emitter.ledger.get(name).is_none() {
             emitter.entry(name).inherit(has_sent_rows);
         }
@@ -63,7 +63,7 @@ impl Run<'_> {
         let integers = self.context.settings.records.integers;
         let mut tables: BTreeMap<IntegerDifference, Vec<String>> = BTreeMap::new();
 
-        for definition in self.surveys.definitions() {
+        for definition in self.catalog_checks.definitions() {
             if !self.emitter.ledger.get(&definition.name).is_some_and(|entry| entry.is_inherited()) {
                 continue;
             }

@@ -7,7 +7,7 @@ use super::run::Run;
 use crate::ledger::Entry;
 use crate::table::TableName;
 
-/// The number of prepared transactions in an offset. The outcome of any other puts all tables in doubt.
+/// The number of prepared transactions in an offset. The outcome of any other marks all tables.
 const PREPARED_MAX: usize = 1000;
 
 pub(super) struct Prepared {
@@ -42,7 +42,7 @@ impl Run<'_> {
         let ledger = &mut self.emitter.ledger;
 
         if !self.offset.prepared.remove(&xid) {
-            ledger.doubt_all("an XA transaction was committed whose rows may precede the first copy");
+            ledger.mark_all_for_backfill("an XA transaction was committed whose rows may precede the first copy");
         }
 
         if !ledger.hides_cascades() {
@@ -61,8 +61,10 @@ impl Run<'_> {
         self.offset.prepared.remove(&xid);
 
         match self.context.prepared.remove(&xid) {
-            Some(prepared) => prepared.tables.iter().for_each(|name| self.emitter.ledger.doubt(name, ROLLED_BACK)),
-            None => self.emitter.ledger.doubt_all(ROLLED_BACK),
+            Some(prepared) => {
+                prepared.tables.iter().for_each(|name| self.emitter.ledger.mark_for_backfill(name, ROLLED_BACK))
+            }
+            None => self.emitter.ledger.mark_all_for_backfill(ROLLED_BACK),
         }
     }
 

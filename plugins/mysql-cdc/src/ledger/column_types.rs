@@ -15,7 +15,7 @@ use crate::table::{Column, ColumnType, TableDefinition};
 use crate::values::Charset;
 
 /// This is a stored format, in which columns are identified by the hashes of their names. It is empty in a memo of
-/// release 0.5.0, so no redefinition is accepted until the table is surveyed.
+/// release 0.5.0, so no redefinition is accepted until the table has had a catalog check.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct ColumnTypes {
@@ -66,7 +66,7 @@ impl ColumnTypes {
         *self == ColumnTypes::default()
     }
 
-    /// Takes what a survey has found. Returns whether that is new.
+    /// Takes what a catalog check has found. Returns whether that is new.
     pub fn set_computed(&mut self, columns: &ComputedColumns) -> bool {
         let inputs = columns.inputs.iter().map(|name| hash(name)).collect();
         let computed = Some(Computed { inputs, auto_increment: columns.auto_increment.as_deref().map(hash) });

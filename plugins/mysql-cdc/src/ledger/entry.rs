@@ -37,7 +37,7 @@ pub(super) struct Memo {
     id: u64,
     layout: Layout,
     ancestors: Vec<Ancestor>,
-    /// `None` until a survey has found them for a source that sends cascade events.
+    /// `None` until a catalog check has found them for a source that sends cascade events.
     #[serde(skip_serializing_if = "Option::is_none")]
     foreign_keys: Option<Vec<CascadingKey>>,
     /// Whether a cascade has ever been left to the sink, which may be yet to repair it.
@@ -271,8 +271,8 @@ impl Entry {
         matches!(self.phase(), Phase::Due | Phase::Copying) && self.may_be_read()
     }
 
-    /// Marks the table, and queues a copy. A running copy continues, since recurring doubt would never let one end.
-    pub fn doubt(&mut self, difference: Difference, cause: &str) {
+    /// Marks the table, and queues a copy. A running copy continues, since recurring marks would never let one end.
+    pub fn mark_for_backfill(&mut self, difference: Difference, cause: &str) {
         // The cause may have changed them unnoticed.
         self.set_partitions(None);
 
@@ -295,14 +295,14 @@ impl Entry {
         self.mark(difference, cause, remedy);
     }
 
-    /// Like [`Entry::doubt`], for a statement. A running copy starts over, but only once.
+    /// Like [`Entry::mark_for_backfill`], for a statement. A running copy starts over, but only once.
     pub fn on_rewrite(&mut self, difference: Difference, cause: &str) {
         self.memo.layout.types.forget_computed();
 
         if self.attempt.is_some() && !std::mem::replace(&mut self.has_started_over, true) {
             self.abandon_copy();
         }
-        self.doubt(difference, cause);
+        self.mark_for_backfill(difference, cause);
 
         // The server does not confirm the drop of a table that the user may not read.
         if self.problem.is_some() && !self.was_defined() {
@@ -315,7 +315,7 @@ impl Entry {
         let is_small = self.memo.estimated_rows <= self.policy.cascade_rows_max;
 
         if self.memo.lifecycle.is_required() || (is_small && self.policy.sends_markers) {
-            self.doubt(ExtraRows, CASCADE);
+            self.mark_for_backfill(ExtraRows, CASCADE);
         } else {
             self.request_check();
         }
@@ -335,7 +335,7 @@ impl Entry {
         }
     }
 
-    /// Takes what a survey has found.
+    /// Takes what a catalog check has found.
     pub fn on_foreign_keys(&mut self, keys: Vec<CascadingKey>) {
         let keys = self.policy.sends_cascades.then_some(keys);
         if keys == self.memo.foreign_keys {
@@ -348,7 +348,7 @@ impl Entry {
         self.store();
     }
 
-    /// Takes what a survey has found after this many transactions.
+    /// Takes what a catalog check has found after this many transactions.
     pub fn on_partitions(&mut self, list: Option<RangePartitions>, transactions: u64) {
         let list = list.filter(|_| self.policy.sends_cascades);
         let unchanged = self.memo.partitions.as_ref().filter(|known| Some(&known.list) == list.as_ref());
@@ -436,7 +436,7 @@ impl Entry {
     }
 
     pub fn on_alter(&mut self, changes: &ColumnChanges) {
-        // It may have dropped a foreign key that no survey has seen.
+        // It may have dropped a foreign key that no catalog check has seen.
         self.needs_markers |= self.was_defined();
 
         let outcome = self.memo.layout.alter(changes, self.policy.states_initial_values);
@@ -464,9 +464,9 @@ impl Entry {
         let change = self.memo.layout.update(definition, fields, self.policy.allows_new_formats);
         self.memo.is_gone = false;
 
-        if let Some(cause) = change.doubt {
+        if let Some(cause) = change.backfill_cause {
             self.abandon_copy();
-            self.doubt(MissingRows, &cause);
+            self.mark_for_backfill(MissingRows, &cause);
         }
 
         if change.has_other_fields && self.is_between_markers() {
@@ -496,7 +496,7 @@ impl Entry {
         }
     }
 
-    pub fn on_survey(&mut self, ancestors: Vec<Ancestor>, estimated_rows: u64, warning: Option<String>) {
+    pub fn on_catalog_check(&mut self, ancestors: Vec<Ancestor>, estimated_rows: u64, warning: Option<String>) {
         let has_new_ancestor = ancestors.iter().any(|ancestor| !self.memo.ancestors.contains(ancestor));
         let has_changed = ancestors != self.memo.ancestors;
 

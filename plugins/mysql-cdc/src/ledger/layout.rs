@@ -38,7 +38,7 @@ pub(super) struct Layout {
 pub(super) struct LayoutChange {
     pub has_other_fields: bool,
     /// Why the rows that were sent may be wrong now.
-    pub doubt: Option<String>,
+    pub backfill_cause: Option<String>,
     /// The columns that still exist, but are no longer sent.
     pub excluded: Vec<String>,
     /// By the index of a column, the value for the rows of a target that lacks it.
@@ -127,7 +127,7 @@ impl Layout {
 
             change.has_other_fields = new_fields != self.fields;
             change.excluded = excluded.map(|column| column.name.clone()).collect();
-            change.doubt = match changed {
+            change.backfill_cause = match changed {
                 Some(column) => Some(format!("its column {} is new or has changed", name(column))),
                 None => (new_key != self.key).then(|| "its key has changed".to_owned()),
             };
@@ -166,7 +166,7 @@ impl Layout {
                 self.initial_values.insert(hash(name), literal);
                 change.initial_values.push((field.column, value));
             } else {
-                change.doubt.get_or_insert_with(|| format!("its column {name} has values without events"));
+                change.backfill_cause.get_or_insert_with(|| format!("its column {name} has values without events"));
             }
         }
     }

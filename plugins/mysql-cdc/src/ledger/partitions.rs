@@ -1,7 +1,8 @@
 //! Follows a table's partitions through the log, to know the ranges of those that a statement empties.
 //!
-//! Only a survey finds the end of a partition. Until then, a new one is taken to reach from the last known end before
-//! it to the first one after it. A range that is too large only costs work, because a repair keeps the existing rows.
+//! Only a catalog check finds the end of a partition. Until then, a new one is taken to reach from the last known end
+//! before it to the first one after it. A range that is too large only costs work, because a repair keeps the existing
+//! rows.
 
 use connect_change_events::RowRange;
 use serde::{Deserialize, Serialize};

@@ -82,7 +82,7 @@ async fn only_a_later_copy_removes_a_mark() {
     let entry = table(&mut ledger, "orders");
 
     let earlier = send_copy(entry, 1);
-    entry.doubt(Difference::MissingRows, "it was altered");
+    entry.mark_for_backfill(Difference::MissingRows, "it was altered");
     entry.on_commit(earlier.clone());
     assert!(entry.is_ready());
 
@@ -133,7 +133,7 @@ async fn new_foreign_key_needs_a_copy_only_if_the_log_may_omit_cascades() {
         child.on_commit(attempt);
 
         let parent = Ancestor { table: TableName::new("shop", "parent"), on_delete: true, on_update: Vec::new() };
-        child.on_survey(vec![parent], 1, None);
+        child.on_catalog_check(vec![parent], 1, None);
         assert_eq!(child.awaits_rows(), hides_cascades);
     }
 }
@@ -145,7 +145,7 @@ fn only_an_announced_column_with_an_unused_name_needs_no_copy() {
         let (definition, fields) = definition(columns);
         let allows_new_formats = false;
 
-        layout.update(&definition, &fields, allows_new_formats).doubt.is_some()
+        layout.update(&definition, &fields, allows_new_formats).backfill_cause.is_some()
     };
 
     assert!(!needs_copy(&mut layout, &["id", "a"]));

@@ -34,7 +34,7 @@ use self::streamed::StreamedTransactions;
 use self::table_copy::{Purpose, TableCopy};
 use super::altered::CurrentCatalog;
 use super::incremental::MvccSnapshot;
-use super::ledger::Survey;
+use super::ledger::CatalogCheck;
 use super::offset::Offset;
 use super::processor::ChangeProcessor;
 use super::scan::{PartFilter, Readers};
@@ -113,8 +113,8 @@ impl Backfill {
         self.partitions.describe(table, self.active_table(), status);
     }
 
-    pub fn needs_survey(&self) -> bool {
-        self.queue.needs_survey()
+    pub fn needs_catalog_check(&self) -> bool {
+        self.queue.needs_catalog_check()
     }
 
     pub fn awaits_commit(&self, offset: &Offset) -> bool {
@@ -131,15 +131,20 @@ impl Backfill {
         self.queue.on_commit(committed, processor);
     }
 
-    /// Handles a survey that the stream has reached.
-    pub fn on_survey(&mut self, survey: Survey, settings: &ConnectorSettings, processor: &mut ChangeProcessor) {
+    /// Handles a catalog check that the stream has reached.
+    pub fn on_catalog_check(
+        &mut self,
+        catalog_check: CatalogCheck,
+        settings: &ConnectorSettings,
+        processor: &mut ChangeProcessor,
+    ) {
         let active = self.active_table();
         let definition =
             |queue: &CopyQueue| queue.shape(active?).map(|shape| (shape.table_name(), shape.columns.clone()));
 
         let before = definition(&self.queue);
-        self.queue.on_survey(survey, settings, processor);
-        self.partitions.on_survey(&self.queue, processor);
+        self.queue.on_catalog_check(catalog_check, settings, processor);
+        self.partitions.on_catalog_check(&self.queue, processor);
 
         // Rows with the old columns must not follow the new definition.
         if definition(&self.queue) != before {
@@ -211,7 +216,7 @@ impl Backfill {
         &mut self,
         session: &SqlSession,
         settings: &ConnectorSettings,
-        has_survey: bool,
+        has_catalog_check: bool,
         processor: &mut ChangeProcessor,
         out: &mut Vec<SourceRecord>,
     ) -> Result<()> {
@@ -230,7 +235,7 @@ impl Backfill {
         }
 
         // Publishing the partitions of a table with a key leaves their rows to the next round.
-        while let Some(work) = self.next_partitions(processor, has_survey) {
+        while let Some(work) = self.next_partitions(processor, has_catalog_check) {
             Box::pin(self.open_partitions(work, session, settings, processor, out)).await?;
             self.was_partition_turn = self.active.is_some();
         }
@@ -251,14 +256,14 @@ impl Backfill {
         Ok(())
     }
 
-    fn next_partitions(&mut self, processor: &ChangeProcessor, has_survey: bool) -> Option<PartitionWork> {
+    fn next_partitions(&mut self, processor: &ChangeProcessor, has_catalog_check: bool) -> Option<PartitionWork> {
         let is_their_turn = match &self.active {
             _ if self.partitions.is_empty() => false,
             Some(copy) => copy.can_resume_later() && copy.started_at.elapsed() >= TURN_DURATION,
             None => !self.was_partition_turn || self.queue.next(&processor.offset().copies).is_none(),
         };
 
-        is_their_turn.then(|| self.partitions.next(&self.queue, processor, !has_survey)).flatten()
+        is_their_turn.then(|| self.partitions.next(&self.queue, processor, !has_catalog_check)).flatten()
     }
 
     async fn take_requests(&mut self, processor: &mut ChangeProcessor) -> Result<()> {

@@ -68,8 +68,8 @@ pub(super) struct CheckedDigests {
     begun: Option<CatalogDigest>,
     /// Of the last check that has run to its end.
     completed: Option<CatalogDigest>,
-    /// Of the last check that has taken a survey.
-    surveyed: Option<CatalogDigest>,
+    /// Of the last check that has taken a catalog check.
+    checked: Option<CatalogDigest>,
     is_settled: bool,
 }
 
@@ -80,8 +80,8 @@ impl CheckedDigests {
         self.is_settled = false;
     }
 
-    pub fn on_survey(&mut self) {
-        self.surveyed = self.begun;
+    pub fn on_catalog_check(&mut self) {
+        self.checked = self.begun;
     }
 
     /// It takes two checks with the same digest to settle, because a check acts on what the one before it has found.
@@ -95,11 +95,12 @@ impl CheckedDigests {
         self.is_settled = false;
     }
 
-    /// Returns the digest that makes a full check unnecessary. Such a check takes no survey while one is pending.
-    pub fn expected(&self, has_pending_survey: bool) -> Option<CatalogDigest> {
-        let needs_survey = !has_pending_survey && self.surveyed != self.completed;
+    /// Returns the digest that makes a full check unnecessary. Such a check takes no catalog check while one is
+    /// pending.
+    pub fn expected(&self, has_pending_catalog_check: bool) -> Option<CatalogDigest> {
+        let needs_catalog_check = !has_pending_catalog_check && self.checked != self.completed;
 
-        self.completed.filter(|_| self.is_settled && !needs_survey)
+        self.completed.filter(|_| self.is_settled && !needs_catalog_check)
     }
 }
 
@@ -115,7 +116,7 @@ mod tests {
 
         for digest in digests {
             checked.on_begin(*digest);
-            checked.on_survey();
+            checked.on_catalog_check();
             checked.on_complete(true);
         }
         checked
@@ -143,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn survey_of_an_earlier_catalog_is_repeated_once_it_is_applied() {
+    fn catalog_check_of_an_earlier_catalog_is_repeated_once_it_is_applied() {
         let mut checked = after_checks(&[OLD]);
 
         for _ in 0..2 {

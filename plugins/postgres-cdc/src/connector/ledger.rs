@@ -2,9 +2,10 @@
 //! events would still differ from it.
 //!
 //! The server sends no events for schema changes, so the ledger combines two sources: the rows that the task sends, and
-//! periodic [surveys](survey) of the catalog. What it knows is stored in one [memo] per table, so it also notices
+//! periodic [catalog checks](catalog_check). What it knows is stored in one [memo] per table, so it also notices
 //! changes that were made while the task was stopped. In doubt, it marks the table.
 
+mod catalog_check;
 mod compare;
 mod departures;
 mod entry;
@@ -20,7 +21,6 @@ mod shape;
 mod stated_partitions;
 mod statements;
 mod stored_lifecycle;
-mod survey;
 #[cfg(test)]
 mod tests;
 
@@ -36,6 +36,7 @@ use connect_copy::backfill::{Phase, Progress};
 use connect_copy::memo_keys::is_postgres_ledger_entry;
 use parking_lot::Mutex;
 
+pub(super) use self::catalog_check::{CatalogCheck, filled_parts};
 use self::departures::Journal;
 use self::entry::{RepairOptions, RowFault, TableEntry};
 use self::layout::Layout;
@@ -44,7 +45,6 @@ use self::memo::Memo;
 pub(super) use self::shape::{Shape, initial_values, load_shapes};
 use self::stated_partitions::StatedPartitions;
 pub(super) use self::statements::Statement;
-pub(super) use self::survey::{Survey, filled_parts};
 use super::incremental::MvccSnapshot;
 use super::offset::Offset;
 use super::plan::SnapshotMode;
@@ -84,7 +84,7 @@ struct State {
     /// The commit time of the last change to each table that has changed in this batch.
     last_changes: FastMap<String, i64>,
     has_reported_placeholder: bool,
-    /// Since when each survey has found an altered table locked.
+    /// Since when each catalog check has found an altered table locked.
     locked_since: Option<Instant>,
     journal: Journal,
     partitions: StatedPartitions,
@@ -178,7 +178,7 @@ impl TableLedger {
     }
 
     /// Makes a table due for the automatic copy that its mark announces. A crash may have lost the memo that said so,
-    /// and a new survey does not find a difference that later changes have repaired.
+    /// and a new catalog check does not find a difference that later changes have repaired.
     pub fn restore_needed_copies(&self, settings: &ConnectorSettings, marks: &[(String, Difference, MarkCause)]) {
         for (name, difference, cause) in marks {
             // Any other mark may outlast the copy, which every restart would then repeat.

@@ -26,7 +26,7 @@ use super::digest::CheckedDigests;
 use super::flushed::FlushedLsn;
 use super::incremental::StepOutcome;
 use super::lag::Lag;
-use super::ledger::Survey;
+use super::ledger::CatalogCheck;
 use super::liveness::{self, RESPONSE_TIMEOUT, SILENCE_MAX, SILENCE_SUSPICIOUS};
 use super::offset::{Lineage, Offset};
 use super::processor::ChangeProcessor;
@@ -75,16 +75,16 @@ pub(super) struct StreamReader {
     uncommitted_tables: HashSet<u32>,
     /// Such tables of earlier transactions, which are looked up again at their next change.
     outdated_tables: HashSet<u32>,
-    /// Whether the last survey has left no comparison and no definition for the next one.
-    pub(super) is_survey_complete: bool,
+    /// Whether the last catalog check has left no comparison and no definition for the next one.
+    pub(super) is_catalog_check_complete: bool,
     /// Whether the stream names the publications of [split](super::split) tables.
     pub(super) reads_split_tables: bool,
     definitions_resume_at: Option<std::time::Instant>,
     /// How many rows to reselect at once, given the size of the last ones.
     reselect_rows_max: usize,
     read_failures: ReadFailures,
-    /// A survey whose position the stream has yet to reach.
-    survey: Option<Survey>,
+    /// A catalog check whose position the stream has yet to reach.
+    catalog_check: Option<CatalogCheck>,
     digests: CheckedDigests,
     background_check: BackgroundQuery<BackgroundCheck>,
     /// (table OID, enum label) pairs that have already triggered a catalog lookup. A label in an old change may no
@@ -161,12 +161,12 @@ impl StreamReader {
             commit_wait: CommitWait::default(),
             uncommitted_tables: HashSet::new(),
             outdated_tables: HashSet::new(),
-            is_survey_complete: false,
+            is_catalog_check_complete: false,
             reads_split_tables: false,
             definitions_resume_at: None,
             reselect_rows_max: 1,
             read_failures: ReadFailures::default(),
-            survey: None,
+            catalog_check: None,
             digests: CheckedDigests::default(),
             background_check: BackgroundQuery::default(),
             checked_enum_labels: HashSet::new(),
@@ -204,7 +204,7 @@ impl StreamReader {
         self.backfill.set_new_partitions(partitions);
     }
 
-    /// Returns whether partitions that the last survey has seen are yet to be published or read.
+    /// Returns whether partitions that the last catalog check has seen are yet to be published or read.
     pub fn awaits_partitions(&self) -> bool {
         self.backfill.awaits_partitions()
     }
@@ -214,9 +214,9 @@ impl StreamReader {
         self.backfill.describe_partitions(table, status);
     }
 
-    /// Returns whether a copy request or a resumed run is waiting for a survey to be taken.
-    pub fn needs_survey(&self) -> bool {
-        self.survey.is_none() && (self.backfill.needs_survey() || self.processor.is_resuming())
+    /// Returns whether a copy request or a resumed run is waiting for a catalog check to be taken.
+    pub fn needs_catalog_check(&self) -> bool {
+        self.catalog_check.is_none() && (self.backfill.needs_catalog_check() || self.processor.is_resuming())
     }
 
     /// Returns whether the backfill or the shapes have made progress that is not known to be committed.
@@ -242,51 +242,56 @@ impl StreamReader {
         self.backfill.is_reading()
     }
 
-    pub fn has_survey(&self) -> bool {
-        self.survey.is_some()
+    pub fn has_catalog_check(&self) -> bool {
+        self.catalog_check.is_some()
     }
 
-    pub fn set_survey(&mut self, survey: Survey) {
-        self.survey = Some(survey);
-        self.digests.on_survey();
+    pub fn set_catalog_check(&mut self, catalog_check: CatalogCheck) {
+        self.catalog_check = Some(catalog_check);
+        self.digests.on_catalog_check();
     }
 
-    /// Applies the survey if all transactions before it have been read.
-    async fn apply_survey(
+    /// Applies the catalog check if all transactions before it have been read.
+    async fn apply_catalog_check(
         &mut self,
         read_lsn: Lsn,
         settings: &ConnectorSettings,
         out: &mut Vec<SourceRecord>,
     ) -> Result<()> {
-        if let Some(survey) = self.survey.take_if(|survey| survey.lsn <= read_lsn) {
-            if survey.is_outdated(self.processor.ledger()) {
-                self.is_survey_complete = false;
+        if let Some(catalog_check) = self.catalog_check.take_if(|catalog_check| catalog_check.lsn <= read_lsn) {
+            if catalog_check.is_outdated(self.processor.ledger()) {
+                self.is_catalog_check_complete = false;
                 return Ok(());
             }
 
-            // The survey was taken while this stream held the slot, so no earlier run has read beyond it. The backfill
-            // waits for a survey too.
+            // The catalog check was taken while this stream held the slot, so no earlier run has read beyond it. The
+            // backfill waits for a catalog check too.
             if let Some(runs) = self.processor.runs() {
                 runs.become_current();
             }
 
             let read_parts = self.backfill.read_parts(self.offset());
-            let applying =
-                survey.apply(&self.catalog_session, settings, self.processor.ledger(), self.offset(), &read_parts);
-            self.is_survey_complete = Box::pin(applying).await?;
+            let applying = catalog_check.apply(
+                &self.catalog_session,
+                settings,
+                self.processor.ledger(),
+                self.offset(),
+                &read_parts,
+            );
+            self.is_catalog_check_complete = Box::pin(applying).await?;
 
             self.processor.append_departures(now_nanos())?;
             self.processor.emit_pending(out);
 
             if settings.provides_definitions {
-                Box::pin(self.emit_definitions(&survey, out)).await?;
+                Box::pin(self.emit_definitions(&catalog_check, out)).await?;
             }
             if settings.provides_shapes {
-                self.follow_schemas(&survey)?;
+                self.follow_schemas(&catalog_check)?;
             }
 
-            self.processor.record_factory().history().forget_dropped(survey.taken_at);
-            self.backfill.on_survey(survey, settings, &mut self.processor);
+            self.processor.record_factory().history().forget_dropped(catalog_check.taken_at);
+            self.backfill.on_catalog_check(catalog_check, settings, &mut self.processor);
         }
         Ok(())
     }
@@ -369,7 +374,7 @@ impl StreamReader {
             }
 
             if let Event::Begin { commit, .. } = message.event {
-                self.apply_survey(commit, settings, out).await?;
+                self.apply_catalog_check(commit, settings, out).await?;
             }
 
             // A row in a block has no time of its own.
@@ -390,11 +395,11 @@ impl StreamReader {
         }
 
         self.processor.ledger().report_changes();
-        self.apply_survey(self.offset().resume_lsn(), settings, out).await?;
+        self.apply_catalog_check(self.offset().resume_lsn(), settings, out).await?;
 
         if self.replay.is_none() {
-            let has_survey = self.has_survey();
-            self.backfill.advance(&self.catalog_session, settings, has_survey, &mut self.processor, out).await?;
+            let has_catalog_check = self.has_catalog_check();
+            self.backfill.advance(&self.catalog_session, settings, has_catalog_check, &mut self.processor, out).await?;
         }
         Ok(())
     }
@@ -421,7 +426,7 @@ impl StreamReader {
         {
             return Ok(self.lookahead.pop_front());
         }
-        if self.survey.as_ref().is_some_and(|survey| survey.lsn <= self.offset().resume_lsn()) {
+        if self.catalog_check.as_ref().is_some_and(|catalog_check| catalog_check.lsn <= self.offset().resume_lsn()) {
             return Ok(None);
         }
 

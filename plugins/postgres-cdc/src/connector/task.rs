@@ -21,10 +21,10 @@ use super::definition::STREAMING_DELAY_MS;
 use super::failover::SlotFailover;
 use super::health::task_health;
 use super::lag::LagMetrics;
-use super::ledger::{Survey, TableLedger};
+use super::ledger::{CatalogCheck, TableLedger};
 use super::offset::Offset;
 use super::plan::SnapshotMode;
-use super::read_through::PendingSurvey;
+use super::read_through::PendingCatalogCheck;
 use super::session::SqlSession;
 use super::settings::ConnectorSettings;
 use super::snapshot::SnapshotReader;
@@ -70,7 +70,7 @@ struct RunningTask {
     /// Whether startup has succeeded once, which means that the publication is prepared.
     has_opened: bool,
     watch: PublicationWatcher,
-    survey: Option<PendingSurvey>,
+    catalog_check: Option<PendingCatalogCheck>,
     /// When the current snapshot or stream was opened.
     opened_at: Instant,
     /// Set while the snapshot's polls return no rows.
@@ -163,7 +163,7 @@ impl SourceTask for PostgresConnectorTask {
             metrics,
             has_opened: false,
             watch,
-            survey: None,
+            catalog_check: None,
             opened_at: Instant::now(),
             snapshot_wait: None,
             snapshot_offset: None,
@@ -331,14 +331,14 @@ impl RunningTask {
 
                 if let Some(check) = streaming.take_background_check() {
                     let extended = on_background_check(&mut self.watch, check);
-                    self.survey = self.survey.take().or(extended);
+                    self.catalog_check = self.catalog_check.take().or(extended);
                 }
 
                 let is_due = !streaming.has_background_check()
-                    && (streaming.take_due_definitions() || self.watch.is_due(streaming.needs_survey()));
+                    && (streaming.take_due_definitions() || self.watch.is_due(streaming.needs_catalog_check()));
 
                 if is_due && !streaming.start_background_check(&self.opener) {
-                    self.survey.take_if(|survey| survey.extended_to.is_some());
+                    self.catalog_check.take_if(|catalog_check| catalog_check.extended_to.is_some());
 
                     let digest_started_at = Instant::now();
                     Box::pin(streaming.begin_full_check(settings)).await?;
@@ -363,9 +363,13 @@ impl RunningTask {
                         return Ok(vec![]);
                     }
 
-                    if streaming.has_survey() {
+                    if streaming.has_catalog_check() {
                         let interval = started_at.elapsed().unwrap_or_default() + self.watch.time_to_next_check();
-                        self.survey.get_or_insert(PendingSurvey { started_at, interval, extended_to: None });
+                        self.catalog_check.get_or_insert(PendingCatalogCheck {
+                            started_at,
+                            interval,
+                            extended_to: None,
+                        });
                     }
                 }
 
@@ -384,9 +388,11 @@ impl RunningTask {
                     self.idle_flush_at = Some(Instant::now() + IDLE_FLUSH_DELAY);
                 }
 
-                match self.survey.take_if(|survey| survey.is_reached(streaming)) {
-                    Some(survey) if survey.is_outdated(&self.opener, streaming) => self.watch.check_at_once(),
-                    Some(survey) => survey.confirm(&self.opener, streaming),
+                match self.catalog_check.take_if(|catalog_check| catalog_check.is_reached(streaming)) {
+                    Some(catalog_check) if catalog_check.is_outdated(&self.opener, streaming) => {
+                        self.watch.check_at_once()
+                    }
+                    Some(catalog_check) => catalog_check.confirm(&self.opener, streaming),
                     None => {}
                 }
 
@@ -405,7 +411,7 @@ impl RunningTask {
     }
 
     fn open(&mut self, delay: Duration) {
-        self.survey = None;
+        self.catalog_check = None;
 
         let (opener, offset, prepare_publication) = (self.opener.clone(), self.offset.clone(), !self.has_opened);
         self.state = TaskState::Opening(Box::pin(async move {
@@ -473,8 +479,8 @@ fn with_progress(error: &ConnectError, snapshot: &SnapshotReader) -> ConnectErro
         .with_remedy_of(error)
 }
 
-/// Schedules the next check. Returns the extended survey if the catalog is unchanged.
-fn on_background_check(watch: &mut PublicationWatcher, check: BackgroundCheck) -> Option<PendingSurvey> {
+/// Schedules the next check. Returns the extended catalog check if the catalog is unchanged.
+fn on_background_check(watch: &mut PublicationWatcher, check: BackgroundCheck) -> Option<PendingCatalogCheck> {
     let BackgroundCheck { started_at, duration, outcome } = check;
     watch.set_digest_duration(Duration::ZERO);
     watch.schedule_next_check(duration);
@@ -482,7 +488,7 @@ fn on_background_check(watch: &mut PublicationWatcher, check: BackgroundCheck) -
     match outcome {
         Outcome::Unchanged { wal_end, .. } => {
             let interval = started_at.elapsed().unwrap_or_default() + watch.time_to_next_check();
-            Some(PendingSurvey { started_at, interval, extended_to: Some(wal_end) })
+            Some(PendingCatalogCheck { started_at, interval, extended_to: Some(wal_end) })
         }
         Outcome::Postponed => None,
         Outcome::NeedsFullCheck => {
@@ -548,7 +554,7 @@ async fn added_tables(
     Ok(added.into_iter().collect())
 }
 
-/// Reports the state of each table, and starts a survey unless the stream has yet to reach the last one.
+/// Reports the state of each table, and starts a catalog check unless the stream has yet to reach the last one.
 async fn check_tables(
     opener: &SourceOpener,
     streaming: &mut StreamReader,
@@ -580,10 +586,11 @@ async fn check_tables(
     }
     ledger.set_statuses(statuses, &copied);
 
-    if !streaming.has_survey() {
+    if !streaming.has_catalog_check() {
         let publishes_truncate = publication.operations.has_truncate();
-        let survey = Survey::take(session, settings, records, ledger, &captured, publishes_truncate).await?;
-        streaming.set_survey(survey);
+        let catalog_check =
+            CatalogCheck::take(session, settings, records, ledger, &captured, publishes_truncate).await?;
+        streaming.set_catalog_check(catalog_check);
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Finds the sinks of a source task, and turns their wishes into copy requests.
+//! Finds the sinks of a source task, and turns their sink requests into copy requests.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -9,18 +9,18 @@ use connect_storage::copy_requests::StoredRequest;
 use connect_storage::table_notes;
 use tokio::sync::watch;
 
-use super::sink_requests::{Availability, Outcome, Wish, decide};
-use super::store::{self, Receipts};
+use super::sink_requests::{Availability, Outcome, SinkRequest, decide};
+use super::store::{self, Replies};
 use super::{LocalTask, Targets};
 use crate::runtime::wall_clock::wall_clock_ms;
 use crate::service::connection_test::routing::routed_names;
 use crate::service::copies::CopyContext;
 use crate::service::copies::verification::SinkTopics;
 
-/// The tables and the sinks are listed again after this many steps, and for a new wish.
+/// The tables and the sinks are listed again after this many steps, and for a new sink request.
 const STEPS_PER_LISTING: u32 = 4;
 
-/// The maximum number of receipts that one step writes for a sink.
+/// The maximum number of replies that one step writes for a sink.
 const RECEIPTS_MAX: usize = 1000;
 
 /// The tables of a source task.
@@ -42,18 +42,20 @@ impl SourceTables {
         self.by_topic.keys().flatten().chain(&self.used_topics)
     }
 
-    /// Returns the tables to copy for a wish. `requested` has the tables of unfinished requests, and `None` for all.
-    fn find(&self, wish: &Wish, requested: &BTreeSet<Option<String>>) -> (Availability, Vec<String>) {
-        let is_used = self.used_topics.contains(wish.topic());
-        let routed = self.by_topic.get(&Some(wish.topic().to_owned()));
+    /// Returns the tables to copy for a sink request. `requested` has the tables of unfinished requests, and `None` for
+    /// all.
+    fn find(&self, sink_request: &SinkRequest, requested: &BTreeSet<Option<String>>) -> (Availability, Vec<String>) {
+        let is_used = self.used_topics.contains(sink_request.topic());
+        let routed = self.by_topic.get(&Some(sink_request.topic().to_owned()));
         let unrouted = self.by_topic.get(&None).filter(|_| is_used);
 
         // A route that depends on the time may have changed since it was computed.
-        let is_elsewhere = is_used && routed.is_none() && wish.table().is_some();
+        let is_elsewhere = is_used && routed.is_none() && sink_request.table().is_some();
         let others = is_elsewhere.then(|| self.by_topic.values()).into_iter().flatten();
 
         let candidates = routed.into_iter().chain(unrouted).chain(others).flatten();
-        let listed: Vec<_> = candidates.filter(|(name, _)| wish.table().is_none_or(|table| table == *name)).collect();
+        let listed: Vec<_> =
+            candidates.filter(|(name, _)| sink_request.table().is_none_or(|table| table == *name)).collect();
         let captured =
             listed.iter().filter(|(_, state)| !matches!(state, TableState::NotCaptured | TableState::Unsupported));
         let captured: Vec<String> = captured.map(|(name, _)| (*name).clone()).collect();
@@ -61,7 +63,7 @@ impl SourceTables {
         let is_requested = |name: &String| requested.contains(&None) || requested.contains(&Some(name.clone()));
         let availability = match &listed[..] {
             [] if !self.is_complete => Availability::Busy,
-            [] if is_used && self.is_rerouted && wish.table().is_none() => Availability::Unavailable,
+            [] if is_used && self.is_rerouted && sink_request.table().is_none() => Availability::Unavailable,
             [] if is_used => Availability::Gone,
             [] => Availability::Unrelated,
             _ if captured.is_empty() => Availability::Unavailable,
@@ -75,10 +77,10 @@ impl SourceTables {
 
 /// A sink that reads the source's tables.
 struct LinkedSink {
-    wishes: Vec<Wish>,
+    requests: Vec<SinkRequest>,
     /// Newer than what this worker has read back from the store.
-    receipts: Receipts,
-    unstored: Receipts,
+    replies: Replies,
+    unstored: Replies,
 }
 
 pub(super) struct Forwarder {
@@ -119,7 +121,7 @@ impl Forwarder {
     /// Returns whether it has requested a copy.
     pub(super) async fn step(&mut self, context: &CopyContext) -> Result<bool> {
         for (name, sink) in &mut self.sinks {
-            if std::mem::replace(&mut sink.wishes, store::wishes(context, name)) != sink.wishes {
+            if std::mem::replace(&mut sink.requests, store::requests(context, name)) != sink.requests {
                 self.steps_until_listing = 0;
             }
         }
@@ -187,9 +189,9 @@ impl Forwarder {
             } else if !self.sinks.contains_key(&name) {
                 store::catch_up(context).await?;
 
-                let wishes = store::wishes(context, &name);
-                let receipts = store::receipts(context, &name);
-                self.sinks.insert(name.clone(), LinkedSink { wishes, receipts, unstored: Receipts::new() });
+                let requests = store::requests(context, &name);
+                let replies = store::replies(context, &name);
+                self.sinks.insert(name.clone(), LinkedSink { requests, replies, unstored: Replies::new() });
             }
         }
         Ok(())
@@ -208,35 +210,35 @@ impl Forwarder {
 
         let has_marks = !table_notes::cached_marks(&*context.stores.offsets, name).is_empty();
         let now_ms = wall_clock_ms();
-        let mut receipts = Receipts::new();
+        let mut replies = Replies::new();
         let mut tables = BTreeSet::new();
 
-        for wish in &sink.wishes {
-            let key = (self.task.key.clone(), wish.key.clone());
-            let last = sink.receipts.get(&key).cloned().unwrap_or_default();
+        for sink_request in &sink.requests {
+            let key = (self.task.key.clone(), sink_request.key.clone());
+            let last = sink.replies.get(&key).cloned().unwrap_or_default();
 
             // A user has had the table copied meanwhile, or accepts the difference.
-            if !has_marks && last.id == wish.id && last.outcome == Outcome::Deferred {
+            if !has_marks && last.id == sink_request.id && last.outcome == Outcome::Deferred {
                 continue;
             }
 
-            let (availability, wanted) = match self.tables.find(wish, requested) {
+            let (availability, wanted) = match self.tables.find(sink_request, requested) {
                 (Availability::Ready, _) if !is_allowed => (Availability::Unavailable, Vec::new()),
                 found => found,
             };
-            let Some(receipt) = decide(wish, &last, availability, now_ms) else { continue };
+            let Some(reply) = decide(sink_request, &last, availability, now_ms) else { continue };
 
-            if receipt.outcome == Outcome::Requested {
+            if reply.outcome == Outcome::Requested {
                 tables.extend(wanted);
             }
 
-            receipts.insert(key, receipt);
-            if receipts.len() == RECEIPTS_MAX {
+            replies.insert(key, reply);
+            if replies.len() == RECEIPTS_MAX {
                 break;
             }
         }
 
-        // The requests precede the receipts, so a crash can repeat a copy but cannot lose a wish.
+        // The requests precede the replies, so a crash can repeat a copy but cannot lose a sink request.
         if !tables.is_empty() {
             let tables = Vec::from_iter(tables);
             let requests: Vec<_> = tables.iter().map(|it| StoredRequest::new(Some(it.clone()), None, now_ms)).collect();
@@ -245,11 +247,11 @@ impl Forwarder {
             requested.extend(tables.into_iter().map(Some));
         }
 
-        sink.receipts.extend(receipts.clone());
-        sink.unstored.extend(receipts);
+        sink.replies.extend(replies.clone());
+        sink.unstored.extend(replies);
 
         if !sink.unstored.is_empty() {
-            store::put_receipts(context, name, &sink.unstored).await?;
+            store::put_replies(context, name, &sink.unstored).await?;
             store::catch_up(context).await?;
             sink.unstored.clear();
         }
@@ -295,20 +297,20 @@ mod tests {
         source
     }
 
-    fn wish(key: &str) -> Wish {
-        Wish { key: key.to_owned(), id: "1".to_owned() }
+    fn sink_request(key: &str) -> SinkRequest {
+        SinkRequest { key: key.to_owned(), id: "1".to_owned() }
     }
 
     #[track_caller]
     fn check(source: &SourceTables, key: &str, availability: Availability, tables: &[&str]) {
-        let found = source.find(&wish(key), &BTreeSet::new());
+        let found = source.find(&sink_request(key), &BTreeSet::new());
 
         assert_eq!(found.0, availability, "{key}");
         assert_eq!(found.1, tables, "{key}");
     }
 
     #[test]
-    fn wish_selects_one_table_or_all_captured_tables_of_its_topic() {
+    fn request_selects_one_table_or_all_captured_tables_of_its_topic() {
         let source = source(&[
             (Some("a"), "items", Streaming),
             (Some("a"), "orders", Streaming),
@@ -337,7 +339,7 @@ mod tests {
         for (table, expected) in [(Some("orders"), Busy), (None, Busy), (Some("items"), Ready)] {
             let requested = BTreeSet::from([table.map(str::to_owned)]);
 
-            assert_eq!(source.find(&wish("a:orders"), &requested).0, expected, "{table:?}");
+            assert_eq!(source.find(&sink_request("a:orders"), &requested).0, expected, "{table:?}");
         }
     }
 

@@ -9,11 +9,11 @@ use connect_rest_model::CopyState;
 use tokio::time::Instant;
 
 use super::checkpoints::Checkpoints;
+use super::open_requests::{self, DeletedTopics};
 use super::repairs::Repairs;
 use super::store::{self, TaskKey};
 use super::task_progress::{DELAY_MAX_MS, TaskProgress};
-use super::wishes::{self, DeletedTopics};
-use super::{Follower, LocalTask, restored_store};
+use super::{LocalTask, Tracker, restored_store};
 use crate::runtime::wall_clock::wall_clock_ms;
 use crate::service::copies::CopyContext;
 
@@ -24,10 +24,10 @@ const TARGET_CHECK_REUSE: Duration = Duration::from_secs(1);
 /// The time between two flushes grows with the wait for a checkpoint, up to this.
 const FLUSH_INTERVAL_MAX: Duration = Duration::from_secs(10);
 
-/// An idle follower reviews the wishes and the topics after this many steps.
+/// An idle tracker reviews the sink requests and the topics after this many steps.
 const STEPS_PER_REVIEW: u32 = 4;
 
-pub(super) struct SinkFollower {
+pub(super) struct SinkTracker {
     task: LocalTask,
     /// Opened again after an error.
     checkpoints: Option<Checkpoints>,
@@ -45,9 +45,9 @@ pub(super) struct SinkFollower {
     topic_count: usize,
 }
 
-impl SinkFollower {
+impl SinkTracker {
     pub(super) fn new(task: LocalTask) -> Self {
-        SinkFollower {
+        SinkTracker {
             task,
             checkpoints: None,
             deleted_topics: DeletedTopics::default(),
@@ -169,24 +169,24 @@ impl SinkFollower {
         self.topic_count = consumed.len();
         self.deleted_topics.check(context, &self.task, checkpoints, &consumed).await?;
 
-        // The flush may have found a reason for doubt.
+        // The flush may have found a reason for a mark.
         if passed.is_some() {
             tables.flush().await?;
             store::catch_up(context).await?;
         }
 
-        let wishes = wishes::review(context, &self.task, sources).await?;
+        let requests = open_requests::review(context, &self.task, sources).await?;
         let all = context.copy_progress();
         let sent_ms = sources.iter().map(|source| all.0.get(*source)?.through_ms).min().flatten();
 
-        let is_copying = wishes.requested_ms.is_some() && sent_ms <= wishes.requested_ms;
+        let is_copying = requests.requested_ms.is_some() && sent_ms <= requests.requested_ms;
         let waiting = tables.has_state(|state| state == TableState::Waiting).then_some(CopyState::Waiting);
-        let obstacle = waiting.or(wishes.obstacle).or(is_copying.then_some(CopyState::Copying));
+        let obstacle = waiting.or(requests.obstacle).or(is_copying.then_some(CopyState::Copying));
 
         let complete_ms = self.repairs.read(context, &self.task, checkpoints).unwrap_or(i64::MAX);
         let passed = passed.map(|(through_ms, delay)| (through_ms.min(complete_ms), delay));
 
-        let passed = passed.filter(|(through_ms, _)| Some(*through_ms) > wishes.requested_ms);
+        let passed = passed.filter(|(through_ms, _)| Some(*through_ms) > requests.requested_ms);
         update_progress(progress, passed, obstacle);
         Ok(())
     }
@@ -226,7 +226,7 @@ impl SinkFollower {
     }
 }
 
-impl Follower for SinkFollower {
+impl Tracker for SinkTracker {
     async fn step(&mut self, context: &CopyContext) -> Result<()> {
         let mut checkpoints = match self.checkpoints.take() {
             Some(checkpoints) => checkpoints,

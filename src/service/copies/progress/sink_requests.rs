@@ -1,4 +1,4 @@
-//! Decides what becomes of a sink's [wish for a copy](connect_api::TableReporter::want_copy).
+//! Decides what becomes of a sink's [request for a copy](connect_api::TableReporter::want_copy).
 
 use connect_api::tables::WANTED_COPY_PREFIX;
 use serde::{Deserialize, Serialize};
@@ -12,15 +12,15 @@ const BACKOFF_MINUTES: [i64; 8] = [0, 0, 0, 1, 4, 15, 60, 240];
 const BACKOFF_RESET_MS: i64 = 24 * 60 * MINUTE_MS;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Wish {
+pub struct SinkRequest {
     /// `TOPIC:TABLE`.
     pub key: String,
     pub id: String,
 }
 
-impl Wish {
-    pub fn from_memo(name: &str, text: &str) -> Option<Wish> {
-        Some(Wish { key: name.strip_prefix(WANTED_COPY_PREFIX)?.to_owned(), id: text.to_owned() })
+impl SinkRequest {
+    pub fn from_memo(name: &str, text: &str) -> Option<SinkRequest> {
+        Some(SinkRequest { key: name.strip_prefix(WANTED_COPY_PREFIX)?.to_owned(), id: text.to_owned() })
     }
 
     pub fn topic(&self) -> &str {
@@ -33,7 +33,7 @@ impl Wish {
     }
 }
 
-/// What a source can do for a wish at present.
+/// What a source can do for a sink request at present.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Availability {
     Ready,
@@ -58,10 +58,10 @@ pub enum Outcome {
     Deferred,
 }
 
-/// How a source has handled the latest wish for a table. It is stored as JSON, so fields may only be added.
+/// How a source has handled the latest sink request for a table. It is stored as JSON, so fields may only be added.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Receipt {
+pub struct Reply {
     pub id: String,
     pub outcome: Outcome,
     pub time_ms: i64,
@@ -70,9 +70,9 @@ pub struct Receipt {
     pub requested_ms: i64,
 }
 
-/// Returns the new receipt, if there is one. With [`Outcome::Requested`], the caller must first request the copy.
-pub fn decide(wish: &Wish, last: &Receipt, availability: Availability, now_ms: i64) -> Option<Receipt> {
-    let known = (last.id == wish.id).then_some(last.outcome);
+/// Returns the new reply, if there is one. With [`Outcome::Requested`], the caller must first request the copy.
+pub fn decide(sink_request: &SinkRequest, last: &Reply, availability: Availability, now_ms: i64) -> Option<Reply> {
+    let known = (last.id == sink_request.id).then_some(last.outcome);
 
     let elapsed_ms = now_ms.saturating_sub(last.requested_ms).max(0);
     let copies = if elapsed_ms >= BACKOFF_RESET_MS { 0 } else { last.copies.min(BACKOFF_MINUTES.len() - 1) };
@@ -88,10 +88,10 @@ pub fn decide(wish: &Wish, last: &Receipt, availability: Availability, now_ms: i
         Availability::Ready | Availability::Unavailable => Outcome::Deferred,
     };
 
-    let receipt = Receipt { id: wish.id.clone(), outcome, time_ms: now_ms, ..*last };
+    let reply = Reply { id: sink_request.id.clone(), outcome, time_ms: now_ms, ..*last };
     match outcome {
-        Outcome::Requested => Some(Receipt { copies: copies + 1, requested_ms: now_ms, ..receipt }),
-        _ => (known != Some(outcome)).then_some(receipt),
+        Outcome::Requested => Some(Reply { copies: copies + 1, requested_ms: now_ms, ..reply }),
+        _ => (known != Some(outcome)).then_some(reply),
     }
 }
 
@@ -99,19 +99,19 @@ pub fn decide(wish: &Wish, last: &Receipt, availability: Availability, now_ms: i
 mod tests {
     use super::*;
 
-    fn wish(id: i64) -> Wish {
-        Wish::from_memo("__wanted:shop.t:public.a:b", &id.to_string()).unwrap()
+    fn sink_request(id: i64) -> SinkRequest {
+        SinkRequest::from_memo("__wanted:shop.t:public.a:b", &id.to_string()).unwrap()
     }
 
     #[test]
     fn table_name_may_contain_the_separator() {
-        assert_eq!((wish(1).topic(), wish(1).table()), ("shop.t", Some("public.a:b")));
+        assert_eq!((sink_request(1).topic(), sink_request(1).table()), ("shop.t", Some("public.a:b")));
     }
 
     #[test]
-    fn wish_is_requested_once_and_a_newer_one_waits_for_the_running_copy() {
-        let first = decide(&wish(1), &Receipt::default(), Availability::Ready, 0).unwrap();
-        let next = |id, availability| decide(&wish(id), &first, availability, 1).map(|receipt| receipt.outcome);
+    fn request_is_requested_once_and_a_newer_one_waits_for_the_running_copy() {
+        let first = decide(&sink_request(1), &Reply::default(), Availability::Ready, 0).unwrap();
+        let next = |id, availability| decide(&sink_request(id), &first, availability, 1).map(|reply| reply.outcome);
 
         assert_eq!(first.outcome, Outcome::Requested);
         assert_eq!(next(1, Availability::Ready), None);
@@ -123,15 +123,15 @@ mod tests {
 
     #[test]
     fn doubt_after_every_copy_backs_off_until_a_quiet_day() {
-        let mut last = Receipt::default();
+        let mut last = Reply::default();
         let mut minutes = Vec::new();
 
         for minute in (0..600).chain(3000..3003) {
-            let wish = wish(minutes.len() as i64);
-            let Some(receipt) = decide(&wish, &last, Availability::Ready, minute * MINUTE_MS) else { continue };
+            let sink_request = sink_request(minutes.len() as i64);
+            let Some(reply) = decide(&sink_request, &last, Availability::Ready, minute * MINUTE_MS) else { continue };
 
-            minutes.extend((receipt.outcome == Outcome::Requested).then_some(minute));
-            last = receipt;
+            minutes.extend((reply.outcome == Outcome::Requested).then_some(minute));
+            last = reply;
         }
 
         assert_eq!(minutes, [0, 1, 2, 3, 7, 22, 82, 322, 562, 3000, 3001, 3002]);

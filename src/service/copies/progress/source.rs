@@ -9,7 +9,7 @@ use connect_rest_model::CopyState;
 
 use super::forwarding::Forwarder;
 use super::task_progress::{DELAY_MAX_MS, TaskProgress};
-use super::{Follower, LocalTask, store};
+use super::{LocalTask, Tracker, store};
 use crate::runtime::wall_clock::wall_clock_ms;
 use crate::service::copies::CopyContext;
 
@@ -20,7 +20,7 @@ const PERIOD_MS_PER_TABLE: i64 = 5;
 /// The shortest time between two records that clients can cause.
 const PROBED_PERIOD_MS: i64 = 1000;
 
-pub(super) struct SourceFollower {
+pub(super) struct SourceTracker {
     task: LocalTask,
     states_positions: bool,
     forwarder: Forwarder,
@@ -32,9 +32,9 @@ pub(super) struct SourceFollower {
     requests_ended_ms: i64,
 }
 
-impl SourceFollower {
+impl SourceTracker {
     pub(super) fn new(task: LocalTask, states_positions: bool, forwarder: Forwarder) -> Self {
-        SourceFollower { task, states_positions, forwarder, stored: None, had_requests: false, requests_ended_ms: 0 }
+        SourceTracker { task, states_positions, forwarder, stored: None, had_requests: false, requests_ended_ms: 0 }
     }
 
     fn observe(&self, has_requests: bool, now_ms: i64) -> SourceState {
@@ -57,7 +57,7 @@ impl SourceFollower {
     }
 }
 
-impl Follower for SourceFollower {
+impl Tracker for SourceTracker {
     async fn step(&mut self, context: &CopyContext) -> Result<()> {
         let has_requested = self.forwarder.step(context).await?;
 

@@ -1,4 +1,4 @@
-//! Keeps the records of followers as the offsets of pseudo-connectors. See `docs/internals/formats.md`.
+//! Keeps the records of trackers as the offsets of pseudo-connectors. See `docs/internals/formats.md`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use connect_storage::table_notes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::sink_requests::{Receipt, Wish};
+use super::sink_requests::{Reply, SinkRequest};
 use super::task_progress::TaskProgress;
 use crate::runtime::wall_clock::wall_clock_ms;
 use crate::service::context::WRITE_TIMEOUT;
@@ -29,8 +29,8 @@ const REMOVAL_AGE_MS: i64 = 15_000;
 /// A connector's name and a task's number.
 pub(super) type TaskKey = (String, u32);
 
-/// A sink's receipts, by the source's task and the key of the wish.
-pub(super) type Receipts = BTreeMap<(TaskKey, String), Receipt>;
+/// A sink's replies, by the source's task and the key of the sink request.
+pub(super) type Replies = BTreeMap<(TaskKey, String), Reply>;
 
 /// The last wanted check that a sink has made of a source's table.
 #[derive(Serialize, Deserialize)]
@@ -56,7 +56,7 @@ impl CopyContext {
         StoredProgress(stored)
     }
 
-    /// Removes the progress, the probes, the checks and the receipts of a connector that has no tasks.
+    /// Removes the progress, the probes, the checks and the replies of a connector that has no tasks.
     pub(in crate::service::copies) async fn clear_copy_progress(&self, connector: &str) -> Result<(), OffsetError> {
         let mut tasks = read::<TaskKey, TaskProgress>(self, PROGRESS);
         tasks.retain(|task, _| task.0 == connector);
@@ -68,8 +68,8 @@ impl CopyContext {
         let removals: Vec<_> = covered_checks(self, connector).keys().map(|key| entry(key, None::<()>)).collect();
         self.stores.offsets.write(&checks_name(connector), &removals, WRITE_TIMEOUT).await?;
 
-        let removals: Vec<_> = receipts(self, connector).keys().map(|key| entry(key, None::<()>)).collect();
-        self.stores.offsets.write(&receipts_name(connector), &removals, WRITE_TIMEOUT).await
+        let removals: Vec<_> = replies(self, connector).keys().map(|key| entry(key, None::<()>)).collect();
+        self.stores.offsets.write(&replies_name(connector), &removals, WRITE_TIMEOUT).await
     }
 }
 
@@ -132,23 +132,23 @@ async fn remove_progress(context: &CopyContext, task: &TaskKey) -> Result<(), Of
     Ok(())
 }
 
-pub(super) fn wishes(context: &CopyContext, sink: &str) -> Vec<Wish> {
+pub(super) fn requests(context: &CopyContext, sink: &str) -> Vec<SinkRequest> {
     let memos = table_notes::cached_memos_with_prefix(&*context.stores.offsets, sink, WANTED_COPY_PREFIX);
 
-    memos.iter().filter_map(|(key, memo)| Wish::from_memo(&key.table, &memo.text)).collect()
+    memos.iter().filter_map(|(key, memo)| SinkRequest::from_memo(&key.table, &memo.text)).collect()
 }
 
-pub(super) fn receipts(context: &CopyContext, sink: &str) -> Receipts {
-    read(context, &receipts_name(sink))
+pub(super) fn replies(context: &CopyContext, sink: &str) -> Replies {
+    read(context, &replies_name(sink))
 }
 
-pub(super) async fn put_receipts(context: &CopyContext, sink: &str, receipts: &Receipts) -> Result<(), OffsetError> {
-    let entries: Vec<_> = receipts.iter().map(|(key, receipt)| entry(key, Some(receipt))).collect();
+pub(super) async fn put_replies(context: &CopyContext, sink: &str, replies: &Replies) -> Result<(), OffsetError> {
+    let entries: Vec<_> = replies.iter().map(|(key, reply)| entry(key, Some(reply))).collect();
 
-    context.stores.offsets.write(&receipts_name(sink), &entries, WRITE_TIMEOUT).await
+    context.stores.offsets.write(&replies_name(sink), &entries, WRITE_TIMEOUT).await
 }
 
-fn receipts_name(sink: &str) -> String {
+fn replies_name(sink: &str) -> String {
     format!("{sink}\ncopy-receipts")
 }
 

@@ -277,7 +277,7 @@ async fn table_with_rows_from_elsewhere_waits_until_it_is_taken_over(product: Pr
     replica.config.extend(props([("tables.take.over", "t")]));
     replica.restart().await;
 
-    let [begin, end] = recopy::markers_of("a", r#"["id"]"#, &[int("id", 0), int("n", 0)]);
+    let [begin, end] = backfills::markers_of("a", r#"["id"]"#, &[int("id", 0), int("n", 0)]);
     replica.put(&[begin, read, end]).await;
     replica.assert_equal("id, n", &["1|7"]).await;
 }

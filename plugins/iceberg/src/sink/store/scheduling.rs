@@ -56,7 +56,7 @@ impl IcebergStore {
         }
 
         let waiting = self.slots.values_mut().filter_map(|slot| {
-            let writer = slot.writer().filter(|writer| writer.table().is_some() && writer.recopy().is_none())?;
+            let writer = slot.writer().filter(|writer| writer.table().is_some() && writer.backfill().is_none())?;
             Some((writer.schedule.upkeep_at.filter(|at| *at <= now)?, slot))
         });
 
@@ -190,7 +190,7 @@ fn due_job(writer: &Writer, is_requested: bool, table_count: usize, now: Instant
 }
 
 fn can_publish(writer: &Writer) -> bool {
-    writer.schedule.unpublished.is_some() && writer.recopy().is_none()
+    writer.schedule.unpublished.is_some() && writer.backfill().is_none()
 }
 
 fn is_slow(slot: &Slot) -> bool {

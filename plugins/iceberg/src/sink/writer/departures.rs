@@ -114,7 +114,7 @@ impl Writer {
         next: &Row,
     ) -> Result<()> {
         if !to.is_parked() {
-            self.shared.reports.doubt(to, &self.partition.topic, NOT_RENAMED);
+            self.shared.reports.mark_for_backfill(to, &self.partition.topic, NOT_RENAMED);
             self.flush_marks().await?;
         }
 

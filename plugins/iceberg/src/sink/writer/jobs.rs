@@ -3,7 +3,7 @@
 //! A job that finds its table changed drops the draft, takes the table's position, and succeeds. That also recognizes a
 //! commit whose response was lost.
 
-use connect_positions::{Recopy, Row, TargetName};
+use connect_positions::{Backfill, Row, TargetName};
 use tokio::time::Instant;
 
 use super::{Base, TableSummary, Target, Writer};
@@ -39,7 +39,7 @@ pub(in crate::sink) enum Job {
     /// Add changes that omit values.
     Fill(Changes, Row),
     Alter(Evolution, Option<Row>),
-    Begin(Recopy, SourceColumns, Row),
+    Begin(Backfill, SourceColumns, Row),
     /// Return to the start of a repeated copy.
     Abandon,
     Drop(TargetName, Row),
@@ -74,12 +74,12 @@ impl Writer {
             Job::Attach(name, columns) => self.attach(name, columns).await,
             Job::Check => self.check().await,
             Job::Spill => self.spill().await.map(drop),
-            Job::Publish if self.recopy.is_some() => self.release_keys().await,
+            Job::Publish if self.backfill.is_some() => self.release_keys().await,
             Job::Publish => self.publish().await.map(drop),
             Job::Fill(changes, next) => self.fill(changes, next).await,
             Job::Alter(evolution, next) => self.alter(evolution, next.as_ref()).await,
-            Job::Begin(recopy, columns, next) => self.begin_recopy(recopy, columns, next).await,
-            Job::Abandon => self.abandon_recopy().await,
+            Job::Begin(backfill, columns, next) => self.begin_backfill(backfill, columns, next).await,
+            Job::Abandon => self.abandon_backfill().await,
             Job::Drop(name, next) => self.drop_table(name, next).await,
             Job::Rename { from, to, next } => self.rename_table(from, to, next).await,
             Job::Upkeep => self.maintain().await,
@@ -103,7 +103,7 @@ impl Writer {
         self.target = target;
         self.draft = Draft::default();
         self.pending = PendingCommit::default();
-        self.recopy = None;
+        self.backfill = None;
         self.schedule.on_draft_ended(Instant::now());
     }
 
@@ -228,7 +228,7 @@ impl Writer {
         }
 
         if self.ownership(&table) == Ownership::HandedOver {
-            self.shared.reports.doubt(name, &self.partition.topic, HANDED_OVER);
+            self.shared.reports.mark_for_backfill(name, &self.partition.topic, HANDED_OVER);
         }
 
         self.set_target(Some(target));
@@ -312,11 +312,11 @@ impl Writer {
         self.schedule.scan_time = started.elapsed();
 
         if lacks_rows {
-            self.shared.reports.doubt(&table.name, &self.partition.topic, MISSING_ROW);
+            self.shared.reports.mark_for_backfill(&table.name, &self.partition.topic, MISSING_ROW);
         }
 
         if !std::mem::take(&mut self.draft.incomplete).is_empty() {
-            self.shared.reports.doubt(&table.name, &self.partition.topic, INCOMPLETE);
+            self.shared.reports.mark_for_backfill(&table.name, &self.partition.topic, INCOMPLETE);
         }
         Ok(edit)
     }
@@ -399,8 +399,8 @@ impl Writer {
         self.commit(&table, next).await.map(drop)
     }
 
-    async fn begin_recopy(&mut self, recopy: &Recopy, columns: &SourceColumns, next: &Row) -> Result<()> {
-        let table = if self.recopy.is_some() { self.load_unchanged().await? } else { self.publish().await? };
+    async fn begin_backfill(&mut self, backfill: &Backfill, columns: &SourceColumns, next: &Row) -> Result<()> {
+        let table = if self.backfill.is_some() { self.load_unchanged().await? } else { self.publish().await? };
         let Some(table) = table else { return Ok(()) };
 
         let current = table.metadata.current_schema();
@@ -411,12 +411,12 @@ impl Writer {
         target.encoding = None;
 
         self.draft = Draft::replacing();
-        self.recopy = Some(recopy.clone());
+        self.backfill = Some(backfill.clone());
         self.advance(next);
         Ok(())
     }
 
-    async fn abandon_recopy(&mut self) -> Result<()> {
+    async fn abandon_backfill(&mut self) -> Result<()> {
         self.abandoned_before = self.position.as_ref().map_or(0, |position| position.next_offset);
 
         let name = self.target().name.clone();

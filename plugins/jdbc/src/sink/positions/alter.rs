@@ -222,7 +222,7 @@ impl SqlStore {
         planner.changes_collations = false;
 
         // The shape before the next copy is another chance.
-        if script.doubt.is_some() {
+        if script.backfill_cause.is_some() {
             return Ok(false);
         }
 
@@ -316,7 +316,7 @@ impl SqlStore {
             }
 
             let loss = rejected.filter(|_| conversion.loses_values()).map(|(_, error)| error.summary().to_owned());
-            if let Some(cause) = loss.or(script.doubt.clone()).filter(|_| exists && !reshape.may_lose_rows)
+            if let Some(cause) = loss.or(script.backfill_cause.clone()).filter(|_| exists && !reshape.may_lose_rows)
                 && self.writer.database.has_rows(&table).await?
             {
                 return Ok(Outcome::NeedsCopy(cause));

@@ -98,7 +98,7 @@ impl<'a> ShapeChange<'a> {
             column.existing = adopted.or_else(|| find_previous(previous[column.previous?]));
 
             if adopted.is_some() && self.previous.is_some() && column.stated.is_some() && column.field.is_some() {
-                script.doubt(format!("the target already had a column {}", column.name));
+                script.mark_for_backfill(format!("the target already had a column {}", column.name));
             }
         }
 
@@ -131,7 +131,7 @@ impl<'a> ShapeChange<'a> {
         let lacks_key = column.is_key() && default.is_none();
 
         if column.previous.is_some() || column.generation().is_some() || lacks_key || omits_default {
-            script.doubt(format!("its rows lack the values of the column {}", column.name));
+            script.mark_for_backfill(format!("its rows lack the values of the column {}", column.name));
         }
         Ok(default)
     }

@@ -95,7 +95,7 @@ impl Diff<'_> {
             let keeps_form = matches!(field.field_type, FieldType::Text | FieldType::Decimal(_) | FieldType::Int64);
             let is_left_to_source = keeps_form || self.change.evolution.target.is_from_binlog();
             if has_changed && !(is_left_to_source && self.change.previous.is_some()) {
-                script.doubt(format!("the column {} has another type", column.name));
+                script.mark_for_backfill(format!("the column {} has another type", column.name));
             }
 
             let needs_key_type = is_mysql && self.key.adds && field.is_key;
@@ -141,7 +141,7 @@ impl Diff<'_> {
             // If both names exist before and afterwards, a restarted task cannot tell whether the statement has run.
             let is_reused = self.matched.columns.iter().any(|column| column.name.eq_ignore_ascii_case(old));
             if is_reused && self.table.column(new).is_some() {
-                script.doubt(format!("the column {old} has taken the name of the column {new}"));
+                script.mark_for_backfill(format!("the column {old} has taken the name of the column {new}"));
             }
         }
 

@@ -83,7 +83,7 @@ impl<'a> Planner<'a> {
                 return Ok(script);
             }
 
-            script.doubt("it is partitioned differently in the source");
+            script.mark_for_backfill("it is partitioned differently in the source");
             drop_table(self.catalog, self.name, &mut script);
         }
 

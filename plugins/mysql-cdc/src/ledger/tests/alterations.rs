@@ -57,13 +57,13 @@ fn define_with_rule(entry: &mut Entry, changed: &str, ruled_column: usize, rule:
     entry.on_definition(&definition, &fields).iter().map(|(_, value)| value.to_string()).collect()
 }
 
-fn survey(entry: &mut Entry, changed: &str, rule: &str) {
+fn catalog_check(entry: &mut Entry, changed: &str, rule: &str) {
     entry.on_computed_columns(&ComputedColumns { inputs: vec!["input".into()], auto_increment: Some("id".into()) });
     define(entry, changed, rule);
 }
 
-fn survey_and_copy(entry: &mut Entry, changed: &str, rule: &str) {
-    survey(entry, changed, rule);
+fn catalog_check_and_copy(entry: &mut Entry, changed: &str, rule: &str) {
+    catalog_check(entry, changed, rule);
 
     let attempt = send_copy(entry, 1);
     entry.on_commit(attempt);
@@ -82,7 +82,7 @@ fn alter(entry: &mut Entry, clauses: &str) {
 /// Applies statements and then the next definition, each in a new task. Returns whether a backfill follows.
 async fn needs_backfill(settings: &Props, statements: &str, changed: &str) -> bool {
     let reporter = TableReporter::default();
-    survey_and_copy(orders(&mut start_with(&reporter, settings.clone()).await), "", "");
+    catalog_check_and_copy(orders(&mut start_with(&reporter, settings.clone()).await), "", "");
 
     for clauses in statements.split("; ") {
         alter(orders(&mut start_with(&reporter, settings.clone()).await), clauses);
@@ -151,7 +151,7 @@ async fn integer_that_becomes_a_decimal_in_events_needs_a_backfill_without_block
     for (settings, expected) in [(with_positions(), true), (with_blocks(), false)] {
         let mut ledger = start_with(&TableReporter::default(), settings).await;
         let entry = orders(&mut ledger);
-        survey_and_copy(entry, "u int unsigned", "");
+        catalog_check_and_copy(entry, "u int unsigned", "");
 
         alter(entry, "MODIFY u bigint unsigned");
         define(entry, "u bigint unsigned", "");
@@ -165,7 +165,7 @@ async fn longer_column_needs_a_backfill_if_it_is_hashed_or_gets_another_rule() {
     for (old_rule, new_rule, expected) in [("mask 3", "mask 3", false), ("hash", "hash", true), ("mask 3", "", true)] {
         let mut ledger = start(&TableReporter::default()).await;
         let entry = orders(&mut ledger);
-        survey_and_copy(entry, "", old_rule);
+        catalog_check_and_copy(entry, "", old_rule);
 
         alter(entry, "MODIFY v varchar(40)");
         define(entry, "v varchar(40)", new_rule);
@@ -179,7 +179,7 @@ async fn only_a_redefined_key_restarts_the_first_backfill() {
         for (clauses, continues) in [("MODIFY n bigint", true), ("MODIFY id bigint NOT NULL", false)] {
             let mut ledger = start_with(&TableReporter::default(), settings.clone()).await;
             let entry = orders(&mut ledger);
-            survey(entry, "", "");
+            catalog_check(entry, "", "");
 
             entry.begin_copy();
             alter(entry, clauses);
@@ -192,7 +192,7 @@ async fn only_a_redefined_key_restarts_the_first_backfill() {
 async fn redefined_key_restarts_a_backfill_that_has_started_over_before() {
     let mut ledger = start(&TableReporter::default()).await;
     let entry = orders(&mut ledger);
-    survey(entry, "", "");
+    catalog_check(entry, "", "");
 
     for _ in 0..2 {
         entry.begin_copy();
@@ -202,10 +202,12 @@ async fn redefined_key_restarts_a_backfill_that_has_started_over_before() {
 }
 
 #[tokio::test]
-async fn memo_of_release_0_5_accepts_a_redefinition_only_after_a_survey() {
-    for (step, expected) in [(None, true), (Some(define as fn(&mut Entry, &str, &str)), true), (Some(survey), false)] {
+async fn memo_of_release_0_5_accepts_a_redefinition_only_after_a_catalog_check() {
+    for (step, expected) in
+        [(None, true), (Some(define as fn(&mut Entry, &str, &str)), true), (Some(catalog_check), false)]
+    {
         let reporter = TableReporter::default();
-        survey_and_copy(orders(&mut start(&reporter).await), "", "");
+        catalog_check_and_copy(orders(&mut start(&reporter).await), "", "");
 
         let mut memo: Value = serde_json::from_str(&reporter.memos().await.unwrap()["shop.orders"]).unwrap();
         memo["layout"].as_object_mut().unwrap().remove("types").unwrap();
@@ -228,10 +230,10 @@ async fn memo_of_release_0_5_accepts_a_redefinition_only_after_a_survey() {
 async fn types_that_exceed_the_memo_cause_no_backfill_unless_a_column_is_redefined() {
     let large = format!("e enum('{}')", "a".repeat(MEMO_BYTES_MAX));
     let reporter = TableReporter::default();
-    survey_and_copy(orders(&mut start(&reporter).await), &large, "");
+    catalog_check_and_copy(orders(&mut start(&reporter).await), &large, "");
 
     let mut ledger = start(&reporter).await;
-    survey(orders(&mut ledger), &large, "");
+    catalog_check(orders(&mut ledger), &large, "");
     alter(orders(&mut ledger), "MODIFY v varchar(20)");
     assert!(!orders(&mut ledger).awaits_rows());
 
@@ -266,7 +268,7 @@ async fn constant_default_needs_a_backfill_without_blocks_or_after_a_redefinitio
 async fn every_run_states_the_value_with_which_a_column_was_added() {
     let reporter = TableReporter::default();
     let mut ledger = start_with(&reporter, with_blocks()).await;
-    survey_and_copy(orders(&mut ledger), "", "");
+    catalog_check_and_copy(orders(&mut ledger), "", "");
 
     for clauses in ["ADD c int DEFAULT 1, ADD d int DEFAULT 2", "DROP d", "ADD d int", "ALTER c SET DEFAULT 3"] {
         alter(orders(&mut ledger), clauses);
@@ -284,7 +286,7 @@ async fn every_run_states_the_value_with_which_a_column_was_added() {
 async fn default_of_a_masked_column_is_not_stated() {
     let mut ledger = start_with(&TableReporter::default(), with_blocks()).await;
     let entry = orders(&mut ledger);
-    survey_and_copy(entry, "", "");
+    catalog_check_and_copy(entry, "", "");
 
     alter(entry, "ADD c varchar(9) DEFAULT 'secret'");
     assert!(define_with_rule(entry, "c varchar(9)", 5, "mask 3").is_empty());

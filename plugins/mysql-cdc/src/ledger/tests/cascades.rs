@@ -39,7 +39,7 @@ async fn copied(reporter: &TableReporter, tables: &[&str]) -> Ledger {
         let ancestor = |table: &&str| Ancestor { table: name(table), on_delete: true, on_update: Vec::new() };
         let entry = table(&mut ledger, table_name);
 
-        entry.on_survey(chain[..index].iter().map(ancestor).collect(), 1, None);
+        entry.on_catalog_check(chain[..index].iter().map(ancestor).collect(), 1, None);
         entry.on_foreign_keys(chain[..index].last().map(|parent| foreign_key(parent)).into_iter().collect());
 
         let attempt = send_copy(entry, 1);
@@ -97,6 +97,6 @@ async fn table_that_loses_an_ancestor_after_a_cascade_is_checked() {
     ledger.cascade_rows(&name("users"), |ancestor| ancestor.on_delete);
 
     let orders = Ancestor { table: name("orders"), on_delete: true, on_update: Vec::new() };
-    table(&mut ledger, "items").on_survey(vec![orders], 1, None);
+    table(&mut ledger, "items").on_catalog_check(vec![orders], 1, None);
     assert_eq!(marked(&mut ledger), ["shop.items"]);
 }

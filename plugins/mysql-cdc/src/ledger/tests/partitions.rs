@@ -1,4 +1,4 @@
-//! Tests which ranges a statement about partitions puts in doubt.
+//! Tests which ranges a statement about partitions may have emptied.
 
 use connect_api::tables::{Difference, TableReporter};
 use connect_change_events::RowRange;
@@ -24,7 +24,7 @@ fn partitioned_table(ledger: &mut Ledger) -> &mut Entry {
     entry
 }
 
-/// Applies a statement, and describes what it puts in doubt.
+/// Applies a statement, and describes what it may have emptied.
 fn apply(entry: &mut Entry, change: &PartitionChange, transactions: u64) -> String {
     let ranges = entry.on_partition_change(change, transactions).map(|emptied| emptied.ranges).unwrap_or_default();
     if entry.awaits_rows() {
@@ -77,8 +77,9 @@ async fn statement_that_a_crash_repeats_is_not_judged_by_later_partitions() {
 
 #[tokio::test]
 async fn range_is_not_trusted_after_an_invalid_date_or_other_doubt() {
-    let doubt = |entry: &mut Entry| entry.doubt(Difference::ExtraRows, "a statement cannot be read");
-    let causes: [fn(&mut Entry); 3] = [Entry::on_invalid_key_date, Entry::on_gap, doubt];
+    let backfill_cause =
+        |entry: &mut Entry| entry.mark_for_backfill(Difference::ExtraRows, "a statement cannot be read");
+    let causes: [fn(&mut Entry); 3] = [Entry::on_invalid_key_date, Entry::on_gap, backfill_cause];
 
     for cause in causes {
         let mut ledger = start_with_cascade_events(&TableReporter::default()).await;

@@ -83,7 +83,7 @@ impl PartitionQueue {
         self.new = new;
     }
 
-    pub fn on_survey(&mut self, tables: &CopyQueue, processor: &ChangeProcessor) {
+    pub fn on_catalog_check(&mut self, tables: &CopyQueue, processor: &ChangeProcessor) {
         let unread = processor.ledger().tables_with_unread_parts();
 
         self.due = self.new.keys().copied().chain(unread).filter(|oid| tables.shape(*oid).is_some()).collect();
@@ -136,7 +136,7 @@ impl PartitionQueue {
         self.due_since.remove(&oid);
     }
 
-    /// `can_publish` must be false while a survey is pending, because it would undo what the ledger learns here.
+    /// `can_publish` must be false while a catalog check is pending, because it would undo what the ledger learns here.
     pub fn next(
         &mut self,
         tables: &CopyQueue,
@@ -306,7 +306,7 @@ impl Backfill {
             None
         };
 
-        // If this fails, the next survey finds the partitions published.
+        // If this fails, the next catalog check finds the partitions published.
         let oids: Vec<u32> = work.parts.iter().copied().collect();
         let entries = partition_entries(session, &settings.publication.name, &oids).await?;
 

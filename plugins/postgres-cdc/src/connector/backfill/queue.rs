@@ -1,7 +1,7 @@
 //! Decides which tables are copied, and in which order.
 //!
-//! Work is accepted only once the stream has reached a survey that was taken after it came up. The copy then follows
-//! all changes from before the schema change that it repairs, and removes the mark for that change.
+//! Work is accepted only once the stream has reached a catalog check that was taken after it came up. The copy then
+//! follows all changes from before the schema change that it repairs, and removes the mark for that change.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -12,7 +12,7 @@ use connect_copy::backfill::{Pacer, Pause, PausePolicy, Phase, Progress, Repair,
 use connect_sql::{ErrorReason, SqlError};
 use tokio::time::Instant;
 
-use crate::connector::ledger::{Shape, Survey};
+use crate::connector::ledger::{CatalogCheck, Shape};
 use crate::connector::offset::{BackfillProgress, Offset};
 use crate::connector::processor::ChangeProcessor;
 use crate::connector::settings::ConnectorSettings;
@@ -34,15 +34,15 @@ pub(super) struct Work {
 }
 
 pub(super) struct CopyQueue {
-    /// The captured tables at the last survey that the stream has reached, by OID.
+    /// The captured tables at the last catalog check that the stream has reached, by OID.
     tables: BTreeMap<u32, Shape>,
-    surveyed_at: Option<Instant>,
+    checked_at: Option<Instant>,
     /// The requests that are not in the offset yet, with the time at which each was first seen.
     requests: Vec<(CopyRequest, Instant)>,
     repairs: RepairQueue<u32>,
     failures: HashMap<u32, Failures>,
     pacer: Pacer,
-    /// The pauses that no survey has found to be over.
+    /// The pauses that no catalog check has found to be over.
     pauses: HashMap<u32, Pause>,
     /// The progress and the added tables in the committed offset, once they are known.
     committed: Option<(BackfillProgress, Vec<String>)>,
@@ -52,7 +52,7 @@ impl CopyQueue {
     pub fn new() -> CopyQueue {
         CopyQueue {
             tables: BTreeMap::new(),
-            surveyed_at: None,
+            checked_at: None,
             requests: vec![],
             repairs: RepairQueue::default(),
             failures: HashMap::new(),
@@ -67,9 +67,14 @@ impl CopyQueue {
     }
 
     /// Queues the added and the marked tables, and forgets those that are gone.
-    pub fn on_survey(&mut self, survey: Survey, settings: &ConnectorSettings, processor: &mut ChangeProcessor) {
-        self.surveyed_at = Some(survey.taken_at);
-        let earlier = std::mem::replace(&mut self.tables, survey.into_shapes().map(|it| (it.oid, it)).collect());
+    pub fn on_catalog_check(
+        &mut self,
+        catalog_check: CatalogCheck,
+        settings: &ConnectorSettings,
+        processor: &mut ChangeProcessor,
+    ) {
+        self.checked_at = Some(catalog_check.taken_at);
+        let earlier = std::mem::replace(&mut self.tables, catalog_check.into_shapes().map(|it| (it.oid, it)).collect());
         if settings.provides_shapes {
             self.follow_renames(&earlier);
         }
@@ -151,16 +156,17 @@ impl CopyQueue {
         is_requested || is_unfinished || is_due
     }
 
-    pub fn needs_survey(&self) -> bool {
-        self.requests.last().is_some_and(|(_, seen_at)| self.surveyed_at < Some(*seen_at))
+    pub fn needs_catalog_check(&self) -> bool {
+        self.requests.last().is_some_and(|(_, seen_at)| self.checked_at < Some(*seen_at))
     }
 
-    /// Accepts the requests that a survey has followed. Returns the tables that have to be read from their start.
+    /// Accepts the requests that a catalog check has followed. Returns the tables that have to be read from their
+    /// start.
     pub fn accept_requests(&mut self, processor: &mut ChangeProcessor) -> Vec<u32> {
         let mut restarted = vec![];
 
         while processor.offset().copies.requests.len() < REQUESTS_MAX
-            && self.requests.first().is_some_and(|(_, seen_at)| self.surveyed_at >= Some(*seen_at))
+            && self.requests.first().is_some_and(|(_, seen_at)| self.checked_at >= Some(*seen_at))
         {
             let (request, _) = self.requests.remove(0);
             let shapes = self.tables.values().filter(|shape| is_requested(&request, &shape.table_name()));

@@ -223,7 +223,7 @@ impl Comparison<'_> {
         let is_rewritten =
             new.parts.iter().any(|(oid, part)| part.file != old.parts.get(oid).map_or(*oid, |it| it.file));
 
-        // Events may have had columns that came and went between two surveys.
+        // Events may have had columns that came and went between two catalog checks.
         let mut sent_columns = self.memo.sent_columns.difference(&self.memo.former_columns);
         let has_unseen_name = sent_columns.any(|name| !old.has_column(name) && !new.has_column(name));
         let seen_drops = old.columns.iter().filter(|column| new.column(column.number).is_none()).count();

@@ -56,7 +56,7 @@ pub(super) struct Journal {
     /// The position of the last change, until a later one is committed.
     changed_at: Option<StreamPosition>,
     committed: StreamPosition,
-    /// The streamed transactions that have changed a layout since the last survey.
+    /// The streamed transactions that have changed a layout since the last catalog check.
     pub altering_transactions: HashSet<u32>,
 }
 
@@ -217,7 +217,7 @@ impl TableLedger {
         state.journal.unsent.push(departure);
     }
 
-    /// Handles a table whose changes are skipped. It may get a selected name back before a survey notices.
+    /// Handles a table whose changes are skipped. It may get a selected name back before a catalog check notices.
     pub fn on_unselected_table(&self, oid: u32) {
         if let Some(table) = self.state.lock().tables.values_mut().find(|table| table.oid() == Some(oid)) {
             table.mark(MissingRows, "it was changed while it had a name that is not selected");

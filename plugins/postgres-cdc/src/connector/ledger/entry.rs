@@ -314,7 +314,7 @@ impl TableEntry {
         }
     }
 
-    /// Makes `shape` the one that later surveys are compared with.
+    /// Makes `shape` the one that later catalog checks are compared with.
     pub fn adopt(&mut self, shape: &Shape, filled_parts: &HashSet<u32>) {
         let memo = &mut self.memo;
         (memo.is_lost, memo.lost_shape, memo.first_row, memo.was_truncated) = (false, None, None, false);

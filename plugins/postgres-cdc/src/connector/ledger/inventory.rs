@@ -1,4 +1,4 @@
-//! Adds to a survey what shapes need: which tables exist, and whose structure has changed.
+//! Adds to a catalog check what shapes need: which tables exist, and whose structure has changed.
 
 use std::collections::{HashMap, HashSet};
 use std::iter::successors;
@@ -39,7 +39,7 @@ const TYPES_HASH: &str = "\
 
 #[derive(Default)]
 pub(super) struct Inventory {
-    /// Whether a captured table was renamed or altered between the queries of the survey.
+    /// Whether a captured table was renamed or altered between the queries of the catalog check.
     is_inconsistent: bool,
     /// The `SCHEMA.TABLE` of each table that is not a partition.
     names: HashMap<u32, String>,
@@ -50,7 +50,7 @@ pub(super) struct Inventory {
 }
 
 impl TableLedger {
-    /// Remembers the structure that a snapshot sees, so that the first survey need not state every table again.
+    /// Remembers the structure that a snapshot sees, so that the first catalog check need not state every table again.
     pub async fn load_hashes(
         &self,
         session: &SqlSession,
@@ -118,7 +118,8 @@ impl Inventory {
         Ok(inventory)
     }
 
-    /// Returns whether applying the survey could undo a change of a table. It has seen the transactions in `streamed`.
+    /// Returns whether applying the catalog check could undo a change of a table. It has seen the transactions in
+    /// `streamed`.
     pub fn is_outdated(&self, ledger: &TableLedger, streamed: &MvccSnapshot) -> bool {
         let transactions = &mut ledger.state.lock().journal.altering_transactions;
         transactions.retain(|transaction| !streamed.is_visible(*transaction));

@@ -13,7 +13,8 @@ pub(in crate::connector) type StreamPosition = (u64, u64);
 /// A column's number, name, type and modifier.
 pub(super) type LayoutColumn = (i32, String, u32, i32);
 
-/// A table as the stream has it, which may be ahead of the last survey. This is stored, so fields may only be added.
+/// A table as the stream has it, which may be ahead of the last catalog check. This is stored, so fields may only be
+/// added.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Layout {

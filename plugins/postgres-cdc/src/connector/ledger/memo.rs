@@ -17,7 +17,7 @@ use crate::{Column, Relation};
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Memo {
-    /// The table at its last snapshot or survey. `None` if it was not captured then.
+    /// The table at its last snapshot or catalog check. `None` if it was not captured then.
     pub shape: Option<Shape>,
     /// Whether the real memo was too large or is unreadable, so that the table has to be taken as it is.
     pub is_lost: bool,
@@ -25,7 +25,7 @@ pub(super) struct Memo {
     pub lost_shape: Option<u64>,
     /// Whether a copy may have rows.
     pub has_rows: bool,
-    /// Set if all of those rows were streamed after the last survey.
+    /// Set if all of those rows were streamed after the last catalog check.
     pub first_row: Option<FirstRow>,
     /// The partitions of which a copy may have rows.
     pub filled_parts: BTreeSet<u32>,
@@ -88,7 +88,7 @@ impl Memo {
             rules.rename_columns(new_name);
         }
 
-        // The next survey still counts a dropped column, but must not take a new one of its name for it.
+        // The next catalog check still counts a dropped column, but must not take a new one of its name for it.
         let rename = |name: &mut String| *name = new_name(name).unwrap_or_else(|| format!("{name} (dropped)"));
 
         if let Some(shape) = &mut self.shape {

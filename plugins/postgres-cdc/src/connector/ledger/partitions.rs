@@ -10,7 +10,7 @@ use crate::records::TableRecordBuilder;
 use crate::{Datum, Relation, ReplicaIdentity};
 
 impl TableLedger {
-    /// Returns whether the table with this OID was captured at the last snapshot or survey, under any name.
+    /// Returns whether the table with this OID was captured at the last snapshot or catalog check, under any name.
     pub fn has_table(&self, name: &str, oid: u32) -> bool {
         let state = self.state.lock();
         let mut tables = state.tables.get(name).into_iter().chain(state.tables.values());
@@ -53,7 +53,7 @@ impl TableLedger {
         })
     }
 
-    /// If a crash loses this, the next survey finds the partitions published, and takes them for unread too.
+    /// If a crash loses this, the next catalog check finds the partitions published, and takes them for unread too.
     /// `entries` has the OIDs of their entries in the publication.
     pub fn on_parts_published(&self, name: &str, parts: &BTreeSet<u32>, entries: &HashMap<u32, u32>) {
         self.with_table(name, |table| {

@@ -1,7 +1,7 @@
 //! Remembers the partitions that shapes have listed.
 //!
-//! A sink drops a partition that a shape omits. A dropped partition therefore stays in the shapes until a survey shows
-//! that the stream has passed its last row.
+//! A sink drops a partition that a shape omits. A dropped partition therefore stays in the shapes until a catalog check
+//! shows that the stream has passed its last row.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::iter::successors;

@@ -79,7 +79,7 @@ impl TableLedger {
         key.iter().map(|number| names.get(number).copied().cloned()).collect()
     }
 
-    /// States the shape of records that a snapshot, a survey or a backfill has read from the catalog.
+    /// States the shape of records that a snapshot, a catalog check or a backfill has read from the catalog.
     pub fn state_table(&self, records: &TableRecordBuilder, structure: &Structure, at: StreamPosition) -> Statement {
         let mut state = self.state.lock();
         self.claim_name(&mut state, records.relation().id, &name_of(records), at);
@@ -111,7 +111,7 @@ impl TableLedger {
         let numbers = find_numbers(layout, records, structure, transaction);
         let statement = self.make_statement(&mut state, records, structure, numbers, at);
 
-        // The catalog may have been ahead of these changes, so the next survey has the last word.
+        // The catalog may have been ahead of these changes, so the next catalog check has the last word.
         let table = self.entry(&mut state, records.name());
         if table.memo.layout != before {
             table.is_defined = false;

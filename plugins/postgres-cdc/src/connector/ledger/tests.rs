@@ -151,13 +151,13 @@ async fn mark_or_new_status_needs_a_full_check() {
 }
 
 #[tokio::test]
-async fn due_definition_or_unseen_alteration_needs_a_survey() {
+async fn due_definition_or_unseen_alteration_needs_a_catalog_check() {
     let ledger = Fixture::new(&[shape(1, "orders")]).await.ledger;
-    assert!(ledger.awaits_survey());
+    assert!(ledger.awaits_catalog_check());
 
     ledger.with_table(TABLE, |table| table.is_defined = true);
-    assert!(!ledger.awaits_survey());
+    assert!(!ledger.awaits_catalog_check());
 
     ledger.state.lock().journal.altering_transactions.insert(7);
-    assert!(ledger.awaits_survey());
+    assert!(ledger.awaits_catalog_check());
 }

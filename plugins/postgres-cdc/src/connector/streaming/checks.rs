@@ -1,7 +1,8 @@
 //! Replaces the catalog check with a [digest](crate::connector::digest) for as long as nothing changes.
 //!
 //! The stream may pass the position of such a background check before its result arrives. The result is therefore never
-//! applied to the ledger. It only shows that the last survey still holds, and anything else leads to a full check.
+//! applied to the ledger. It only shows that the last catalog check still holds, and anything else leads to a full
+//! check.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -76,11 +77,13 @@ impl StreamReader {
     }
 
     fn expected_digest(&self, settings: &ConnectorSettings) -> Option<CatalogDigest> {
-        let expected = self.digests.expected(self.has_survey())?;
+        let expected = self.digests.expected(self.has_catalog_check())?;
         let ledger = self.processor.ledger();
 
-        let awaits_survey = !self.is_survey_complete || self.needs_survey() || ledger.awaits_survey();
-        let has_work = self.is_copying(settings) || ledger.has_changed() || (awaits_survey && !self.has_survey());
+        let awaits_catalog_check =
+            !self.is_catalog_check_complete || self.needs_catalog_check() || ledger.awaits_catalog_check();
+        let has_work =
+            self.is_copying(settings) || ledger.has_changed() || (awaits_catalog_check && !self.has_catalog_check());
 
         (self.catalog().is_some() && !has_work).then_some(expected)
     }

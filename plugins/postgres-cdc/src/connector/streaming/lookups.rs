@@ -11,7 +11,7 @@ use super::{BATCH_BYTES_MAX, StreamReader};
 use crate::connector::backfill::changed_tables;
 use crate::connector::catalog::{CatalogColumn, describe, keyed_columns, observe_lineage};
 use crate::connector::commit_wait::CommitWait;
-use crate::connector::ledger::{Shape, Survey, initial_values};
+use crate::connector::ledger::{CatalogCheck, Shape, initial_values};
 use crate::connector::membership::is_member;
 use crate::connector::reselect::{self, BATCH_ROWS_MAX, POST_PROCESSORS, changes_key, is_rewritten, omitted_positions};
 use crate::connector::settings::ConnectorSettings;
@@ -23,7 +23,7 @@ use crate::{Column, Relation};
 /// The maximum number of messages that are read ahead to find more updates for one query.
 const LOOKAHEAD_MAX: usize = 256;
 
-/// How long definition events may delay the stream. The rest follow a survey after the same time again.
+/// How long definition events may delay the stream. The rest follow a catalog check after the same time again.
 const DEFINITIONS_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The first PostgreSQL version that describes its tables again after their schema has been renamed.
@@ -137,11 +137,11 @@ impl StreamReader {
     }
 
     /// Ends the connection if it would keep sending changes under the old name of a schema.
-    pub(super) fn follow_schemas(&self, survey: &Survey) -> Result<()> {
+    pub(super) fn follow_schemas(&self, catalog_check: &CatalogCheck) -> Result<()> {
         let has_moved =
             |shape: &Shape| self.processor.table(shape.oid).is_some_and(|it| it.relation().schema != shape.schema);
 
-        if self.catalog_session.version() < SCHEMA_RENAME_MIN_VERSION && survey.shapes().any(has_moved) {
+        if self.catalog_session.version() < SCHEMA_RENAME_MIN_VERSION && catalog_check.shapes().any(has_moved) {
             return Err(ConnectError::retriable("reconnecting, because a table is in another schema"));
         }
         Ok(())
@@ -169,19 +169,24 @@ impl StreamReader {
         describe(&self.catalog_session, relation, self.processor.record_factory()).await
     }
 
-    /// Returns `true` once when postponed definitions need a survey. Regular ones can be minutes apart under load.
+    /// Returns `true` once when postponed definitions need a catalog check. Regular ones can be minutes apart under
+    /// load.
     pub fn take_due_definitions(&mut self) -> bool {
         self.definitions_resume_at.take_if(|due| *due <= Instant::now()).is_some()
     }
 
-    /// Emits the definition events that are due after a survey has been applied.
-    pub(super) async fn emit_definitions(&mut self, survey: &Survey, out: &mut Vec<SourceRecord>) -> Result<()> {
+    /// Emits the definition events that are due after a catalog check has been applied.
+    pub(super) async fn emit_definitions(
+        &mut self,
+        catalog_check: &CatalogCheck,
+        out: &mut Vec<SourceRecord>,
+    ) -> Result<()> {
         let start = Instant::now();
 
-        for shape in survey.undefined_tables(self.processor.ledger()) {
+        for shape in catalog_check.undefined_tables(self.processor.ledger()) {
             if start.elapsed() >= DEFINITIONS_TIME_MAX {
                 self.definitions_resume_at = Some(Instant::now() + DEFINITIONS_TIME_MAX);
-                self.is_survey_complete = false;
+                self.is_catalog_check_complete = false;
                 break;
             }
 
@@ -191,8 +196,8 @@ impl StreamReader {
                     self.define(&records, out).await?;
                 }
                 Err(error) if error.reason() != ErrorReason::Contention => return Err(error.into()),
-                // A locked table is tried again after the next survey.
-                Err(_) => self.is_survey_complete = false,
+                // A locked table is tried again after the next catalog check.
+                Err(_) => self.is_catalog_check_complete = false,
                 Ok(None) => {}
             }
         }
@@ -207,7 +212,7 @@ impl StreamReader {
         match Structure::load(&self.catalog_session, self.processor.record_factory(), records).await {
             Ok(structure) if structure.exists() => self.processor.emit_shape(records, &structure, now_nanos(), out)?,
             Err(error) if error.reason() != ErrorReason::Contention => return Err(error.into()),
-            _ => self.is_survey_complete = false,
+            _ => self.is_catalog_check_complete = false,
         }
         Ok(())
     }

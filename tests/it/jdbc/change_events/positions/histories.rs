@@ -1,6 +1,6 @@
 //! Writes histories that need several transactions: in one batch, and with a new task for each record.
 
-use super::super::recopy::markers_of;
+use super::super::backfills::markers_of;
 use super::*;
 
 struct History {

@@ -32,20 +32,20 @@ impl Planner<'_> {
             let parent = partition.parent.map_or(table.oid, |id| kept.get(&id).map_or(0, |parent| parent.oid));
             match unmatched.remove(&(parent, fragments::words(&partition.bounds), partition.partition_key.is_some())) {
                 Some(existing) => _ = kept.insert(partition.id, existing),
-                None if is_known => script.doubt(OTHER_PARTITIONS),
+                None if is_known => script.mark_for_backfill(OTHER_PARTITIONS),
                 None => {}
             }
         }
 
         if unmatched.len() != removed {
-            script.doubt(OTHER_PARTITIONS);
+            script.mark_for_backfill(OTHER_PARTITIONS);
         }
 
         // Unlike `TRUNCATE`, this blocks no reader, and works if a foreign key refers to the table.
         for id in &self.change.shape.truncated_partitions {
             match kept.get(id) {
                 Some(partition) => script.push(format!("DELETE FROM ONLY {}", quote(&partition.name))),
-                None => script.doubt(OTHER_PARTITIONS),
+                None => script.mark_for_backfill(OTHER_PARTITIONS),
             }
         }
 

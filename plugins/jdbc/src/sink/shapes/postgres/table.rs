@@ -119,7 +119,8 @@ impl<'a> Diff<'a> {
 
             // The source only knows whether its own changes of a type have kept the values.
             if column.previous.is_none() {
-                self.script.doubt(format!("the column {} had the type {}", column.name, existing.type_name));
+                self.script
+                    .mark_for_backfill(format!("the column {} had the type {}", column.name, existing.type_name));
             }
             if column.previous.is_none() && !self.planner.shares_dialect() {
                 self.script.retype_adopted(column.name, &existing.type_name, &type_name);
@@ -369,7 +370,7 @@ impl<'a> Diff<'a> {
             }
 
             if self.replaced.contains(&column.name) {
-                self.script.doubt(format!("the target no longer computes the column {}", column.name));
+                self.script.mark_for_backfill(format!("the target no longer computes the column {}", column.name));
             }
 
             let default = planner.change.initial_value(column, &type_name, self.conversion, self.script)?;

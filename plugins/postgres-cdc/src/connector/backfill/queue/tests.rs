@@ -33,12 +33,12 @@ impl Task {
         let processor = processor.with_ledger(fixture.ledger.clone());
 
         let mut task = Task { fixture, processor, queue: CopyQueue::new(), shapes };
-        task.survey();
+        task.catalog_check();
         task
     }
 
-    fn survey(&mut self) {
-        self.queue.on_survey(Survey::of(&self.shapes), &self.fixture.settings, &mut self.processor);
+    fn catalog_check(&mut self) {
+        self.queue.on_catalog_check(CatalogCheck::of(&self.shapes), &self.fixture.settings, &mut self.processor);
     }
 
     fn next(&self) -> Option<Work> {
@@ -49,7 +49,7 @@ impl Task {
         self.next().map(|work| work.oid)
     }
 
-    /// Adds a request after the last survey, and lets the queue see it.
+    /// Adds a request after the last catalog check, and lets the queue see it.
     async fn request(&mut self, request: CopyRequest) {
         advance(SECOND).await;
         self.fixture.ledger.reporter().add_copy_request(request);
@@ -99,12 +99,12 @@ async fn mark_is_removed_once_the_end_of_its_backfill_is_committed() {
     assert_eq!(task.next_table(), None);
 
     task.fixture.mark("public.orders", MissingRows);
-    task.survey();
+    task.catalog_check();
     assert_eq!(task.next_table(), Some(ORDERS));
 
     let earlier = task.processor.offset().clone();
     task.send_orders().await;
-    task.survey();
+    task.catalog_check();
     task.queue.on_commit(&earlier, &mut task.processor);
     assert_eq!(task.fixture.marks(), [MissingRows]);
 
@@ -122,13 +122,13 @@ async fn automatic_backfill_waits_twice_as_long_as_the_last_one_took() {
 
     task.fixture.mark("public.orders", MissingRows);
     for _ in 0..2 {
-        task.survey();
+        task.catalog_check();
         assert_eq!(task.next_table(), None);
         assert!(task.queue.has_work(&task.fixture.settings, &task.processor));
         advance(SECOND).await;
     }
 
-    task.survey();
+    task.catalog_check();
     assert_eq!(task.next_table(), Some(ORDERS));
 }
 
@@ -137,21 +137,21 @@ async fn backfill_that_the_offset_has_lost_is_queued_again() {
     let mut task = Task::start().await;
 
     task.fixture.begin_backfill(&task.shapes[1]);
-    task.survey();
+    task.catalog_check();
 
     assert_eq!(task.next_table(), Some(USERS));
 }
 
 #[tokio::test(start_paused = true)]
-async fn request_waits_for_a_survey_and_ends_with_a_committed_offset() {
+async fn request_waits_for_a_catalog_check_and_ends_with_a_committed_offset() {
     let mut task = Task::start().await;
     let earlier = task.processor.offset().clone();
 
     task.request(backfill_request("users")).await;
-    assert!(task.queue.needs_survey());
+    assert!(task.queue.needs_catalog_check());
     assert!(task.accept_requests().is_empty());
 
-    task.survey();
+    task.catalog_check();
     assert_eq!(task.accept_requests(), [USERS]);
 
     task.queue.on_commit(&earlier, &mut task.processor);
@@ -171,7 +171,7 @@ async fn request_makes_a_running_backfill_start_over() {
     });
 
     task.request(CopyRequest::new("all", None)).await;
-    task.survey();
+    task.catalog_check();
 
     assert_eq!(task.accept_requests(), [ORDERS, USERS]);
     assert!(task.processor.offset().copies.cursors.is_empty());
@@ -187,7 +187,7 @@ async fn restarted_backfill_waits_until_its_old_cursor_cannot_return() {
     task.commit();
 
     task.request(backfill_request("users")).await;
-    task.survey();
+    task.catalog_check();
     task.accept_requests();
     assert_eq!(task.next_table(), None);
     assert!(task.queue.awaits_commit(task.processor.offset()));
@@ -202,7 +202,7 @@ async fn next_backfill_waits_until_no_offset_shows_the_end_of_the_last() {
     task.send_orders().await;
 
     task.request(backfill_request("orders")).await;
-    task.survey();
+    task.catalog_check();
     task.accept_requests();
 
     for _ in 0..2 {
@@ -217,7 +217,7 @@ async fn repair_precedes_backfills_unless_its_table_has_failed() {
     let mut task = Task::start().await;
     task.request(backfill_request("orders")).await;
     task.request(repair_request("users")).await;
-    task.survey();
+    task.catalog_check();
 
     assert_eq!(task.accept_requests(), [ORDERS]);
     task.commit();
@@ -235,11 +235,11 @@ async fn work_for_a_dropped_table_is_forgotten() {
     let mut task = Task::start().await;
     task.request(backfill_request("users")).await;
     task.request(repair_request("users")).await;
-    task.survey();
+    task.catalog_check();
     task.accept_requests();
 
     task.shapes.pop();
-    task.survey();
+    task.catalog_check();
 
     assert!(!task.queue.has_work(&task.fixture.settings, &task.processor));
 }

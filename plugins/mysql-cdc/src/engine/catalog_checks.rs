@@ -25,15 +25,15 @@ use crate::session::Session;
 use crate::settings::{Settings, is_shadow_table};
 use crate::table::{TableDefinition, TableName};
 
-pub(super) struct Survey {
+pub(super) struct CatalogCheck {
     catalog: CatalogState,
     /// The tables of the ledger that are within the scope, and dropped or not selected.
     absent: Vec<TableName>,
-    /// The tables that a statement has named since. The survey may precede or follow it.
+    /// The tables that a statement has named since. The catalog check may precede or follow it.
     outdated: HashSet<TableName>,
 }
 
-/// What a survey reads from the server.
+/// What a catalog check reads from the server.
 struct CatalogState {
     scope: Scope,
     tables: BTreeMap<TableName, CatalogTable>,
@@ -50,8 +50,8 @@ impl CatalogState {
     ) -> connect_sql::Result<CatalogState> {
         let started_at = Instant::now();
         let tables = match &scope {
-            Scope::All => catalog::survey(session, &settings.tables, known).await?,
-            Scope::Tables(names) => catalog::survey_named(session, &settings.tables, names, known).await?,
+            Scope::All => catalog::catalog_check(session, &settings.tables, known).await?,
+            Scope::Tables(names) => catalog::catalog_check_named(session, &settings.tables, names, known).await?,
         };
         let logs_cascades = catalog::logs_cascades(session).await?;
 
@@ -59,18 +59,18 @@ impl CatalogState {
     }
 }
 
-impl Survey {
-    pub async fn of_all_tables(session: &mut Session, settings: &Settings, emitter: &Emitter) -> Result<Survey> {
-        Survey::take(session, settings, Scope::All, emitter).await
+impl CatalogCheck {
+    pub async fn of_all_tables(session: &mut Session, settings: &Settings, emitter: &Emitter) -> Result<CatalogCheck> {
+        CatalogCheck::take(session, settings, Scope::All, emitter).await
     }
 
-    async fn take(session: &mut Session, settings: &Settings, scope: Scope, emitter: &Emitter) -> Result<Survey> {
+    async fn take(session: &mut Session, settings: &Settings, scope: Scope, emitter: &Emitter) -> Result<CatalogCheck> {
         let catalog = CatalogState::read(session, settings, scope, &emitter.ledger.present_tables()).await?;
 
-        Ok(Survey::new(catalog, HashSet::new(), emitter))
+        Ok(CatalogCheck::new(catalog, HashSet::new(), emitter))
     }
 
-    fn new(catalog: CatalogState, outdated: HashSet<TableName>, emitter: &Emitter) -> Survey {
+    fn new(catalog: CatalogState, outdated: HashSet<TableName>, emitter: &Emitter) -> CatalogCheck {
         if !catalog.logs_cascades {
             emitter.ledger.expect_hidden_cascades();
         }
@@ -81,7 +81,7 @@ impl Survey {
         let absent =
             known.filter(|name| !catalog.tables.contains_key(name) || !emitter.selects(name)).cloned().collect();
 
-        Survey { catalog, absent, outdated }
+        CatalogCheck { catalog, absent, outdated }
     }
 
     pub fn has_table(&self, name: &TableName) -> bool {
@@ -94,9 +94,9 @@ impl Survey {
 }
 
 #[derive(Default)]
-pub(super) struct Surveys {
-    /// The survey that the stream has yet to reach.
-    pub pending: Option<Survey>,
+pub(super) struct CatalogChecks {
+    /// The catalog check that the stream has yet to reach.
+    pub pending: Option<CatalogCheck>,
     background: BackgroundReader,
     /// The definitions from the catalog that hold at the stream's position.
     definitions: BTreeMap<TableName, TableDefinition>,
@@ -105,7 +105,7 @@ pub(super) struct Surveys {
     schedule: Schedule,
 }
 
-impl Surveys {
+impl CatalogChecks {
     /// Discards a read in the background, which may have preceded the cause of the request.
     pub fn request_all(&mut self) {
         self.schedule.request_all();
@@ -138,8 +138,8 @@ impl Surveys {
         self.request(name);
         self.definitions.remove(name);
 
-        if let Some(survey) = &mut self.pending {
-            survey.outdated.insert(name.clone());
+        if let Some(catalog_check) = &mut self.pending {
+            catalog_check.outdated.insert(name.clone());
         }
     }
 }
@@ -152,24 +152,25 @@ pub(super) async fn check_server(session: &mut Session, settings: &Settings, led
 }
 
 fn fail_for_server_problem(problem: String, ledger: &mut Ledger) -> Result<()> {
-    ledger.doubt_all("the server's settings have kept changes out of its binary log");
+    ledger.mark_all_for_backfill("the server's settings have kept changes out of its binary log");
     Err(ConnectError::retriable(problem).into())
 }
 
 impl Run<'_> {
-    /// Keeps periodic surveys in the stream if the account may need its connections, unless the source writes blocks.
-    pub(super) async fn choose_survey_connection(&mut self) -> Result<()> {
+    /// Keeps periodic catalog checks in the stream if the account may need its connections, unless the source writes
+    /// blocks.
+    pub(super) async fn choose_catalog_check_connection(&mut self) -> Result<()> {
         if !self.context.settings.writes_blocks && catalog::limits_connections(&mut self.session).await? {
-            self.surveys.background.disable();
+            self.catalog_checks.background.disable();
         }
         Ok(())
     }
 
-    /// The caller then reads the end of the log, at which the survey is applied.
-    pub(super) async fn take_survey_if_due(&mut self) -> Result<()> {
-        match self.surveys.background.take_outcome() {
+    /// The caller then reads the end of the log, at which the catalog check is applied.
+    pub(super) async fn take_catalog_check_if_due(&mut self) -> Result<()> {
+        match self.catalog_checks.background.take_outcome() {
             Some(Outcome::Catalog { catalog, outdated }) => {
-                self.surveys.pending = Some(Survey::new(catalog, outdated, self.emitter));
+                self.catalog_checks.pending = Some(CatalogCheck::new(catalog, outdated, self.emitter));
                 return Ok(());
             }
             Some(Outcome::ServerProblem(problem)) => return fail_for_server_problem(problem, &mut self.emitter.ledger),
@@ -179,38 +180,46 @@ impl Run<'_> {
         let settings = &self.context.settings;
         let now = Instant::now();
 
-        if self.surveys.schedule.is_periodic_due(now) {
-            if self.surveys.background.is_disabled() {
-                self.surveys.request_all();
+        if self.catalog_checks.schedule.is_periodic_due(now) {
+            if self.catalog_checks.background.is_disabled() {
+                self.catalog_checks.request_all();
             } else {
-                self.surveys.background.start(self.session.endpoint(), settings, self.emitter.ledger.present_tables());
+                self.catalog_checks.background.start(
+                    self.session.endpoint(),
+                    settings,
+                    self.emitter.ledger.present_tables(),
+                );
             }
         }
 
-        if let Some(scope) = self.surveys.schedule.take_due_request(now) {
+        if let Some(scope) = self.catalog_checks.schedule.take_due_request(now) {
             // An older result must not follow this one.
             if scope == Scope::All {
-                self.surveys.background.discard();
+                self.catalog_checks.background.discard();
             }
 
             check_server(&mut self.session, settings, &mut self.emitter.ledger).await?;
-            self.surveys.pending = Some(Survey::take(&mut self.session, settings, scope, self.emitter).await?);
+            self.catalog_checks.pending =
+                Some(CatalogCheck::take(&mut self.session, settings, scope, self.emitter).await?);
         }
         Ok(())
     }
 
-    pub(super) fn apply_survey(&mut self, progress: &mut Vec<Progress>) -> Result<()> {
-        let Some(Survey { catalog, absent, outdated }) = self.surveys.pending.take() else { return Ok(()) };
+    pub(super) fn apply_catalog_check(&mut self, progress: &mut Vec<Progress>) -> Result<()> {
+        let Some(CatalogCheck { catalog, absent, outdated }) = self.catalog_checks.pending.take() else {
+            return Ok(());
+        };
         let CatalogState { scope, tables, duration, .. } = catalog;
         let origin = self.present_origin();
 
         self.emitter.become_current();
-        for name in self.surveys.skipped.extract_if(.., |name| scope.includes(name) && !outdated.contains(name)) {
+        for name in self.catalog_checks.skipped.extract_if(.., |name| scope.includes(name) && !outdated.contains(name))
+        {
             self.emitter.ledger.reporter().remove(&name.to_string());
         }
 
         for name in absent.into_iter().filter(|name| !outdated.contains(name)) {
-            self.surveys.definitions.remove(&name);
+            self.catalog_checks.definitions.remove(&name);
 
             if self.emitter.depart(&name, &origin)? {
                 progress.push(Progress::Departure(name));
@@ -221,32 +230,32 @@ impl Run<'_> {
             // A statement about an ancestor has only outdated the descendants that the ledger had.
             let known = self.emitter.ledger.get(&name).map_or(&[][..], |entry| entry.ancestors());
             if table.ancestors.iter().any(|ancestor| outdated.contains(&ancestor.table) && !known.contains(ancestor)) {
-                self.surveys.request(&name);
+                self.catalog_checks.request(&name);
             }
 
             if !self.emitter.selects(&name) {
                 self.list_skipped(&name);
             } else if table.is_transient {
-                self.surveys.definitions.remove(&name);
-                self.surveys.request(&name);
+                self.catalog_checks.definitions.remove(&name);
+                self.catalog_checks.request(&name);
 
                 let cause = table.definition.err().unwrap_or_default();
                 self.emitter.entry(&name).on_failure(SqlError::new(ErrorReason::Contention, cause));
             } else if let Err(problem) = self.apply_table(table) {
-                self.surveys.definitions.remove(&name);
+                self.catalog_checks.definitions.remove(&name);
                 self.emitter.entry(&name).set_problem(Some(problem));
             }
         }
 
         if outdated.is_empty() {
-            let definitions: Vec<&TableDefinition> = self.surveys.definitions.values().collect();
+            let definitions: Vec<&TableDefinition> = self.catalog_checks.definitions.values().collect();
             self.context.health.set_rule_problems(self.emitter.factory.rule_problems(&definitions));
             self.report_changed_keys();
         }
 
         self.emitter.ledger.index_descendants();
         self.changes.forget_outdated_mappings(self.emitter);
-        self.surveys.schedule.on_applied(&scope, duration, Instant::now());
+        self.catalog_checks.schedule.on_applied(&scope, duration, Instant::now());
         Ok(())
     }
 
@@ -257,16 +266,16 @@ impl Run<'_> {
         self.emitter.factory.observe_generated(&definition.name, &table.generated_inputs);
 
         let entry = self.emitter.entry(&definition.name);
-        entry.on_survey(table.ancestors, table.estimated_rows, warning);
+        entry.on_catalog_check(table.ancestors, table.estimated_rows, warning);
         entry.on_foreign_keys(table.foreign_keys);
         entry.on_partitions(table.partitions, self.offset.transactions);
         entry.on_computed_columns(&table.computed);
 
-        if self.surveys.definitions.get(&definition.name) != Some(&definition) {
+        if self.catalog_checks.definitions.get(&definition.name) != Some(&definition) {
             let origin = self.present_origin();
 
             self.emitter.define(&definition, &origin).map_err(|error| error.to_string())?;
-            self.surveys.definitions.insert(definition.name.clone(), definition);
+            self.catalog_checks.definitions.insert(definition.name.clone(), definition);
         }
         Ok(())
     }
@@ -281,6 +290,6 @@ impl Run<'_> {
         };
 
         self.emitter.ledger.reporter().set(&name.to_string(), status);
-        self.surveys.skipped.push(name.clone());
+        self.catalog_checks.skipped.push(name.clone());
     }
 }

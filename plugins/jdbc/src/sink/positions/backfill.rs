@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use connect_api::Value;
 use connect_change_events::Entry;
-use connect_positions::{Failure, FailureKind, Recopy, Row};
+use connect_positions::{Backfill, Failure, FailureKind, Row};
 use connect_sql::failure::waiting_status;
 use connect_sql::write::Prelude;
 use connect_sql::{Database, ErrorReason, SqlError, Table, Write, WriteAction};
@@ -38,21 +38,21 @@ impl CopiedRows {
 
 impl SqlStore {
     /// Creates the work table unless it exists, and returns the statement that empties it.
-    pub(super) async fn begin_recopy(&mut self, recopy: &Recopy, marker: &Entry<'_>) -> Result<String, Failure> {
-        let rows = self.rows_of_copy(recopy, std::slice::from_ref(marker), &[0]).map_err(recopy_failure)?;
+    pub(super) async fn begin_backfill(&mut self, backfill: &Backfill, marker: &Entry<'_>) -> Result<String, Failure> {
+        let rows = self.rows_of_copy(backfill, std::slice::from_ref(marker), &[0]).map_err(backfill_failure)?;
         let batch = Batch { rows: &rows, records: &[] };
         let fields: Vec<String> = (0..rows.len()).flat_map(|row| copied_fields(batch.target(row))).cloned().collect();
 
         let database = &self.writer.database;
-        let name = table_name(&recopy.work_table);
-        let target = existing_table(database, &table_name(&recopy.table)).await?;
-        let columns = copied_columns(&target, &fields, recopy.has_key).map_err(recopy_failure)?;
+        let name = table_name(&backfill.work_table);
+        let target = existing_table(database, &table_name(&backfill.table)).await?;
+        let columns = copied_columns(&target, &fields, backfill.has_key).map_err(backfill_failure)?;
 
-        match database.execute(&[work_table::definition(database.dialect(), &name, &columns, recopy.has_key)]).await {
+        match database.execute(&[work_table::definition(database.dialect(), &name, &columns, backfill.has_key)]).await {
             Err(error) if error.is_denied() => {
-                Err(recopy_failure(work_table::explain_denial(database, &name, recopy.has_key, error).await))
+                Err(backfill_failure(work_table::explain_denial(database, &name, backfill.has_key, error).await))
             }
-            Err(error) if error.reason() != ErrorReason::AlreadyExists => Err(recopy_failure(error)),
+            Err(error) if error.reason() != ErrorReason::AlreadyExists => Err(backfill_failure(error)),
             _ => Ok(format!("DELETE FROM {}", database.dialect().quote_table(&name))),
         }
     }
@@ -60,27 +60,27 @@ impl SqlStore {
     /// Returns what these records add to the work table.
     pub(super) async fn copied_rows(
         &mut self,
-        recopy: &Recopy,
+        backfill: &Backfill,
         records: &[Entry<'_>],
         indexes: &[usize],
     ) -> Result<Vec<CopiedRows>, Failure> {
-        let rows = self.rows_of_copy(recopy, records, indexes).map_err(recopy_failure)?;
+        let rows = self.rows_of_copy(backfill, records, indexes).map_err(backfill_failure)?;
         let batch = Batch { rows: &rows, records };
 
         // This widens the target's columns, which the work table then follows.
-        let staged = if recopy.has_key { Ok(Vec::new()) } else { self.writer.statements(batch).await };
+        let staged = if backfill.has_key { Ok(Vec::new()) } else { self.writer.statements(batch).await };
         let staged = match staged {
             // Another copy would need the same change of the table.
             Err(error) if error.is_rejected_ddl() => return Err(error.into()),
-            staged => staged.map_err(recopy_failure)?,
+            staged => staged.map_err(backfill_failure)?,
         };
-        let (target, table) = self.open_work_table(recopy).await?;
+        let (target, table) = self.open_work_table(backfill).await?;
 
-        if recopy.has_key {
-            return self.copied_keys(batch, &target, table).map(|keys| vec![keys]).map_err(recopy_failure);
+        if backfill.has_key {
+            return self.copied_keys(batch, &target, table).map(|keys| vec![keys]).map_err(backfill_failure);
         }
         if staged.iter().flat_map(|rows| &rows.columns).any(|name| table.column(name).is_none()) {
-            return Err(recopy_failure(altered()));
+            return Err(backfill_failure(altered()));
         }
 
         let copied = staged.into_iter().map(|rows| CopiedRows {
@@ -111,26 +111,32 @@ impl SqlStore {
     }
 
     /// Removes the stale rows, in the transaction that the prelude guards.
-    pub(super) async fn end_recopy(&mut self, recopy: &Recopy, row: &Row, mut prelude: Prelude) -> Result<(), Failure> {
+    pub(super) async fn end_backfill(
+        &mut self,
+        backfill: &Backfill,
+        row: &Row,
+        mut prelude: Prelude,
+    ) -> Result<(), Failure> {
         // The marker has come again, so the transaction in the background may have failed.
         if let Some(sweep) = self.sweeps.remove(&row.id) {
-            sweep.result().await.map_err(recopy_failure)?;
+            sweep.result().await.map_err(backfill_failure)?;
         }
 
         let database = &self.writer.database;
-        check_sole_writer(database.settings(), &table_name(&recopy.table)).await.map_err(recopy_failure)?;
+        check_sole_writer(database.settings(), &table_name(&backfill.table)).await.map_err(backfill_failure)?;
 
-        let (target, table) = self.open_work_table(recopy).await?;
+        let (target, table) = self.open_work_table(backfill).await?;
         prelude.statements =
-            work_table::sweep(database, &target, &table, recopy.has_key).await.map_err(recopy_failure)?;
-        tracing::info!(table = %recopy.table, "removing the rows that the repeated copy did not send");
+            work_table::sweep(database, &target, &table, backfill.has_key).await.map_err(backfill_failure)?;
+        tracing::info!(table = %backfill.table, "removing the rows that the repeated copy did not send");
 
         let key = work_table::stored_columns(&table);
-        let add_key = if recopy.has_key { self.writer.tables.missing_key(database, &target, key).await? } else { None };
-        self.writer.tables.reset(&table_name(&recopy.table));
+        let add_key =
+            if backfill.has_key { self.writer.tables.missing_key(database, &target, key).await? } else { None };
+        self.writer.tables.reset(&table_name(&backfill.table));
 
-        if !Sweep::is_worthwhile(database, recopy.event_count(row.next_offset)) {
-            return finish(database, prelude, add_key).await.map_err(recopy_failure);
+        if !Sweep::is_worthwhile(database, backfill.event_count(row.next_offset)) {
+            return finish(database, prelude, add_key).await.map_err(backfill_failure);
         }
 
         let database = Database::new(database.settings().clone());
@@ -139,31 +145,31 @@ impl SqlStore {
     }
 
     /// Returns the target and its work table.
-    async fn open_work_table(&self, recopy: &Recopy) -> Result<(Table, Table), Failure> {
+    async fn open_work_table(&self, backfill: &Backfill) -> Result<(Table, Table), Failure> {
         let database = &self.writer.database;
 
-        let Some(mut table) = read_table(database, &table_name(&recopy.work_table)).await? else {
+        let Some(mut table) = read_table(database, &table_name(&backfill.work_table)).await? else {
             let error = SqlError::data("the work table of its repeated copy is missing");
-            return Err(Failure::new(FailureKind::Recopy { is_lost: true }, error.into()));
+            return Err(Failure::new(FailureKind::Backfill { is_lost: true }, error.into()));
         };
 
-        let target = work_table::follow(database, &mut table, &table_name(&recopy.table)).await;
-        Ok((target.map_err(recopy_failure)?, table))
+        let target = work_table::follow(database, &mut table, &table_name(&backfill.table)).await;
+        Ok((target.map_err(backfill_failure)?, table))
     }
 
     fn rows_of_copy(
         &mut self,
-        recopy: &Recopy,
+        backfill: &Backfill,
         records: &[Entry<'_>],
         indexes: &[usize],
     ) -> connect_sql::Result<BatchRows> {
         let mut rows = BatchRows::with_capacity(indexes.len());
 
         self.targets.visit_targets(records, indexes, |index, _, target| {
-            if target.is_delete && recopy.has_key {
+            if target.is_delete && backfill.has_key {
                 return Ok(());
             }
-            if target.is_truncation() || (target.layout.key_count() > 0) != recopy.has_key {
+            if target.is_truncation() || (target.layout.key_count() > 0) != backfill.has_key {
                 return Err(altered());
             }
 
@@ -190,7 +196,7 @@ fn altered() -> SqlError {
 }
 
 /// Lets the table wait if that can help. Any other error ends the repeated copy.
-pub(super) fn recopy_failure(error: SqlError) -> Failure {
+pub(super) fn backfill_failure(error: SqlError) -> Failure {
     if error.is_retriable() || error.is_denied() || error.reason() == ErrorReason::Settings {
         return error.into();
     }
@@ -204,7 +210,7 @@ pub(super) fn recopy_failure(error: SqlError) -> Failure {
     };
 
     let cause = SqlError::data(format!("{}. {remedy}", error.summary()));
-    let mut failure = Failure::new(FailureKind::Recopy { is_lost: false }, cause.clone().into());
+    let mut failure = Failure::new(FailureKind::Backfill { is_lost: false }, cause.clone().into());
 
     *failure.status = waiting_status(&cause.with_fix_of(&error));
     failure.is_unstorable = error.is_unstorable();

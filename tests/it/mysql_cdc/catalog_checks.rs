@@ -9,15 +9,15 @@ const TABLES: &str = "
     CREATE TABLE child (id int PRIMARY KEY, FOREIGN KEY (id) REFERENCES parent (id) ON DELETE CASCADE);
     CREATE TABLE bystander (id int PRIMARY KEY, FOREIGN KEY (id) REFERENCES parent (id) ON DELETE CASCADE)";
 
-/// Each survey of `bystander` has this query.
+/// Each catalog check of `bystander` has this query.
 const DESCRIBES_BYSTANDER: &str = "argument LIKE '%SHOW CREATE TABLE `shop`.`bystander`%'";
 /// The connection that the stream uses for its queries asks for the end of the log once a second, and any other only
-/// once for each survey.
+/// once for each catalog check.
 const STREAM_SESSION: &str = "SELECT thread_id FROM mysql.general_log \
     WHERE argument LIKE 'SHOW MASTER STATUS%' OR argument LIKE 'SHOW BINARY LOG STATUS%' \
     GROUP BY thread_id ORDER BY count(*) DESC LIMIT 1";
 
-/// Starts a source, and returns once its first survey is no longer in the general log.
+/// Starts a source, and returns once its first catalog check is no longer in the general log.
 async fn start(account_options: &str) -> Pipeline {
     let pipeline = Pipeline::new(&GENERAL_LOG).await;
     let Pipeline { copy, shop, .. } = &pipeline;
@@ -30,8 +30,8 @@ async fn start(account_options: &str) -> Pipeline {
     pipeline
 }
 
-/// Counts the source's surveys of `bystander` that its stream has waited for, or else the others.
-fn surveys(pipeline: &Pipeline, is_in_stream: bool) -> u32 {
+/// Counts the source's catalog checks of `bystander` that its stream has waited for, or else the others.
+fn catalog_checks(pipeline: &Pipeline, is_in_stream: bool) -> u32 {
     let operator = if is_in_stream { "=" } else { "<>" };
     let count = pipeline.shop.run(&format!(
         "SELECT count(*) FROM mysql.general_log \
@@ -60,8 +60,8 @@ async fn stream_describes_only_the_tables_that_statements_name() {
         assert!(copy.reaches(async || copy.topic_end(table).await > earlier).await, "{statement}");
     }
 
-    assert!(copy.reaches(async || surveys(&pipeline, false) > 0).await);
-    assert_eq!(surveys(&pipeline, true), 0);
+    assert!(copy.reaches(async || catalog_checks(&pipeline, false) > 0).await);
+    assert_eq!(catalog_checks(&pipeline, true), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -69,8 +69,8 @@ async fn stream_describes_only_the_tables_that_statements_name() {
 async fn account_with_a_connection_limit_gets_no_further_connection() {
     let pipeline = start("WITH MAX_USER_CONNECTIONS 9").await;
 
-    assert!(pipeline.copy.reaches(async || surveys(&pipeline, true) > 0).await);
-    assert_eq!(surveys(&pipeline, false), 0);
+    assert!(pipeline.copy.reaches(async || catalog_checks(&pipeline, true) > 0).await);
+    assert_eq!(catalog_checks(&pipeline, false), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

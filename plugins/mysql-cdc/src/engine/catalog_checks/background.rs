@@ -1,4 +1,4 @@
-//! Reads the catalog for periodic surveys while the stream continues.
+//! Reads the catalog for periodic catalog checks while the stream continues.
 //!
 //! It logs in at most once in a run, because repeated logins can lock the account or exceed its hourly limit.
 
@@ -19,7 +19,8 @@ use crate::table::TableName;
 pub(super) enum Outcome {
     Catalog {
         catalog: CatalogState,
-        /// The tables that have been requested since the read began. The catalog may be older than their last survey.
+        /// The tables that have been requested since the read began. The catalog may be older than their last catalog
+        /// check.
         outdated: HashSet<TableName>,
     },
     /// The server's settings make its log incomplete.
@@ -125,7 +126,7 @@ mod tests {
     use connect_sql::{ErrorReason, SqlError};
 
     use super::*;
-    use crate::engine::surveys::Surveys;
+    use crate::engine::catalog_checks::CatalogChecks;
 
     fn catalog() -> Outcome {
         let catalog =
@@ -134,10 +135,10 @@ mod tests {
         Outcome::Catalog { catalog, outdated: HashSet::new() }
     }
 
-    fn reading() -> Surveys {
-        let mut surveys = Surveys::default();
-        surveys.background.outdated = Some(HashSet::new());
-        surveys
+    fn reading() -> CatalogChecks {
+        let mut catalog_checks = CatalogChecks::default();
+        catalog_checks.background.outdated = Some(HashSet::new());
+        catalog_checks
     }
 
     #[tokio::test]
@@ -155,20 +156,20 @@ mod tests {
     #[test]
     fn request_for_a_table_outdates_only_that_table() {
         let name = TableName::new("shop", "orders");
-        let mut surveys = reading();
-        surveys.request(&name);
+        let mut catalog_checks = reading();
+        catalog_checks.request(&name);
 
-        let outcome = surveys.background.unless_discarded(catalog());
+        let outcome = catalog_checks.background.unless_discarded(catalog());
         assert!(matches!(outcome, Some(Outcome::Catalog { outdated, .. }) if outdated == HashSet::from([name])));
     }
 
     #[test]
     fn request_for_all_tables_discards_the_catalog_but_not_a_server_problem() {
-        let mut surveys = reading();
-        surveys.request_all();
-        assert!(surveys.background.unless_discarded(catalog()).is_none());
+        let mut catalog_checks = reading();
+        catalog_checks.request_all();
+        assert!(catalog_checks.background.unless_discarded(catalog()).is_none());
 
         let problem = Outcome::ServerProblem("binlog_format is STATEMENT".to_owned());
-        assert!(matches!(surveys.background.unless_discarded(problem), Some(Outcome::ServerProblem(_))));
+        assert!(matches!(catalog_checks.background.unless_discarded(problem), Some(Outcome::ServerProblem(_))));
     }
 }

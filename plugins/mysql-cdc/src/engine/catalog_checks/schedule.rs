@@ -1,4 +1,4 @@
-//! Decides when a survey is due, and which tables it describes.
+//! Decides when a catalog check is due, and which tables it describes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,9 +7,9 @@ use tokio::time::Instant;
 
 use crate::table::TableName;
 
-/// The time between surveys that no statement has asked for. They find new privileges and unlogged changes.
+/// The time between catalog checks that no statement has asked for. They find new privileges and unlogged changes.
 const INTERVAL: Duration = Duration::from_secs(20);
-/// The least time between two surveys, in multiples of the duration of one.
+/// The least time between two catalog checks, in multiples of the duration of one.
 const REQUESTED_REST: u32 = 4;
 const PERIODIC_REST: u32 = 100;
 const PERIODIC_REST_MAX: Duration = Duration::from_secs(300);
@@ -17,7 +17,7 @@ const REQUESTED_REST_MAX: Duration = Duration::from_secs(15);
 /// A request for more tables becomes one for all.
 const REQUESTED_TABLES_MAX: usize = 10_000;
 
-/// The tables that a survey describes.
+/// The tables that a catalog check describes.
 #[derive(Debug, PartialEq)]
 pub(super) enum Scope {
     All,
@@ -49,7 +49,8 @@ impl Applied {
     }
 }
 
-/// Surveys of single tables have their own pauses, so they neither wait after one of all tables nor postpone the next.
+/// Checks of single tables have their own pauses, so they neither wait after one of all tables nor postpone the
+/// next.
 #[derive(Default)]
 pub(super) struct Schedule {
     is_all_requested: bool,
@@ -83,7 +84,7 @@ impl Schedule {
         !self.is_all_requested && self.last_of_all.is_some_and(|last| last.allows_periodic(now))
     }
 
-    /// Returns the requested survey that is due, and forgets the requests that it covers.
+    /// Returns the requested catalog check that is due, and forgets the requests that it covers.
     pub fn take_due_request(&mut self, now: Instant) -> Option<Scope> {
         let last_of_all = self.last_of_all?;
 
@@ -122,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn named_table_does_not_wait_after_a_slow_survey_of_all() {
+    fn named_table_does_not_wait_after_a_slow_catalog_check_of_all() {
         let start = Instant::now();
         let mut schedule = Schedule::default();
         schedule.on_applied(&Scope::All, 3 * SECOND, start);
@@ -138,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn named_tables_pause_and_do_not_postpone_the_periodic_survey() {
+    fn named_tables_pause_and_do_not_postpone_the_periodic_catalog_check() {
         let start = Instant::now();
         let mut schedule = Schedule::default();
         schedule.on_applied(&Scope::All, Duration::ZERO, start);

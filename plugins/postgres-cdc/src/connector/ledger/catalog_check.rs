@@ -1,7 +1,7 @@
 //! Compares the catalog with the ledger while the task streams.
 //!
-//! A survey is applied only when the stream has reached the position at which it was taken. The ledger then knows
-//! exactly which rows were sent before a table was altered.
+//! A catalog check is applied only when the stream has reached the position at which it was taken. The ledger then
+//! knows exactly which rows were sent before a table was altered.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -32,7 +32,7 @@ const BEGIN_PROBE: &str = "\
 const EMPTY_TABLES: &str = "SELECT t FROM pg_catalog.unnest($1) t WHERE pg_catalog.pg_relation_size(t) = 0";
 
 /// The captured tables at one position of the WAL.
-pub(in crate::connector) struct Survey {
+pub(in crate::connector) struct CatalogCheck {
     pub lsn: Lsn,
     pub taken_at: Instant,
     streamed: MvccSnapshot,
@@ -42,7 +42,7 @@ pub(in crate::connector) struct Survey {
     inventory: Option<Inventory>,
 }
 
-impl Survey {
+impl CatalogCheck {
     pub async fn take(
         session: &SqlSession,
         settings: &ConnectorSettings,
@@ -50,7 +50,7 @@ impl Survey {
         ledger: &TableLedger,
         tables: &[&CatalogTable],
         publishes_truncate: bool,
-    ) -> Result<Survey> {
+    ) -> Result<CatalogCheck> {
         let streamed = current_snapshot(session).await?;
         let shapes = load_shapes(session, tables, &settings.publication.name, records).await?;
         let inventory = match settings.provides_shapes {
@@ -60,13 +60,13 @@ impl Survey {
         let lsn = catalog::wal_end(session).await?.unwrap_or_default();
 
         let shapes = shapes.into_iter().map(|shape| (shape.table_name(), shape)).collect();
-        Ok(Survey { lsn, taken_at: Instant::now(), streamed, publishes_truncate, shapes, inventory })
+        Ok(CatalogCheck { lsn, taken_at: Instant::now(), streamed, publishes_truncate, shapes, inventory })
     }
 
-    /// Returns a survey that has just found these tables.
+    /// Returns a catalog check that has just found these tables.
     #[cfg(test)]
-    pub fn of(shapes: &[Shape]) -> Survey {
-        Survey {
+    pub fn of(shapes: &[Shape]) -> CatalogCheck {
+        CatalogCheck {
             lsn: Lsn::default(),
             taken_at: Instant::now(),
             streamed: MvccSnapshot::parse("50:50:").unwrap(),
@@ -76,7 +76,7 @@ impl Survey {
         }
     }
 
-    /// Returns whether the survey has to be discarded, because a table was altered while it was taken.
+    /// Returns whether the catalog check has to be discarded, because a table was altered while it was taken.
     pub fn is_outdated(&self, ledger: &TableLedger) -> bool {
         self.inventory.as_ref().is_some_and(|inventory| inventory.is_outdated(ledger, &self.streamed))
     }
@@ -272,8 +272,8 @@ impl TableLedger {
         self.state.lock().tables.values().for_each(|table| table.has_changed.set(false));
     }
 
-    /// Returns whether a definition is due, or the stream has altered a table in a way that no survey has seen.
-    pub fn awaits_survey(&self) -> bool {
+    /// Returns whether a definition is due, or the stream has altered a table in a way that no catalog check has seen.
+    pub fn awaits_catalog_check(&self) -> bool {
         let state = self.state.lock();
         let has_undefined_table = state.tables.values().any(|table| !table.is_defined && table.memo.shape.is_some());
 
@@ -296,7 +296,7 @@ pub(in crate::connector) async fn filled_parts(session: &SqlSession, shapes: &[&
 }
 
 /// Keeps the findings that the rows do not refute. Returns `None` if the table is being altered again, so that the next
-/// survey has to decide.
+/// catalog check has to decide.
 async fn confirm(session: &SqlSession, findings: Vec<Finding>) -> Result<Option<Vec<Finding>>> {
     const LOCK_NOT_AVAILABLE: &str = "55P03";
 

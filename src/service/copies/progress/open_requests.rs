@@ -1,4 +1,4 @@
-//! Handles wishes on the side of the sink: adds those for deleted topics, and applies the receipts of its sources.
+//! Handles the requests of a sink: adds those for deleted topics, and applies the replies of its sources.
 
 use std::collections::BTreeSet;
 
@@ -11,50 +11,51 @@ use connect_storage::table_notes::{self, Notes};
 
 use super::LocalTask;
 use super::checkpoints::Checkpoints;
-use super::sink_requests::{Outcome, Receipt, Wish};
+use super::sink_requests::{Outcome, Reply, SinkRequest};
 use super::store::{self, TaskKey};
 use crate::service::copies::CopyContext;
 use crate::service::copies::verification::is_from_verification;
 
 const CLOCK_SKEW_MS: i64 = 2000;
 
-/// What a sink's wishes mean for its age.
+/// What a sink's sink requests mean for its age.
 #[derive(Default)]
-pub(super) struct OpenWishes {
-    /// Set while a wish has not led to a request.
+pub(super) struct OpenRequests {
+    /// Set while a sink request has not led to a request.
     pub obstacle: Option<CopyState>,
     /// The time of the latest request. The source's progress from before it does not include that copy.
     pub requested_ms: Option<i64>,
 }
 
-/// Compares the wishes with their receipts, and removes the marks of tables that no source has any more.
-pub(super) async fn review(context: &CopyContext, task: &LocalTask, sources: &[&TaskKey]) -> Result<OpenWishes> {
+/// Compares the sink requests with their replies, and removes the marks of tables that no source has any more.
+pub(super) async fn review(context: &CopyContext, task: &LocalTask, sources: &[&TaskKey]) -> Result<OpenRequests> {
     let sink = &task.key.0;
-    let stored = store::receipts(context, sink);
+    let stored = store::replies(context, sink);
     let marks = table_notes::cached_marks(&*context.stores.offsets, sink);
     let oldest_mark_ms = marks.values().map(|mark| mark.time_ms).min();
 
-    let mut open = OpenWishes::default();
+    let mut open = OpenRequests::default();
     let mut obsolete = Notes::new();
 
-    for wish in store::wishes(context, sink) {
-        let receipt_of =
-            |source: &&TaskKey| stored.get(&((*source).clone(), wish.key.clone())).filter(|it| it.id == wish.id);
-        let Some(receipts) = sources.iter().map(receipt_of).collect::<Option<Vec<&Receipt>>>() else {
+    for sink_request in store::requests(context, sink) {
+        let reply_of = |source: &&TaskKey| {
+            stored.get(&((*source).clone(), sink_request.key.clone())).filter(|it| it.id == sink_request.id)
+        };
+        let Some(replies) = sources.iter().map(reply_of).collect::<Option<Vec<&Reply>>>() else {
             open.obstacle = open.obstacle.max(Some(CopyState::Copying));
             continue;
         };
 
-        open.requested_ms = open.requested_ms.max(latest_ms(&receipts, Outcome::Requested));
+        open.requested_ms = open.requested_ms.max(latest_ms(&replies, Outcome::Requested));
 
-        match resolve(&receipts, oldest_mark_ms) {
+        match resolve(&replies, oldest_mark_ms) {
             Resolution::Settled => {}
-            Resolution::Gone { time_ms } => obsolete.extend(marks_of(task, &wish, &marks, time_ms)),
+            Resolution::Gone { time_ms } => obsolete.extend(marks_of(task, &sink_request, &marks, time_ms)),
             Resolution::NeedsCopy => open.obstacle = Some(CopyState::NeedsCopy),
         }
     }
 
-    // A topic with earlier rows gets no wish, so only a user can have it copied.
+    // A topic with earlier rows gets no sink request, so only a user can have it copied.
     if context.topics_with_earlier_rows(sink).iter().any(|topic| may_miss_rows(task, &marks, topic)) {
         open.obstacle = Some(CopyState::NeedsCopy);
     }
@@ -63,7 +64,7 @@ pub(super) async fn review(context: &CopyContext, task: &LocalTask, sources: &[&
     Ok(open)
 }
 
-/// What remains to be done for a wish that all source tasks have answered.
+/// What remains to be done for a sink request that all source tasks have answered.
 #[derive(Debug, PartialEq, Eq)]
 enum Resolution {
     Settled,
@@ -74,21 +75,21 @@ enum Resolution {
     NeedsCopy,
 }
 
-fn resolve(receipts: &[&Receipt], oldest_mark_ms: Option<i64>) -> Resolution {
-    let time_of = |outcome| latest_ms(receipts, outcome);
-    let precedes_a_receipt = |mark_ms| receipts.iter().any(|it| is_before(mark_ms, it.time_ms));
+fn resolve(replies: &[&Reply], oldest_mark_ms: Option<i64>) -> Resolution {
+    let time_of = |outcome| latest_ms(replies, outcome);
+    let precedes_a_reply = |mark_ms| replies.iter().any(|it| is_before(mark_ms, it.time_ms));
 
     match (time_of(Outcome::Deferred), time_of(Outcome::Requested), time_of(Outcome::Gone)) {
         (None, Some(_), _) => Resolution::Settled,
         (None, None, Some(time_ms)) => Resolution::Gone { time_ms },
-        _ if oldest_mark_ms.is_some_and(precedes_a_receipt) => Resolution::NeedsCopy,
-        // Without a mark from before the receipt, a user has had the table copied or accepts the difference.
+        _ if oldest_mark_ms.is_some_and(precedes_a_reply) => Resolution::NeedsCopy,
+        // Without a mark from before the reply, a user has had the table copied or accepts the difference.
         _ => Resolution::Settled,
     }
 }
 
-fn latest_ms(receipts: &[&Receipt], outcome: Outcome) -> Option<i64> {
-    receipts.iter().filter(|it| it.outcome == outcome).map(|it| it.time_ms).max()
+fn latest_ms(replies: &[&Reply], outcome: Outcome) -> Option<i64> {
+    replies.iter().filter(|it| it.outcome == outcome).map(|it| it.time_ms).max()
 }
 
 /// Returns whether the sink has marked a topic, or one of its tables, for missing rows.
@@ -104,27 +105,29 @@ fn may_miss_rows(task: &LocalTask, marks: &Notes, topic: &str) -> bool {
 }
 
 /// Allows for the difference between the clocks of two workers.
-fn is_before(mark_ms: i64, receipt_ms: i64) -> bool {
-    mark_ms <= receipt_ms.saturating_add(CLOCK_SKEW_MS)
+fn is_before(mark_ms: i64, reply_ms: i64) -> bool {
+    mark_ms <= reply_ms.saturating_add(CLOCK_SKEW_MS)
 }
 
-/// Returns the marks from before `time_ms` of the table that a wish is for. They have the target's name for it.
-fn marks_of(task: &LocalTask, wish: &Wish, marks: &Notes, time_ms: i64) -> Notes {
+/// Returns the marks from before `time_ms` of the table that a sink request is for. They have the target's name for it.
+fn marks_of(task: &LocalTask, sink_request: &SinkRequest, marks: &Notes, time_ms: i64) -> Notes {
     let tables = task.metrics.health().tables();
-    let is_wished = |name: &str| {
+    let is_requested = |name: &str| {
         // A sink marks the topic itself if it does not know its table.
-        if name == wish.topic() {
+        if name == sink_request.topic() {
             return true;
         }
 
-        let has_topic = tables.status(name).is_some_and(|status| status.topic.as_deref() == Some(wish.topic()));
+        let has_topic = tables.status(name).is_some_and(|status| status.topic.as_deref() == Some(sink_request.topic()));
 
         // Other tables may share a topic that is not named after this one.
         has_topic
-            && wish.table().is_none_or(|table| wish.topic().ends_with(table) || unqualified(table) == unqualified(name))
+            && sink_request
+                .table()
+                .is_none_or(|table| sink_request.topic().ends_with(table) || unqualified(table) == unqualified(name))
     };
 
-    let matching = marks.iter().filter(|(key, mark)| is_before(mark.time_ms, time_ms) && is_wished(&key.table));
+    let matching = marks.iter().filter(|(key, mark)| is_before(mark.time_ms, time_ms) && is_requested(&key.table));
     matching.map(|(key, mark)| (key.clone(), mark.clone())).collect()
 }
 
@@ -141,7 +144,7 @@ impl DeletedTopics {
         self.0.retain(|topic| !recreated.contains(topic));
     }
 
-    /// Marks each newly deleted topic, and adds its wish. Only those that are not known to exist are looked up.
+    /// Marks each newly deleted topic, and adds its sink request. Only those that are not known to exist are looked up.
     pub(super) async fn check(
         &mut self,
         context: &CopyContext,
@@ -191,12 +194,12 @@ mod tests {
 
     use super::*;
 
-    /// Resolves a wish that each source task has answered at 1000 ms.
+    /// Resolves a sink request that each source task has answered at 1000 ms.
     fn resolution(outcomes: &[Outcome], oldest_mark_ms: Option<i64>) -> Resolution {
-        let receipt = |&outcome: &Outcome| Receipt { outcome, time_ms: 1000, ..Receipt::default() };
-        let receipts: Vec<Receipt> = outcomes.iter().map(receipt).collect();
+        let reply = |&outcome: &Outcome| Reply { outcome, time_ms: 1000, ..Reply::default() };
+        let replies: Vec<Reply> = outcomes.iter().map(reply).collect();
 
-        resolve(&Vec::from_iter(&receipts), oldest_mark_ms)
+        resolve(&Vec::from_iter(&replies), oldest_mark_ms)
     }
 
     #[test]
@@ -214,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn deferred_wish_is_settled_once_the_earlier_marks_are_removed() {
+    fn deferred_request_is_settled_once_the_earlier_marks_are_removed() {
         assert_eq!(resolution(&[Deferred], None), Resolution::Settled);
         assert_eq!(resolution(&[Deferred], Some(1000 + CLOCK_SKEW_MS)), Resolution::NeedsCopy);
         assert_eq!(resolution(&[Deferred], Some(1001 + CLOCK_SKEW_MS)), Resolution::Settled);
