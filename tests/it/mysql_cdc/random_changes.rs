@@ -81,7 +81,6 @@ impl Run {
 
         for stage in STAGES {
             println!("{stage:?} begins after {:.1?}", start.elapsed());
-            let stage_start = Instant::now();
 
             match stage {
                 Stage::FirstCopy => self.interrupt_first_copy().await,
@@ -94,7 +93,7 @@ impl Run {
                 Stage::PurgedLog => self.purge_log().await,
             }
 
-            checks::await_equal(&self.pipeline, &self.workloads, stage_start).await;
+            checks::await_equal(&self.pipeline, &self.workloads).await;
             self.workloads.iter_mut().for_each(|workload| workload.history.push(format!("-- equal after {stage:?}")));
         }
     }
@@ -272,9 +271,11 @@ async fn check_seeds(full_count: usize, target: fn() -> Target, format: Format) 
     for seeds in seed_batches(rounds((8, full_count)) as u64) {
         let options = if seeds.start == 0 { &[][..] } else { &other_log };
 
+        println!("checking the seeds {seeds:?}");
         let mut run = Run::new(seeds, options, target()).await;
-        if format == Format::Blocks {
-            run.pipeline.copy.use_blocks();
+        match format {
+            Format::Events => run.pipeline.copy.use_events(),
+            Format::Blocks => run.pipeline.copy.use_blocks(),
         }
         run.check().await;
     }

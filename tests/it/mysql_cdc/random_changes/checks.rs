@@ -1,11 +1,11 @@
 //! Compares the target with the source, using only the clients of the two databases.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::workload::Workload;
 use crate::mysql_cdc::fixture::{Pipeline, Target};
-use crate::support::process::{holds_within, sleep_for};
+use crate::support::process::sleep_for;
 use crate::support::random_changes::{Verdict, compare_seeds, lines, row_query};
 
 /// A comparison reads every table, and would otherwise starve the worker.
@@ -20,7 +20,7 @@ const TARGET_COLUMNS: &str = "SELECT table_name, column_name FROM information_sc
     WHERE table_schema = 'public' AND table_name !~ '^__connect_position'";
 
 /// Waits until both connectors are healthy, and both databases have the same tables, columns and rows.
-pub(super) async fn await_equal(pipeline: &Pipeline, workloads: &[Workload], stage_start: Instant) {
+pub(super) async fn await_equal(pipeline: &Pipeline, workloads: &[Workload]) {
     let compare = comparison(pipeline, workloads);
 
     let is_settled = async || {
@@ -28,12 +28,7 @@ pub(super) async fn await_equal(pipeline: &Pipeline, workloads: &[Workload], sta
         pipeline.copy.is_healthy().await && compare().is_ok()
     };
 
-    if pipeline.copy.reaches(&is_settled).await {
-        return;
-    }
-
-    // A check of cascades may have waited for the sink throughout the stage. The next one is then delayed by as much.
-    if !holds_within(stage_start.elapsed(), &is_settled).await {
+    if !pipeline.copy.reaches(is_settled).await {
         panic!("{}", compare().err().unwrap_or_else(|| "the copy is equal, but not healthy".to_owned()));
     }
 }

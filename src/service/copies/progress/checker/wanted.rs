@@ -22,6 +22,11 @@ use crate::service::copies::verification::{Purpose, Round, SinkTopics, WantedChe
 
 /// A sink rests this many times as long as its check has read. A wait for the connectors counts only once.
 const REST_FACTOR: u32 = 10;
+/// The most time that counts as reading, for a check and for each of its rows. Any more is due to a stall, which must
+/// not keep the tables marked for ten times as long.
+const CHECK_TIME_MAX: Duration = Duration::from_secs(1);
+const ROW_TIME_MAX: Duration = Duration::from_micros(200);
+const COUNTED_WAIT_MAX: Duration = Duration::from_secs(20);
 
 /// The last round of a check only confirms the repairs of the earlier ones.
 const ROUNDS_PER_CHECK: usize = 3;
@@ -111,7 +116,7 @@ impl Checker {
             wanted.remove(&table.name);
         }
 
-        let rest = started.elapsed().saturating_sub(waited) * REST_FACTOR + waited;
+        let rest = rest_after(started.elapsed(), waited, results.iter().map(|table| table.rows).sum());
         let rests_until_ms = wall_clock_ms() + rest.as_millis() as i64;
         let covered = wanted.into_iter().map(|(table, id)| (table, Coverage { id, rests_until_ms })).collect();
         store::put_covered_checks(context, sink, &covered).await?;
@@ -155,5 +160,25 @@ impl Checker {
         let has_positions = !context.positioned_partitions(&self.task.key.0).is_empty();
 
         if has_positions { Condition::warning(message) } else { Condition::info(message) }
+    }
+}
+
+fn rest_after(elapsed: Duration, waited: Duration, rows: u64) -> Duration {
+    let reading_max = CHECK_TIME_MAX + ROW_TIME_MAX.mul_f64(rows as f64);
+
+    elapsed.saturating_sub(waited).min(reading_max) * REST_FACTOR + waited.min(COUNTED_WAIT_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rest_follows_the_rows_of_a_check_and_not_a_stall() {
+        for (elapsed, waited, rows, expected) in [(32, 2, 1_000_000, 302), (32, 2, 0, 12), (300, 299, 0, 30)] {
+            let rest = rest_after(Duration::from_secs(elapsed), Duration::from_secs(waited), rows);
+
+            assert_eq!(rest, Duration::from_secs(expected), "{elapsed} {waited} {rows}");
+        }
     }
 }
