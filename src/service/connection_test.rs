@@ -5,6 +5,7 @@
 //! except for a history entry if its result may quote a record.
 
 mod calls;
+mod conflicts;
 mod hiding_rules;
 mod records;
 mod report;

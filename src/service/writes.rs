@@ -120,6 +120,7 @@ impl RequestContext {
         self.check_permissions(&config).await?;
         let (config, warnings) = validation::check(&self.deps, config).await?;
         self.require_transactions(&non_null_settings(&config))?;
+        self.check_conflicts(&non_null_settings(&config))?;
         self.check_hiding_rules(&config).await?;
         Ok((config, warnings))
     }

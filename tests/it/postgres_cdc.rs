@@ -5,6 +5,7 @@ mod backfill;
 mod catalog_checks;
 mod connection_test;
 mod copies;
+mod default_slot;
 mod defaults;
 #[cfg(feature = "slow-tests")]
 mod fencing;

@@ -308,11 +308,15 @@ impl AuditedList<'_> {
         };
         let finding = format!("does not hide {}, because {cause}", names(&columns));
 
-        // A broad pattern may match such columns by the way, and a key may be omitted from the value only to save space.
-        let is_exposing = self.kind.is_for_privacy()
-            && matched.iter().all(|column| column.obstacle(self.kind).is_some())
-            && (self.rules.is_for_copy() || obstacle != Obstacle::Key);
-        let is_rejected = is_exposing && obstacle == Obstacle::Type;
+        // A pattern for several columns may match such ones by the way.
+        let names_column =
+            entry.rsplit('.').next().is_some_and(|it| it.chars().all(|ch| ch.is_alphanumeric() || ch == '_'));
+        let is_meant = names_column || matched.iter().all(|column| column.obstacle(self.kind).is_some());
+
+        // A key may be omitted from the value only to save space.
+        let is_mask = matches!(self.kind, RuleKind::Transform(transform) if transform.is_mask());
+        let is_rejected = is_meant && is_mask;
+        let is_exposing = is_rejected || (is_meant && self.kind.is_for_privacy() && self.rules.is_for_copy());
 
         Some(RuleProblem { is_exposing, is_rejected, ..self.problem(entry, &finding, remedy) })
     }

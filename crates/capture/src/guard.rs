@@ -21,6 +21,9 @@ const STORED_RULES: &str = "internal.stored.rules";
 /// A pattern that matches this name is meant for all tables, and says nothing about the columns of any one.
 const ARBITRARY_NAME: &str = "zqxjkvw";
 
+/// A shorter name of a column differs by one letter from too many others.
+const TYPO_LENGTH_MIN: usize = 5;
+
 /// A table as the catalog or the log shows it.
 pub struct GuardedTable<'a> {
     /// Its schema and name, followed by its partitioned ancestors' names.
@@ -224,22 +227,23 @@ impl RuleGuard {
         })
     }
 
-    /// Returns a column that no rule hides, and that the entry would spell out but for a typo in its table's name.
+    /// Returns a column that no rule hides, and that the entry would spell out but for one typo.
     fn misspelled_column(&self, entry: &str, table: &GuardedTable<'_>) -> Option<String> {
         let entry = entry.replace('\\', "").to_lowercase();
         let (written_table, written_column) = entry.rsplit_once('.')?;
 
-        // Tables that differ only in a number are usually of one series.
+        // Names that differ only in a number are usually of one series.
         let digits = |name: &str| String::from_iter(name.chars().filter(char::is_ascii_digit));
+        let is_typo =
+            |name: &str, written: &str| digits(name) == digits(written) && strsim::osa_distance(name, written) == 1;
 
-        table.qualified_columns().find(|name| {
-            name.to_lowercase().rsplit_once('.').is_some_and(|(table, column)| {
-                column == written_column
-                    && digits(table) == digits(written_table)
-                    && strsim::osa_distance(table, written_table) == 1
-                    && !self.hides(name)
-            })
-        })
+        let is_meant = |(table, column): (&str, &str)| match written_table {
+            ".*" | ".+" => written_column.len() >= TYPO_LENGTH_MIN && is_typo(column, written_column),
+            _ => column == written_column && is_typo(table, written_table),
+        };
+        table
+            .qualified_columns()
+            .find(|name| name.to_lowercase().rsplit_once('.').is_some_and(is_meant) && !self.hides(name))
     }
 
     fn hides(&self, column: &str) -> bool {
@@ -351,6 +355,7 @@ mod tests {
             r".*\.people\..*_snn",
             "public.people.ssn,public.people.phnoe",
             "public.poeple.ssn",
+            r".*\.phnoe",
             r"pubic\.people\.ssn",
             "people.ssn",
             "people.snn",
@@ -368,6 +373,7 @@ mod tests {
             "public.later.ssn",
             "public.people2.ssn",
             r".*\.password",
+            r".*\.isn",
             r"public\.\w+\.pin",
             ".*_ssn",
             "ssn,public.people.ssn",

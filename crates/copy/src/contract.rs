@@ -116,6 +116,11 @@ pub trait CopySource: CopyConnector {
         Vec::new()
     }
 
+    /// Says what a new connector would take away from another one of its class, unless its settings ask for that.
+    fn conflict(&self, _new: &Props, _other: &Props) -> Option<String> {
+        None
+    }
+
     /// Returns whether a memo says how to undo a change to the database. It outlives the copy until that is done.
     fn is_undo_memo(&self, _key: &str) -> bool {
         false

@@ -13,6 +13,8 @@ const SUBJECT: &str = "tables";
 
 /// The number of tables that a finding names.
 const NAMES_MAX: usize = 20;
+/// The number of tables that a remedy spells out.
+const ENTRIES_MAX: usize = 500;
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Verdict {
@@ -36,8 +38,10 @@ impl<'a> ExistingTables<'a> {
         ExistingTables { test, take_over, deletes_stale_rows, tables: BTreeMap::new() }
     }
 
-    /// `sinks` have positions for the table. `is_own` says whose its contents are, and is `None` if it has none.
-    pub fn add<'s>(&mut self, table: &TargetName, mut sinks: impl Iterator<Item = &'s str>, is_own: Option<bool>) {
+    /// `sinks` are the other sinks that have positions for the table. `is_own` says whose its contents are, and is `None` if it has none.
+    pub fn add<'s>(&mut self, table: &TargetName, sinks: impl Iterator<Item = &'s str>, is_own: Option<bool>) {
+        let mut sinks = sinks.peekable();
+        let has_other_sink = sinks.peek().is_some();
         let running = sinks.find(|sink| self.test.other_sinks().iter().any(|other| other == sink));
 
         let verdict = match (running, is_own) {
@@ -45,7 +49,7 @@ impl<'a> ExistingTables<'a> {
             _ if !self.deletes_stale_rows => Verdict::Merged,
             (Some(sink), _) => Verdict::InUse(sink.to_owned()),
             (None, Some(true)) => Verdict::Own,
-            (None, Some(false)) if self.take_over.includes(table) => Verdict::TakenOver,
+            (None, Some(false)) if self.take_over.includes_table_of(table, has_other_sink) => Verdict::TakenOver,
             (None, Some(false)) => Verdict::Foreign,
         };
         self.tables.entry(verdict).or_default().push(table.to_string());
@@ -68,7 +72,7 @@ impl<'a> ExistingTables<'a> {
                     test.warning(SUBJECT, take_over.setting, message, "Their present rows are replaced.");
                 }
                 Verdict::Foreign => {
-                    let entries = if names.len() <= NAMES_MAX { names.join(",") } else { "TABLES".to_owned() };
+                    let entries = if names.len() <= ENTRIES_MAX { names.join(",") } else { "TABLES".to_owned() };
                     let message = format!("these have rows that this copy has not written: {tables}");
                     test.failed(SUBJECT, take_over.setting, message, format!("{}.", take_over.remedy(&entries)));
                 }
@@ -114,6 +118,7 @@ mod tests {
             ("", "ended", Some(true), Some(Verdict::Own)),
             ("", "ended", Some(false), Some(Verdict::Foreign)),
             ("orders", "ended", Some(false), Some(Verdict::TakenOver)),
+            ("*", "ended", Some(false), Some(Verdict::Foreign)),
             ("orders", "running", Some(false), in_use()),
             ("orders", "running", None, in_use()),
         ] {

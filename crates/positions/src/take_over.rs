@@ -20,12 +20,20 @@ pub struct TakeOver {
 
 impl TakeOver {
     pub fn includes(&self, table: &TargetName) -> bool {
+        let has_other_sink = false;
+
+        self.includes_table_of(table, has_other_sink)
+    }
+
+    /// The entries stay in the settings, so a wildcard must not hand over a table that another sink fills later.
+    pub(crate) fn includes_table_of(&self, table: &TargetName, has_other_sink: bool) -> bool {
         let schema = table.schema.as_deref();
         let is_match = |entry: &str| {
             let in_schema = schema.and_then(|schema| entry.strip_prefix(schema)?.strip_prefix('.'));
             let name = in_schema.or(schema.is_none_or(|schema| schema == DEFAULT_SCHEMA).then_some(entry));
 
-            entry == "*" || name.is_some_and(|name| name == "*" || name == table.name)
+            let is_wildcard = entry == "*" || name == Some("*");
+            (is_wildcard && !has_other_sink) || name == Some(&table.name)
         };
 
         self.entries.iter().any(|entry| is_match(entry))

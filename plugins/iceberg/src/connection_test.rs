@@ -243,7 +243,8 @@ impl SinkTest<'_> {
         table.check_writable()?;
 
         let has_rows = has_rows(&table.metadata);
-        let sinks = position::rows(&table.metadata).into_iter().map(|row| row.connector).collect();
+        let sinks = position::rows(&table.metadata).into_iter().map(|row| row.connector);
+        let sinks = sinks.filter(|sink| *sink != self.settings.replica.connector).collect();
 
         // Only events identify their server.
         let may_be_own = |claim: &Claim| {

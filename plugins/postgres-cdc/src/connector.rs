@@ -107,7 +107,7 @@ pub(crate) use moving::open_mover;
 #[doc(hidden)]
 pub use offset::decode_key;
 pub use plugin::PostgresConnector;
-pub(crate) use resources::drop_statements;
+pub(crate) use resources::{drop_statements, slot_conflict};
 #[doc(hidden)]
 pub use settings::NULL_REMEDY;
 pub(crate) use split::publications::split_publication_names;

@@ -9,13 +9,13 @@ use connect_copy::settings::{
 };
 use connect_copy::spec::ALTER_SOURCE;
 use connect_copy::{
-    CopyConnector, CopySource, Endpoint, NewCopy, OpenSource, PlannedConnector, ReplicationDatabase, Unapplied,
-    UrlForm, postgres, server,
+    CopyConnector, CopySource, CopyTarget, Endpoint, NewCopy, OpenSource, PlannedConnector, ReplicationDatabase,
+    Unapplied, UrlForm, postgres, server,
 };
 use connect_database_url::{DatabaseUrl, Product, TlsMode};
 
 use crate::connector::{
-    NULL_REMEDY, PLUGIN, drop_statements, open_mover, split_publication_names, verification_source,
+    NULL_REMEDY, PLUGIN, drop_statements, open_mover, slot_conflict, split_publication_names, verification_source,
 };
 use crate::records::EXACT_VALUES;
 
@@ -101,6 +101,10 @@ impl CopySource for PostgresSource {
 
     fn default_schema(&self) -> Option<&'static str> {
         Some(postgres::DEFAULT_SCHEMA)
+    }
+
+    fn conflict(&self, new: &Props, other: &Props) -> Option<String> {
+        slot_conflict(new, other)
     }
 
     fn settings_for(&self, target: &dyn CopyTarget) -> Settings<'static> {

@@ -124,6 +124,8 @@ impl Fixture {
             ("topic.prefix", &self.prefix),
             // Skip the snapshot, because an interrupted one would restart and miss the intermediate changes.
             ("snapshot.mode", "no_data"),
+            // Otherwise the first changes of a new table arrive as its rows.
+            ("publication.autocreate.mode", "all_tables"),
             ("tombstones.on.delete", "false"),
             ("slot.retry.delay.ms", "200"),
         ];

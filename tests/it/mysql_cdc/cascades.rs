@@ -32,6 +32,8 @@ const VARIANTS: &str = "
         FOREIGN KEY (hash, name) REFERENCES files (hash, name) ON DELETE CASCADE);
     INSERT INTO files VALUES (x'00ff', 'ä''b'), (x'00ff', 'Ä''b'), (x'00ff', 'c');
     INSERT INTO parts SELECT CONCAT(x'ff00', n), x'00ff', ELT(LEAST(n, 3), 'ä''b', 'Ä''b', 'c') FROM {bystanders} a;
+    CREATE TABLE links (hash binary(2), name char(4) COLLATE utf8mb4_bin,
+        FOREIGN KEY (hash, name) REFERENCES files (hash, name) ON DELETE CASCADE) SELECT hash, name FROM parts;
 
     CREATE TABLE tags (name varchar(9) PRIMARY KEY) SELECT 'a' name;
     CREATE TABLE labels (id int PRIMARY KEY, tag varchar(9), FOREIGN KEY (tag) REFERENCES tags (name) ON DELETE CASCADE);
@@ -154,7 +156,7 @@ async fn cascade_sends_only_its_children_at_any_size() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn all_actions_and_types_are_followed_in_each_kind_of_target() {
-    let repaired = ["orders", "items", "notes", "comments", "parts", "visits", "order_tag"];
+    let repaired = ["orders", "items", "notes", "comments", "parts", "links", "visits", "order_tag"];
     let directory = tempfile::tempdir().unwrap();
 
     for product in ["postgres", "mysql", "sqlite"] {

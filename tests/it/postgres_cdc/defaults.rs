@@ -1,9 +1,9 @@
 //! Tests that a source with only its required settings harms neither the database nor the data.
 
-use connect_api::Severity;
 use connect_api::tables::TableState;
 use connect_api::testing::MemoryOffsets;
-use connect_postgres_cdc::connector::PostgresConnectorTask;
+use connect_api::{Connector, Severity};
+use connect_postgres_cdc::connector::{PostgresConnector, PostgresConnectorTask};
 
 use super::copies::{is_streaming, marked_tables, poll_until, tables};
 use super::own_publication::await_state;
@@ -261,4 +261,24 @@ async fn connector_with_offsets_omits_only_the_types_that_it_has_always_omitted(
     let source = source.restart(PostgresConnectorTask::default()).await.unwrap();
     assert!(await_failure(source).await.contains("column q"));
     db.drop_slot().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn default_publication_is_dropped_with_the_last_slot_that_may_read_it() {
+    let db = CdcDatabase::new(&[ORDERS, "CREATE TABLE log (line text)"]).await;
+    let settings = [("publication.name", "shared")];
+    let mut source = db.start_source(&settings, &MemoryOffsets::default()).await;
+    poll_until(&mut source, is_streaming).await;
+    source.stop().await.unwrap();
+
+    let other = "current_database() || '_other'";
+    for (statement, remaining) in [
+        (format!("SELECT pg_create_logical_replication_slot({other}, 'pgoutput')"), "2"),
+        (format!("SELECT pg_drop_replication_slot({other})"), "0"),
+    ] {
+        db.run(&[&statement]).await;
+        PostgresConnector::default().drop_external_resources(&db.props(&settings)).await.unwrap();
+
+        assert_eq!(db.query_string("SELECT count(*) FROM pg_publication").await, remaining);
+    }
 }

@@ -64,7 +64,7 @@ async fn rule_without_an_effect_is_named_by_the_test_and_the_task() {
 
     for (rule, text, severity) in [
         (("column.exclude.list", "public.later.ssn"), "later", Severity::Info),
-        (("column.exclude", "public.people.ssn"), "not a setting", Severity::Info),
+        (("table.whitelist", "public.people"), "not a setting", Severity::Info),
         (("schema.exclude.list", "pubic"), "excludes no table", Severity::Info),
         ((MASK, "public.people.age"), "not strings", Severity::Warning),
         ((MASK, "public.people.(age|pin)"), "not strings", Severity::Info),
@@ -80,6 +80,17 @@ async fn rule_without_an_effect_is_named_by_the_test_and_the_task() {
         next_events(&mut source, 1).await;
         assert_eq!(severity_of(&source, text), Some(severity), "{rule:?}");
         source.stop().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn mask_that_cannot_hide_the_column_that_it_names_fails_the_test() {
+    let db = CdcDatabase::new(&[PEOPLE, "CREATE TABLE staff (name text PRIMARY KEY, pin int)"]).await;
+
+    for list in ["public.people.age", r".*\.pin", "public.staff.name"] {
+        let settings = [(MASK, list), ("snapshot.mode", "initial_only")];
+
+        assert_eq!(db.verdicts(&settings, false).await, [format!("Failed {MASK}")], "{list}");
     }
 }
 

@@ -5,7 +5,7 @@ use connect_change_events::{SourceTable, Stamp};
 
 use super::Replica;
 use super::shape_memos::KnownShape;
-use crate::state::{Facts, History, State, Table};
+use crate::state::{Facts, History, State, Table, TargetName};
 use crate::store::{Failure, Store};
 use crate::writers::{Writer, Writers};
 
@@ -65,6 +65,19 @@ impl<S: Store> Replica<S> {
             known = writers.named(facts, &self.settings.connector, source).find_map(|it| KnownShape::of(&it.table));
         }
         Ok(known)
+    }
+
+    /// Returns whether the settings hand over a table with rows from elsewhere.
+    pub(super) async fn may_take_over(
+        &mut self,
+        name: &TopicPartition,
+        table: &TargetName,
+        facts: &Facts,
+    ) -> Result<bool, Failure> {
+        let writers = self.other_writers(name, facts).await?;
+        let has_other_sink = writers.sinks(facts).any(|sink| sink != self.settings.connector);
+
+        Ok(self.settings.take_over.includes_table_of(table, has_other_sink))
     }
 
     /// Returns what the rows of other partitions and sinks say about a table.

@@ -337,7 +337,9 @@ impl<S: Store> Replica<S> {
         let state = &self.progress(name).state;
         let is_new = state.history == History::New && state.tables.iter().all(|table| table.target != target);
         let is_taken_over = has_rows && is_new && predecessor.is_none();
-        if is_taken_over && !self.settings.take_over.includes(&target) {
+        if let Some(facts) = facts.as_ref().filter(|_| is_taken_over)
+            && !self.may_take_over(name, &target, facts).await?
+        {
             return Err(self.settings.take_over.refusal(&target));
         }
 
@@ -389,7 +391,10 @@ impl<S: Store> Replica<S> {
         table.exists = self.exists(&table.target).await?;
 
         let has_rows = table.exists && self.has_rows(name, &table.target, SourceDatabase::from(&table)).await?;
-        let is_taken_over = has_rows && self.settings.take_over.includes(&table.target);
+        let is_taken_over = match self.store.inspect(slice::from_ref(&table.target)).await?.pop().flatten() {
+            Some(facts) if has_rows => self.may_take_over(name, &table.target, &facts).await?,
+            _ => false,
+        };
         table.is_foreign = has_rows && !is_taken_over;
 
         if has_rows {

@@ -124,7 +124,7 @@ impl OpenFile {
         }
 
         let upload = self.write_part().await?;
-        self.file.reply = upload.finish().await?;
+        self.file.receipt = upload.finish().await?;
 
         if !self.is_in_place {
             self.store.publish(&self.file).await?;

@@ -25,15 +25,18 @@ const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL_DIVISOR: u32 = 4;
 
-/// Lists the running transactions. `$1` is the quoted table name, or null. A transaction holds its write locks until it
-/// ends, including the lock on any sequence that it has used. Prepared transactions, which have no process id, are
-/// included. Autovacuum, which has no user, is excluded because it writes no rows.
+/// Lists the running transactions. `$1` is the quoted table name, or null. A query or a view may read any table. A
+/// transaction holds its write locks until it ends, including the lock on any sequence that it has used. Prepared
+/// transactions, which have no process id, are included. Autovacuum, which has no user, is excluded because it writes
+/// no rows.
 pub(super) const RUNNING_TRANSACTIONS: &str = "\
     WITH RECURSIVE tables(id) AS (\
     SELECT pg_catalog.to_regclass($1::text)::oid \
     UNION ALL SELECT i.inhrelid FROM pg_catalog.pg_inherits i JOIN tables t ON i.inhparent = t.id) \
     SELECT l.virtualtransaction, max(l.pid), bool_or(l.locktype = 'relation') AS has_written, \
-    bool_or(l.locktype = 'relation' AND l.relation IN (SELECT id FROM tables)) AS has_written_here \
+    bool_or(l.locktype = 'relation' AND (l.relation IN (SELECT id FROM tables) OR NOT EXISTS (\
+    SELECT FROM pg_catalog.pg_class c WHERE c.oid = pg_catalog.to_regclass($1::text) AND c.relkind <> 'v'))) \
+    AS has_written_here \
     FROM pg_catalog.pg_locks l \
     WHERE l.granted AND l.pid IS DISTINCT FROM pg_catalog.pg_backend_pid() \
     AND (l.locktype = 'virtualxid' AND l.mode = 'ExclusiveLock' \

@@ -26,11 +26,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Reads single settings, because the others may be unresolved references.
 pub(super) fn describe(props: &Props) -> Vec<String> {
     let setting = |name: &str| props.get(name).map(|value| value.trim());
-    if setting(SNAPSHOT_MODE).and_then(SnapshotMode::from_setting) == Some(SnapshotMode::InitialOnly) {
-        return vec![];
-    }
+    let Some(slot) = slot_of(props) else { return vec![] };
 
-    let slot = setting(SLOT_NAME).unwrap_or("debezium");
     let mut resources = vec![format!("the replication slot \"{slot}\"")];
     if setting(PUBLICATION_NAME) == Some(slot) {
         resources.push(format!("the publication \"{slot}\" (if it is the connector's own)"));
@@ -39,11 +36,33 @@ pub(super) fn describe(props: &Props) -> Vec<String> {
             let [roots, parts] = split::publications::split_publication_names(slot);
             resources.push(format!("the publications \"{roots}\" and \"{parts}\" (if it has partitioned tables)"));
         }
+    } else {
+        resources.push("its publication (if connectors maintain it, and no other slot may read it)".to_owned());
     }
     if sets_identities(props) {
         resources.push(format!("the replica identities set for \"{slot}\" (the tables get their former ones back)"));
     }
     resources
+}
+
+fn slot_of(props: &Props) -> Option<&str> {
+    let setting = |name: &str| props.get(name).map(|value| value.trim());
+    let streams = setting(SNAPSHOT_MODE).and_then(SnapshotMode::from_setting) != Some(SnapshotMode::InitialOnly);
+
+    streams.then(|| setting(SLOT_NAME).unwrap_or("debezium"))
+}
+
+/// A stopped connector leaves no trace on its slot, so only the settings show that it is taken.
+pub(crate) fn slot_conflict(new: &Props, other: &Props) -> Option<String> {
+    let server = |props: &Props| {
+        let setting = |name: &str| props.get(name).map(|value| value.trim().to_lowercase());
+
+        (setting("database.hostname"), setting("database.port").unwrap_or_else(|| "5432".to_owned()))
+    };
+    let slot = slot_of(new).filter(|_| !new.contains_key(SLOT_NAME))?;
+
+    (slot_of(other) == Some(slot) && server(new) == server(other))
+        .then(|| format!("has the replication slot {slot} on the same server. Set {SLOT_NAME} to another name"))
 }
 
 pub(crate) fn drop_statements(props: &Props) -> Vec<String> {
@@ -87,8 +106,12 @@ pub(super) async fn drop_all(props: &Props) -> Result<()> {
         split::publications::drop_all(&session, &publication.name).await?;
     }
 
-    let is_own = publication.is_named_after_slot && publication.find(&session).await?.is_some_and(|it| it.is_private);
-    if is_own && !publication.may_have_other_readers(&session).await? {
+    // Without a connector to maintain it, a publication would reject the updates of a table that loses its key.
+    let existing = publication.find(&session).await?;
+    let is_own = existing.is_some_and(|it| it.is_maintained || (it.is_private && publication.is_named_after_slot));
+    let is_named_after_other_slot = catalog::slot(&session, &publication.name).await?.is_some();
+
+    if is_own && !is_named_after_other_slot && !publication.may_have_other_readers(&session).await? {
         let name = &publication.name;
         session
             .execute(&format!("{}; DROP PUBLICATION {}", insert_only::drop_statement(name), identifier(name)))

@@ -84,7 +84,9 @@ async fn query_with_placeholders_does_not_skip_late_committed_row() {
     slow.run(&["BEGIN", "INSERT INTO orders DEFAULT VALUES"]).await;
     db.session().run(&["INSERT INTO orders DEFAULT VALUES"]).await;
     let query = [("query", "SELECT * FROM orders WHERE id > ? ORDER BY id --"), ("incrementing.column.name", "id")];
-    let mut source = db.source(&[INCREMENTING, &query].concat()).await;
+
+    // The connector cannot tell that the transaction has written one of the query's tables.
+    let mut source = db.source(&[INCREMENTING, &query, &[("transaction.wait.max.ms", "1")]].concat()).await;
     assert_no_records(&mut source).await;
     slow.run(&["COMMIT"]).await;
     assert_eq!(next_ids(&mut source, 2).await, [1, 2]);

@@ -32,7 +32,11 @@ impl SinkTest<'_> {
             let target = TargetName { schema: name.schema.clone(), name: name.name.clone() };
 
             let is_own = writers.attributes_to(&facts, sink, sources[name]);
-            tables.add(&target, writers.sinks(&facts), filled.contains(name).then_some(is_own));
+            tables.add(
+                &target,
+                writers.sinks(&facts).filter(|it| *it != sink),
+                filled.contains(name).then_some(is_own),
+            );
         }
 
         tables.report();

@@ -46,7 +46,11 @@ impl SqlStore {
         let (table, query) = self.child_query(name, record, &cascade).await?;
         let dialect = Dialect::new(self.writer.database.dialect().product);
 
-        Ok(format!("DELETE FROM {} WHERE {}", dialect.quote_table(&table.name), query.condition(dialect, &cascade)))
+        Ok(format!(
+            "DELETE FROM {} WHERE {}",
+            dialect.quote_table(&table.name),
+            query.exact_condition(dialect, &cascade)
+        ))
     }
 
     async fn child_query(
@@ -74,6 +78,8 @@ struct ChildQuery {
     key: Vec<ComparedColumn>,
     /// For a range, this is its one column.
     foreign_key: Vec<ComparedColumn>,
+    /// Whether each column of the foreign key has a collation.
+    is_text: Vec<bool>,
 }
 
 impl ChildQuery {
@@ -105,7 +111,12 @@ impl ChildQuery {
             return Err(SqlError::data("the event has another number of values than columns"));
         }
 
-        let query = ChildQuery { key, foreign_key };
+        let has_collation = |column: &ComparedColumn| {
+            fields[column.field].field_type == FieldType::Text && matches!(column.rule.form, Form::Exact | Form::Padded)
+        };
+        let is_text = foreign_key.iter().map(has_collation).collect();
+
+        let query = ChildQuery { key, foreign_key, is_text };
         if let Some(range) = &cascade.range {
             query.check_range(product, range)?;
         }
@@ -147,16 +158,38 @@ impl ChildQuery {
     }
 
     fn condition(&self, dialect: Dialect, cascade: &CascadeEvent) -> String {
-        let names = self.foreign_key_names();
         let literal = |column: usize, text: &str| self.foreign_key[column].literal(dialect, text);
-        let has_parent = dialect.key_condition(&names, &cascade.parents, literal);
 
-        if !cascade.includes_nulls {
-            return has_parent;
+        dialect.key_condition(&self.foreign_key_names(), &cascade.parents, literal)
+    }
+
+    /// Selects no other rows than the source does, even if the target's collation ignores case.
+    fn exact_condition(&self, dialect: Dialect, cascade: &CascadeEvent) -> String {
+        let comparison = |((column, is_text), value): ((&ComparedColumn, &bool), &String)| {
+            let name = dialect.quote(&column.definition.name);
+            let operand = match dialect.product {
+                _ if !is_text => name,
+                Product::MySql => format!("CAST(CONVERT({name} USING utf8mb4) AS BINARY)"),
+                Product::Postgres => format!("CAST({name} AS TEXT) COLLATE \"C\""),
+                Product::Sqlite => format!("{name} COLLATE BINARY"),
+            };
+            format!("{operand} = {}", column.literal(dialect, value))
+        };
+        let has_values = |parent: &Key| {
+            Vec::from_iter(self.foreign_key.iter().zip(&self.is_text).zip(parent).map(comparison)).join(" AND ")
+        };
+
+        // The first condition can use the index.
+        let mut condition = self.condition(dialect, cascade);
+        if self.is_text.contains(&true) {
+            condition += &format!(" AND ({})", Vec::from_iter(cascade.parents.iter().map(has_values)).join(" OR "));
         }
 
-        let nulls: Vec<String> = names.iter().map(|name| format!("{} IS NULL", dialect.quote(name))).collect();
-        format!("{has_parent} OR {}", nulls.join(" AND "))
+        if cascade.includes_nulls {
+            let is_null = |name: &String| format!("{} IS NULL", dialect.quote(name));
+            condition += &format!(" OR {}", Vec::from_iter(self.foreign_key_names().iter().map(is_null)).join(" AND "));
+        }
+        condition
     }
 
     /// Returns a condition and an order. That starts with the range's column, so that its index serves both. It
