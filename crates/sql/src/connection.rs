@@ -190,6 +190,8 @@ impl IdleSlot {
     pub fn put_unless_broken<T>(&self, connection: Connection, result: Result<T>) -> Result<T> {
         match &result {
             Err(error) if error.reason() == ErrorReason::Unreachable => connection.abort(),
+            // A MySQL session keeps the privileges on its database that it had at its login.
+            Err(error) if error.is_denied() && error.number().is_some() => drop(connection),
             _ => self.put(connection),
         }
         result

@@ -131,7 +131,7 @@ async fn sink_with_another_name_waits_until_it_may_take_over_the_tables_of_its_t
     let waits = async || pipeline.copy.get("/connectors/renamed/tables").await.to_string().contains(TAKE_OVER);
     assert!(pipeline.copy.reaches(waits).await);
 
-    pipeline.copy.send("PATCH", "/connectors/renamed/config", json!({ TAKE_OVER: "*" })).await;
+    pipeline.copy.send("PATCH", "/connectors/renamed/config", json!({ TAKE_OVER: "orders,visits" })).await;
     assert!(pipeline.copy.reaches(async || pipeline.compare().is_ok()).await);
 }
 

@@ -70,6 +70,7 @@ async fn table_without_a_key_accepts_updates_and_sends_its_inserts() {
     db.new_session().run(&["UPDATE visits SET n = 2; DELETE FROM visits; INSERT INTO visits VALUES (3)"]).await;
     assert_eq!(next_events(&mut source, 1).await, ["c Struct{n=3}"]);
     poll_until(&mut source, |it| tables(it).status("public.visits").unwrap().problem.is_some()).await;
+    assert!(marked_tables(&source).contains("visits"), "a crash of the server would end the problem");
 
     db.run(&[&tables(&source).status("public.visits").unwrap().statement.unwrap()]).await;
     await_members(&db, &mut source, ":orders :visits").await;

@@ -157,7 +157,7 @@ async fn built_in_copies_keep_their_rows_and_gain_no_permission() {
 
     let slow = ["rate.limit.records.per.second=20", "max.batch.size=20"];
     run_previous(&[&["set", &source, "--yes", "--url", worker.url()], &slow[..]].concat()).await;
-    run_previous(&["snapshot", &source, "public.accounts", "--yes", "--url", worker.url()]).await;
+    run_previous(&["snapshot", &source, "public.accounts", "--url", worker.url()]).await;
 
     let has_begun = || unpositioned.on_target("SELECT n FROM accounts WHERE id = 10") == "0";
     wait_until(&worker, "the backfill has begun", has_begun).await;

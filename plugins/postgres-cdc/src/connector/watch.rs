@@ -45,6 +45,8 @@ const MAINTAINED_INTERVAL_MAX: Duration = Duration::from_secs(2);
 /// With a huge catalog, the interval grows to this multiple of the time that a check takes.
 const INTERVAL_PER_CHECK_DURATION: u32 = 20;
 
+const MISSED_REWRITES: &str = "its updates and deletes were not captured while it had no replica identity";
+
 /// Lists the tables that were created, or renamed, after the oldest change that the slot `$1` retains. Unlike the row of
 /// a table, that of its type is not changed by most migrations.
 const RECENT_TABLES: &str = "\
@@ -103,6 +105,8 @@ pub(super) struct PublicationWatcher {
     removed: HashSet<u32>,
     /// The tables that were published although they were unsafe, at the first check.
     unsafe_at_start: Option<HashSet<u32>>,
+    /// The tables that were marked for updates or deletes, while only their inserts are published.
+    rewritten_tables: HashSet<u32>,
     identities: IdentitySetter,
     splitter: Splitter,
     /// Whether the last check has found a table to publish or to unpublish.
@@ -259,7 +263,12 @@ impl PublicationWatcher {
         let partly_published = tables.iter().filter(|table| table.is_insert_only && table.is_published);
         incomplete
             .extend(partly_published.clone().filter_map(|it| Some((it.oid, insert_only::status(it, publication)?))));
-        insert_only::report(opener.ledger.health(), partly_published);
+        insert_only::report(opener.ledger.health(), partly_published.clone());
+
+        // The server forgets its counts in a crash.
+        for table in partly_published.filter(|table| table.has_rewrites && self.rewritten_tables.insert(table.oid)) {
+            opener.ledger.mark(&table.qualified_name(), Difference::WrongValues, MISSED_REWRITES);
+        }
 
         let mut state = PublicationState {
             operations: existing.operations,
@@ -409,8 +418,7 @@ impl PublicationWatcher {
 
             tracing::info!(table = table.qualified_name(), from, to, "moved a table to another publication");
             if table.is_insert_only && table.has_rewrites {
-                let cause = "its updates and deletes were not captured while it had no replica identity";
-                opener.ledger.mark(&table.qualified_name(), Difference::WrongValues, cause);
+                opener.ledger.mark(&table.qualified_name(), Difference::WrongValues, MISSED_REWRITES);
             }
             has_moved = true;
         }

@@ -156,7 +156,7 @@ async fn collation_that_appears_at_a_restart_waits_for_the_next_backfill() {
     assert_eq!(target.run(COLLATIONS), "word default");
     run(&node.url, &["describe", "shop-sink"]).await.expect(0, &["at its next backfill"]);
 
-    run(&node.url, &["snapshot", "shop-source", "public.words", "--yes"]).await.expect(0, &[]);
+    run(&node.url, &["snapshot", "shop-source", "public.words"]).await.expect(0, &[]);
     node.until("the column has its collation", async || target.run(COLLATIONS) == "word C").await;
     delete_connectors(&node.url).await;
 }

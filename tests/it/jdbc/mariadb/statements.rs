@@ -100,6 +100,20 @@ async fn missing_column_privilege_fails_the_task_despite_tolerance() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn privilege_on_the_database_applies_to_the_next_attempt() {
+    let db = MariaDbFixture::new(&["CREATE TABLE t (id BIGINT)"]).await;
+    let privilege = format!("INSERT ON {}.*", db.name);
+    let user = format!("{}@'127.0.0.1'", db.name);
+    db.server.run(&format!("GRANT {privilege} TO {user}; REVOKE {privilege} FROM {user}"));
+
+    let (session, insert) = (database(&db.url(&db.name)), ["INSERT INTO t VALUES (1)".to_owned()]);
+    assert!(session.execute(&insert).await.unwrap_err().is_denied());
+
+    db.server.run(&format!("GRANT {privilege} TO {user}"));
+    session.execute(&insert).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn query_may_call_a_procedure() {
     const TABLE: &str = "CREATE TABLE t AS SELECT 1 AS id UNION SELECT 2";
     const PROCEDURE: &str = "CREATE PROCEDURE newer(last INT) BEGIN \
