@@ -38,7 +38,7 @@ REPEATS = {
     "oldest-postgres": "postgres_cdc::|commands::(copies|masks|replicate|verify)::",
     "mysql": "mysql_cdc::|commands::copies::",
     "mysql-seeds": "mysql_cdc::random_changes::",
-    "copy-blocks": "commands::(copy_faults|lost_state|masks|promote|replicate|source_failover|verify|whole_copy)"
+    "copy-blocks": "commands::(copy_constraints|copy_faults|lost_state|masks|promote|replicate|source_failover|verify|whole_copy)"
     "|iceberg::|mysql_cdc::|jdbc::change_events::|postgres_cdc::(followed_schemas|partition_churn|random_changes)::",
     "mirror-records": "mirror::(records_|data_loss::|failover::|failures::|obstacles::)",
 }

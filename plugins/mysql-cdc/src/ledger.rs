@@ -45,7 +45,7 @@ struct Policy {
     /// Whether only sinks of a copy can read the events. They convert their values when a field gets another scale or
     /// unit, and find a row by its values instead of the bytes of its key.
     allows_new_formats: bool,
-    /// Whether all consumers give a new column the default that its definition event has.
+    /// Whether sinks give a new column the default that its definition event has.
     states_initial_values: bool,
     cascade_rows_max: u64,
     /// Whether it sends cascade events, and repairs the rows that a sink then asks for.
@@ -107,7 +107,7 @@ impl Ledger {
             sends_markers: settings.has_copy_markers,
             sends_shapes: settings.provides_shapes,
             allows_new_formats: settings.writes_blocks,
-            states_initial_values: settings.writes_blocks && settings.provides_shapes,
+            states_initial_values: settings.provides_shapes,
             cascade_rows_max: settings.cascade_rows_max,
             sends_cascades: settings.sends_cascades && copies_automatically && sends_all_rows,
             hides_cascades: AtomicBool::new(false),

@@ -2,6 +2,7 @@
 
 use super::replicate_urls::databases;
 use super::run;
+use crate::support::copy_worker::copy_command;
 use crate::support::node::{Setup, until};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -23,7 +24,7 @@ async fn unvalidated_nulls_and_temporal_keys_are_copied_from_postgres_18() {
 
     let node = Setup::memory().start().await;
     let source = format!("postgres://postgres@127.0.0.1:{}/{name}", server.port);
-    run(&node.url, &["copy", &source, &format!("{source}_copy"), "--yes"]).await.expect(0, &["Created"]);
+    run(&node.url, &[copy_command(), &source, &format!("{source}_copy"), "--yes"]).await.expect(0, &["Created"]);
 
     assert_eq!(server.run_in(&copy, "SELECT count(*) || ' ' || count(code) || ' ' || count(n) FROM stock"), "2 0 1");
 

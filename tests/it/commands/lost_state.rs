@@ -119,7 +119,7 @@ impl Fixture {
         };
         self.worker.eventually("the health names the remedy", names_remedy).await;
 
-        // The sink's follower looks for a restore every second.
+        // The sink's tracker looks for a restore every second.
         tokio::time::sleep(Duration::from_secs(5)).await;
         assert!(names_remedy().await && !self.worker.log().contains("copying all tables again"));
     }
@@ -206,7 +206,9 @@ async fn check_missing_row(target: Target) {
 }
 
 async fn check_column_mark(target: Target, remedy: &str) {
-    let copy = Fixture::copied(target, WITHHELD).await;
+    // With shapes, the sink marks the table instead.
+    let options = &["--drop-in-target=false", "--source-setting=provide.table.shapes=false"];
+    let copy = Fixture::copied(target, options).await;
 
     copy.exclude_card().await;
     copy.worker.eventually("the column is marked", async || copy.has_column_mark().await).await;
@@ -281,7 +283,7 @@ async fn earlier_row_outlasts_a_restored_and_a_lost_store() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn slot_that_another_client_has_advanced_is_not_taken_for_a_restore() {
-    let mut copy = Fixture::copied(Target::Postgres, &[]).await;
+    let mut copy = Fixture::copied(Target::Postgres, &["--source-setting=slot.replace.automatic=false"]).await;
 
     copy.worker.terminate().await;
     copy.change_rows(1);

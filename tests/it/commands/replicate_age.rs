@@ -24,6 +24,7 @@ struct Shop {
     /// Runs SQL in the source database.
     source: Box<dyn Fn(&str)>,
     directory: TempDir,
+    command: &'static str,
 }
 
 impl Shop {
@@ -39,7 +40,7 @@ impl Shop {
             "CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE u (LIKE t INCLUDING ALL); INSERT INTO t VALUES (1), (2)",
         );
 
-        Shop { node, name, source_url, source, directory: tempfile::tempdir().unwrap() }
+        Shop { node, name, source_url, source, directory: tempfile::tempdir().unwrap(), command: copy_command() }
     }
 
     async fn copy(node: TestNode, options: &[&str]) -> Shop {
@@ -52,7 +53,7 @@ impl Shop {
 
     async fn replicate(&self, options: &[&str], code: i32, text: &str) {
         let target = format!("sqlite:{}", self.directory.path().join("copy.db").display());
-        let arguments = [copy_command(), &self.source_url, &target, "--name", &self.name, "--yes", "--wait=50s"];
+        let arguments = [self.command, &self.source_url, &target, "--name", &self.name, "--yes", "--wait=50s"];
 
         run(&self.node.url, &[&arguments, options].concat()).await.expect(code, &[text]);
     }
@@ -122,7 +123,7 @@ async fn replicate_waits_until_a_table_that_the_target_has_lost_is_copied_again(
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn replay_of_dead_letters_is_not_another_writer() {
+async fn dead_letters_are_not_replayed_and_a_backfill_repairs_their_table() {
     let options = [
         "--sink-setting=errors.tolerance=all",
         "--sink-setting=errors.deadletterqueue.topic.name=dead",
@@ -132,15 +133,14 @@ async fn replay_of_dead_letters_is_not_another_writer() {
     let shop = Shop::copy(Setup::memory().start().await, &options).await;
 
     shop.target().execute_batch("CREATE TRIGGER no BEFORE INSERT ON t BEGIN SELECT RAISE(ABORT, 'no'); END").unwrap();
-    (shop.source)("INSERT INTO t VALUES (3); DELETE FROM t WHERE id = 3");
+    (shop.source)("INSERT INTO t VALUES (3)");
     shop.replicate(&[], 3, "was skipped").await;
 
     shop.target().execute_batch("DROP TRIGGER no").unwrap();
-    run(&shop.node.url, &["dlq", "replay", &shop.connector("sink")]).await.expect(0, &[]);
-    assert_eq!(shop.rows(), 3);
+    run(&shop.node.url, &["dlq", "replay", &shop.connector("sink")]).await.expect(1, &["copy their tables again"]);
 
     run(&shop.node.url, &["snapshot", &shop.connector("source"), "public.t"]).await.expect(0, &[]);
-    shop.node.until("the replayed row is removed", async || shop.rows() == 2).await;
+    shop.node.until("the skipped row has arrived", async || shop.rows() == 3).await;
     shop.delete().await;
 }
 
@@ -221,7 +221,7 @@ async fn deleted_topic_is_not_copied_over_earlier_rows() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn dropped_records_fail_the_command() {
-    let shop = Shop::new(Setup::memory().start().await).await;
+    let shop = Shop { command: "replicate", ..Shop::new(Setup::memory().start().await).await };
 
     (shop.source)("INSERT INTO u VALUES (1)");
 
@@ -260,7 +260,7 @@ async fn source_without_automatic_copies_leaves_the_request_to_the_user() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn age_grows_and_alerts_while_a_table_waits() {
-    let shop = Shop::copy(Setup::memory().start().await, &[]).await;
+    let shop = Shop::copy(Setup::memory().start().await, WITHHELD).await;
 
     let rules = Regex::new(r"(?m)^( +for:) \w+$").unwrap().replace_all(RULES, "$1 1s");
     let rules = rules.replace("caught_up == 1) > 300", "caught_up == 1) > 5");

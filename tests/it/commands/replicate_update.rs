@@ -69,7 +69,7 @@ async fn rule_without_an_effect_creates_nothing() {
     assert_eq!(node.get("/connectors/shop-sink").await.status, 404);
 
     let plan = shop.replicate(&["--print", "--tables=*", "--exclude-tables=orders", "--mask-columns=*.mail"]).await;
-    plan.expect(0, &["the rules mask public.people.mail", "these will be created: public.people."]);
+    plan.expect(0, &["the rules mask public.people.mail", "these will be created: public.log, public.people."]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -192,11 +192,11 @@ async fn altered_offsets_cause_another_copy() {
     let copy = &pipeline.copy;
 
     for destination in ["latest", "earliest"] {
-        let (copied_rows, end) = (pipeline.copied_rows("visits").await, copy.topic_end("visits").await);
+        let (copied_rows, end) = (pipeline.copied_rows("visits").await, copy.event_count("visits").await);
         copy.run(&["stop", "copy-sink"]).await.expect(0, &[]);
 
         pipeline.source.run(CHANGE_VISITS);
-        assert!(copy.reaches(async || copy.topic_end("visits").await >= end + 5).await);
+        assert!(copy.reaches(async || copy.event_count("visits").await >= end + 5).await);
 
         copy.run(&["offsets", "copy-sink", "--to", destination, "--yes"]).await.expect(0, &[]);
         copy.run(&["resume", "copy-sink"]).await.expect(0, &[]);

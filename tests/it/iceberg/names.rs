@@ -2,7 +2,7 @@
 
 use super::fixture::{ORDERS, Pipeline};
 use super::rest_catalog::RestCatalog;
-use crate::support::copy_worker::SINK;
+use crate::support::copy_worker::{SINK, copy_command};
 use crate::support::lake::FREQUENT_COMMITS;
 
 const LOWERCASE_NAMES: &str = "iceberg.tables.lowercase-names";
@@ -23,21 +23,19 @@ impl Pipeline {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn copy_maps_the_names_that_a_catalog_rejects_from_replicate() {
+async fn copy_maps_the_names_that_a_catalog_rejects() {
     let pipeline = Pipeline::new(&[USERS, "CREATE TABLE _prisma_migrations (id int PRIMARY KEY)"]).await;
     let Pipeline { copy, source, .. } = &pipeline;
     let catalog = RestCatalog::launch(&pipeline);
 
     let source_url = pipeline.source_url();
     let target_url = catalog.url(&pipeline);
-    let run = async |command: &str| {
-        copy.run(&[command, &source_url, &target_url, "--name=copy", "--yes", FREQUENT_COMMITS]).await
-    };
+    let command = [copy_command(), &source_url, &target_url, "--name=copy", "--yes", FREQUENT_COMMITS];
 
-    let rejected = run("replicate").await;
+    let rejected = copy.run(&[&command[..], &[&format!("--sink-setting={LOWERCASE_NAMES}=false")]].concat()).await;
     assert!(format!("{rejected:?}").contains(&format!("{LOWERCASE_NAMES}=true")), "{rejected:?}");
 
-    run("copy").await.expect(0, &["has caught up"]);
+    copy.run(&command).await.expect(0, &["has caught up"]);
     source.run(r#"ALTER TABLE "User" RENAME "firstName" TO "Given Name"; DELETE FROM "User" WHERE "Id" = 1"#);
 
     pipeline.await_columns(&["prisma_migrations|id", "user|id", "user|given_name"]).await;

@@ -14,10 +14,11 @@ async fn plan_names_shared_tables_and_unsupported_operations_are_rejected() {
     pipeline.replicate(&["--tables=orders", "--sink-setting=errors.deadletterqueue.topic.name=dead"]).await;
     pipeline.await_target("SELECT count(*) FROM orders", "9").await;
 
-    for (option, expected) in [
-        ("--yes", "whose sink is copy-sink: public.orders"),
-        ("--target-schema=raw", "several source tables would be written to raw.orders"),
-        ("--prepare-schema", "the source and the target must both be PostgreSQL"),
+    let empty = crate::support::lake::Lake::create();
+    for (lake, option, expected) in [
+        (lake, "--yes", "whose sink is copy-sink: public.orders"),
+        (lake, "--target-schema=raw", "several source tables would be written to raw.orders"),
+        (&empty, "--prepare-schema", "the source and the target must both be PostgreSQL"),
     ] {
         let output = copy.run(&[copy_command(), &pipeline.source_url(), &lake.url(), "--name=other", option]).await;
 

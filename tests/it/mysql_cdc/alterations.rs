@@ -130,8 +130,7 @@ async fn change_events_repeat_the_rows_of_a_table_whose_key_is_widened() {
 #[ignore = "slow: runs in .ci/full"]
 async fn constant_defaults_read_no_rows_at_any_size() {
     for target in [Target::postgres, Target::iceberg] {
-        let mut pipeline = Pipeline::with_target(&[], target()).await;
-        pipeline.copy.use_blocks();
+        let pipeline = Pipeline::with_target(&[], target()).await;
         copy_tables(&pipeline).await;
 
         alter_tables(&pipeline, CONSTANTS);

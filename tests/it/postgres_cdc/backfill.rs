@@ -256,8 +256,8 @@ async fn mark_that_a_copy_cannot_repair_causes_no_further_copy() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: runs in .ci/full"]
-async fn table_added_across_a_restart_is_only_named_by_default() {
-    let mut capture = Capture::start(&[ORDERS, TWO_ROWS], &[("publication.autocreate.mode", "filtered")]).await;
+async fn table_added_across_a_restart_is_only_named_without_automatic_backfills() {
+    let mut capture = Capture::start(&[ORDERS, TWO_ROWS], &[("snapshot.automatic", "false")]).await;
     capture.finish(2).await;
 
     let mut capture = capture.restart().await;

@@ -222,8 +222,8 @@ mod slow {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     #[ignore = "slow: runs in .ci/full"]
-    async fn locked_table_with_a_key_is_not_published_before_it_has_a_full_identity() {
-        let db = CdcDatabase::new(&[ORDERS, "CREATE TABLE busy (id int PRIMARY KEY)"]).await;
+    async fn locked_table_without_a_key_is_not_published_before_it_has_a_full_identity() {
+        let db = CdcDatabase::new(&[ORDERS, "CREATE TABLE busy (id int)"]).await;
         let reader = db.new_session();
         reader.run(&["BEGIN", "LOCK TABLE busy IN ACCESS SHARE MODE"]).await;
 

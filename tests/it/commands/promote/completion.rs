@@ -1,8 +1,9 @@
-//! Tests how `promote` completes the schema of a copy from `connect-node copy`.
+//! Tests how `promote` completes the schema of a copy.
 
 use super::{Move, ORDERS, SCHEMA};
 use crate::commands::verify::Database;
 use crate::commands::{Finished, run};
+use crate::support::copy_worker::copy_command;
 use crate::support::node::until;
 use crate::support::postgres::{Postgres, debian_postgres, dedicated_postgres_with, postgres};
 
@@ -17,7 +18,7 @@ impl Move<'_> {
     pub(super) async fn copy(&self, options: &[&str]) -> Finished {
         let [source, target] = self.urls();
 
-        run(&self.url, &[&["copy", &source, &target, "--name=shop", "--yes"], options].concat()).await
+        run(&self.url, &[&[copy_command(), &source, &target, "--name=shop", "--yes"], options].concat()).await
     }
 
     fn migrate(&self, statements: &str) {

@@ -120,7 +120,8 @@ async fn copy_and_change(options: &[&str]) -> (TestNode, [Database<'static>; 2])
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn values_arrive_unchanged_without_shapes_or_reselection() {
-    let options = ["--source-setting=exact.values=true", "--source-setting=post.processors="];
+    let options =
+        ["--source-setting=provide.table.shapes=false", "--drop-in-target=false", "--source-setting=post.processors="];
     let (node, [_, target]) = copy_and_change(&options).await;
 
     let types = target.run("SELECT DISTINCT pg_typeof(c2), pg_typeof(c22), pg_typeof(c30) FROM keyed");
@@ -155,6 +156,7 @@ async fn turning_it_on_corrects_earlier_values_and_keeps_the_masks() {
         "--source-setting=column.mask.with.3.chars=.*masked",
         "--source-setting=column.mask.hash.v2.SHA-256.with.salt.a=.*hashed",
         "--source-setting=column.truncate.to.2.chars=.*short",
+        "--source-setting=exact.values=false",
     ];
     let databases = [tables, "SELECT"].map(|statements| Database::create(postgres(), statements));
     let [source, target] = &databases;

@@ -126,7 +126,7 @@ async fn classic_pipeline_is_compared_through_its_transformations() {
 
     verify(url, &["t_people"]).await.expect(0, &["not compared: __op, __lsn"]);
     verify(url, &["shard1"]).await.expect(3, &["t_shard also gets another table's rows"]);
-    verify(url, &["lossy", "--repair"]).await.expect(3, &["id=2", "id=3", "consent, total", "still differs"]);
+    verify(url, &["lossy", "--repair"]).await.expect(3, &["changed: id=2\n", "differ: total", "still differs"]);
 
     let has_mark = async || {
         let list = run(url, &["tables", "shop-source", "--json"]).await.json();

@@ -259,7 +259,11 @@ fn with_blocks() -> Props {
 async fn constant_default_needs_a_backfill_without_blocks_or_after_a_redefinition() {
     let addition = "ADD c int DEFAULT 300";
 
+    let mut with_events = with_blocks();
+    with_events.retain(|name, _| name.starts_with("provide."));
+
     assert!(!needs_backfill(&with_blocks(), addition, "c int").await);
+    assert!(!needs_backfill(&with_events, addition, "c int").await);
     assert!(needs_backfill(&Props::new(), addition, "c int").await);
     assert!(needs_backfill(&with_blocks(), &format!("{addition}; MODIFY c tinyint; MODIFY c int"), "c int").await);
 }
