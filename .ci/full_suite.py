@@ -80,6 +80,8 @@ def define_parts() -> dict[str, Part]:
         taken += f"|{pattern}"
 
     repeats = {name: Part(pattern) for name, pattern in REPEATS.items()}
+    # Blocks have cascade events instead of these checks, and the seeds choose their own format.
+    repeats["copy-blocks"].excluded = "mysql_cdc::(verification::cascades|random_changes)::"
     repeats["mysql"].excluded = REPEATS["mysql-seeds"]
 
     return parts | repeats | {name: Part() for name in SCRIPTS}

@@ -73,6 +73,11 @@ impl Writers {
         self.of(table).iter().rev().filter(move |it| it.connector == sink && it.table.source.as_table() == source)
     }
 
+    /// Returns the source tables from which a sink has written a table.
+    pub(crate) fn sources(&self, table: &Facts, sink: &str) -> impl Iterator<Item = SourceTable<'_>> {
+        self.of(table).iter().filter(move |it| it.connector == sink).map(|it| it.table.source.as_table())
+    }
+
     pub(crate) fn offsets(&self, table: &Facts) -> i64 {
         self.of(table).iter().map(|writer| writer.table.next_offset.rounded_up()).sum()
     }

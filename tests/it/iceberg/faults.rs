@@ -77,9 +77,9 @@ async fn begin_repeated_copy() -> Pipeline {
     let copy = &pipeline.copy;
     assert!(copy.reaches(async || copy.is_only_streaming().await).await);
 
-    let start = copy.topic_end("items").await;
+    let start = copy.event_count("items").await;
     copy.request_copy(&["items"]).await;
-    assert!(copy.reaches(async || copy.topic_end("items").await > start + 150).await);
+    assert!(copy.reaches(async || copy.event_count("items").await > start + 150).await);
 
     pipeline.source.run("UPDATE items SET note = 'changed' WHERE id IN (1, 599); DELETE FROM items WHERE id = 2");
     assert_eq!(pipeline.lake.execute("SELECT note, count(*) FROM items GROUP BY note").unwrap(), "stale|601");

@@ -101,7 +101,7 @@ async fn colliding_names_are_reported_and_overwrite_nothing() {
 
     let is_reported = async || {
         let tables = copy.get(&format!("{SINK}/tables")).await.to_string();
-        tables.contains("it has the rows of the topic") && tables.contains("the columns A and a")
+        tables.contains("has the rows of the source's table public.orders") && tables.contains("the columns A and a")
     };
     assert!(copy.reaches(is_reported).await);
 

@@ -179,7 +179,7 @@ async fn chunk_ends_early_if_its_rows_grow() {
     pipeline.create_source(&[("column.truncate.to.1.chars", "shop.t.pad")]).await;
     await_listed(&pipeline, "t", "streaming").await;
 
-    assert_eq!(pipeline.copy.topic_end("t").await, 400);
+    assert_eq!(pipeline.copy.event_count("t").await, 400);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -246,14 +246,14 @@ async fn snapshot_resumes_after_a_kill() {
 
     pipeline.create_source(&[("value.converter.schemas.enable", "false")]).await;
     let copy = &mut pipeline.copy;
-    assert!(copy.reaches(async || copy.topic_end("t").await > ROWS * 2 / 3).await);
+    assert!(copy.reaches(async || copy.event_count("t").await > ROWS * 2 / 3).await);
 
     assert!(copy.is_copying("t").await);
     copy.worker.kill().await;
     copy.start_worker().await;
     assert!(copy.reaches(async || copy.is_only_streaming().await).await);
 
-    let sent = copy.topic_end("t").await;
+    let sent = copy.event_count("t").await;
     assert!((ROWS..ROWS + ROWS * 2 / 3).contains(&sent), "{sent} rows were sent");
 }
 

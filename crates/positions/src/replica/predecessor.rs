@@ -1,12 +1,12 @@
 //! Finds out what the sink knew about a table before its partition got a new state.
 
-use connect_api::TopicPartition;
+use connect_api::{ConnectError, TopicPartition};
 use connect_change_events::{SourceTable, Stamp};
 
 use super::Replica;
 use super::shape_memos::KnownShape;
 use crate::state::{Facts, History, State, Table, TargetName};
-use crate::store::{Failure, Store};
+use crate::store::{Failure, FailureKind, Store};
 use crate::writers::{Writer, Writers};
 
 /// An earlier state of a table, whose rows the sink takes over.
@@ -78,6 +78,30 @@ impl<S: Store> Replica<S> {
         let has_other_sink = writers.sinks(facts).any(|sink| sink != self.settings.connector);
 
         Ok(self.settings.take_over.includes_table_of(table, has_other_sink))
+    }
+
+    /// Makes a table with rows from elsewhere wait. Taking it over would not help if this sink fills it from another table.
+    pub(super) async fn refusal(
+        &mut self,
+        name: &TopicPartition,
+        table: &TargetName,
+        facts: &Facts,
+        source: SourceTable<'_>,
+    ) -> Failure {
+        let writers = match self.other_writers(name, facts).await {
+            Ok(writers) => writers,
+            Err(failure) => return failure,
+        };
+
+        match writers.sources(facts, &self.settings.connector).find(|other| *other != source) {
+            Some(other) => {
+                let message =
+                    format!("{table} has the rows of the source's table {other}. Drop it, or choose another name");
+
+                Failure::new(FailureKind::Blocked, ConnectError::config(message))
+            }
+            None => self.settings.take_over.refusal(table),
+        }
     }
 
     /// Returns what the rows of other partitions and sinks say about a table.

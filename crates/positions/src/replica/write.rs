@@ -340,7 +340,7 @@ impl<S: Store> Replica<S> {
         if let Some(facts) = facts.as_ref().filter(|_| is_taken_over)
             && !self.may_take_over(name, &target, facts).await?
         {
-            return Err(self.settings.take_over.refusal(&target));
+            return Err(self.refusal(name, &target, facts, source).await);
         }
 
         let inherited_offsets = predecessor.as_ref().map(|predecessor| predecessor.other_offsets);

@@ -90,7 +90,7 @@ async fn check(pipeline: &Pipeline, target_url: &str, options: &[&str]) {
     pipeline.await_healthy().await;
     assert_equal(pipeline).await;
 
-    let sent = pipeline.copy.topic_end("in_key").await;
+    let sent = pipeline.copy.event_count("in_key").await;
     pipeline.shop.run(&format!("{UNLOGGED}; {damage} {OTHER_DAMAGE}"));
 
     let keys = KEY_TYPES.len();
@@ -101,7 +101,7 @@ async fn check(pipeline: &Pipeline, target_url: &str, options: &[&str]) {
         ["shop.tags", 2, 2, 0],
     ]);
     assert_eq!(repair(pipeline).await, expected);
-    assert_eq!(pipeline.copy.topic_end("in_key").await - sent, 2 * keys as u64);
+    assert_eq!(pipeline.copy.event_count("in_key").await - sent, 2 * keys as u64);
 
     // These values come from the log.
     pipeline.shop.run("SET sql_mode = ''; UPDATE in_row SET id = id + 100; UPDATE in_key SET id = id + 100");
