@@ -156,7 +156,7 @@ async fn late_writes_and_wrong_rows_prevent_a_promotion_but_heartbeats_do_not() 
     run(&shop.url, &other).await.expect(3, &["has been promoted", "WHERE id = 'promoted:shop-sink'"]);
 
     shop.target.run("DELETE FROM __connect.__connect_positions WHERE id = 'promoted:shop-sink'");
-    shop.replicate(&[]).await.expect(3, &["the target is not empty", "has rows"]);
+    shop.replicate(&[]).await.expect(3, &["rows that this copy has not written"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

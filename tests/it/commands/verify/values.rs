@@ -74,6 +74,7 @@ async fn create_classic(node: &TestNode, source: &Database<'_>, target: &str) {
         ("topic.prefix", "shop"),
         ("column.mask.with.3.chars", "public.people.pin"),
         ("decimal.handling.mode", "double"),
+        ("skipped.operations", "t"),
         ("transforms", "route"),
         ("transforms.route.type", "RegexRouter"),
         ("transforms.route.regex", r"shop\.public\.([a-z]+).*"),
