@@ -80,7 +80,7 @@ async fn mysql_target_that_keeps_its_columns_gets_every_date_unchanged() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
-async fn one_connector_marks_a_date_that_another_target_loses() {
+async fn only_the_sink_marks_a_date_that_its_target_loses() {
     for (target, uses_blocks) in [(Target::postgres(), false), (Target::postgres(), true), (Target::iceberg(), false)] {
         let mut pipeline = Pipeline::with_target(&[], target).await;
         if uses_blocks {
@@ -99,10 +99,9 @@ async fn one_connector_marks_a_date_that_another_target_loses() {
         shop.run(&format!("{ANY_DATES}; INSERT INTO days VALUES (2, '2024-02-30')"));
         let is_marked =
             async |connector: &str| copy.get(&format!("{connector}/tables")).await.to_string().contains("wrong_values");
-        let (marking, other) = if uses_blocks { (SINK, SOURCE) } else { (SOURCE, SINK) };
 
         pipeline.await_target("SELECT count(*) FROM days", "2").await;
-        assert!(copy.reaches(async || is_marked(marking).await).await);
-        assert!(!is_marked(other).await);
+        assert!(copy.reaches(async || is_marked(SINK).await).await);
+        assert!(!is_marked(SOURCE).await);
     }
 }

@@ -52,7 +52,7 @@ async fn plan_names_what_it_cannot_do() {
     for (option, expected) in [
         ("--tables=people,notse", "no table matches the entry"),
         ("--exclude-tables=notse", "matches no table"),
-        ("--mask-columns=people.emial", "matches no captured column"),
+        ("--mask-columns=people.emial", "matches no column"),
         ("--source-setting=decimal.handling.mode=double", "plugins install debezium-"),
         ("--source-setting=connector.class=MySqlConnector", "is not installed"),
     ] {
