@@ -26,7 +26,7 @@ pub struct CascadeEvent {
     /// Whether it also selects the rows in which all fields are null. That is only needed in a table without a key.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub includes_nulls: bool,
-    /// Whether it answers a sink's request for a table without a key. The sink deletes the selected rows, and the read
+    /// Whether a sink has requested it for a table without a key. The sink deletes the selected rows, and the read
     /// events that follow replace them.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub replaces_rows: bool,

@@ -2,7 +2,7 @@
 //!
 //! The sink stores a [`RepairMemo`], and the worker turns that into a copy request whose ID has the event's cause.
 //! If a range has too many rows for one round, one ID also has the event that the source sends for the rest.
-//! For a table without a key, the keys are those of the parents, and each ID has the event that replaces their children.
+//! For a table without a key, the memo has the parents' keys, and each ID has the event that replaces their children.
 
 use connect_api::CopyRequest;
 use connect_change_events::{CascadeCause, CascadeEvent};

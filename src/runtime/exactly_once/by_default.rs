@@ -26,7 +26,7 @@ use crate::runtime::{clients, connector_offsets, connector_plugin};
 
 const WORKER_SUPPORT: &str = "exactly.once.source.support";
 
-/// How long a task waits for the brokers to refuse its login before it starts with transactions.
+/// How long a task waits for the brokers to reject its login before it starts with transactions.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 const PROBE_BACKOFF: Duration = Duration::from_millis(500);
 

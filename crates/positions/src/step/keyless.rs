@@ -17,7 +17,7 @@ impl Planner<'_> {
         }
 
         let is_current = table.unwritten.first().is_none() && table.backfill.is_none() && !table.is_superseded;
-        // The event may answer another sink, and so select rows from elsewhere.
+        // Another sink may have requested the event, so it may select rows from elsewhere.
         let is_sole_writer = self.settings.deletes_stale_rows && self.partitions == 1 && !table.is_shared;
         let has_only_own_rows = is_sole_writer && !table.is_foreign && table.earlier_rows.is_none();
 

@@ -26,7 +26,7 @@ enum Wait {
     Position(FilePosition),
     /// The position of this snapshot of a table without a key.
     Scan(Arc<Version>, Box<Scan>),
-    /// The position at which these rows answer the table's next repair, which has this ID.
+    /// The position at which these rows were read for the table's next repair, which has this ID.
     Children(String, Box<ReadChildren>),
 }
 

@@ -64,7 +64,7 @@ pub(super) async fn review(context: &CopyContext, task: &LocalTask, sources: &[&
     Ok(open)
 }
 
-/// What remains to be done for a sink request that all source tasks have answered.
+/// What remains to be done for a sink request that all source tasks have handled.
 #[derive(Debug, PartialEq, Eq)]
 enum Resolution {
     Settled,
@@ -194,7 +194,7 @@ mod tests {
 
     use super::*;
 
-    /// Resolves a sink request that each source task has answered at 1000 ms.
+    /// Resolves a sink request that each source task has handled at 1000 ms.
     fn resolution(outcomes: &[Outcome], oldest_mark_ms: Option<i64>) -> Resolution {
         let reply = |&outcome: &Outcome| Reply { outcome, time_ms: 1000, ..Reply::default() };
         let replies: Vec<Reply> = outcomes.iter().map(reply).collect();

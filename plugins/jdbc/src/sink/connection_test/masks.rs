@@ -50,7 +50,7 @@ async fn unique_columns(database: &Database, table: &Table) -> Result<Vec<String
     let indexes = database.table_details(table).await?.unique_keys;
     let mut columns: Vec<String> = indexes.into_iter().filter(|index| !has_key(index)).flatten().collect();
 
-    // The details omit partial indexes, and those of expressions.
+    // The details omit partial indexes and expression indexes.
     let dialect = database.dialect();
     if dialect.product == Product::Postgres {
         let query = format!(
